@@ -5,6 +5,10 @@ ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 CACHE=${MUSTER_CACHE:-$HOME/.cache/muster}
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$ROOT/target}
 
+# A wrapper that was set before, such as sccache, is called by ours.
+case ${RUSTC_WRAPPER:-} in */scripts/rustc) ;; *) export MUSTER_RUSTC_WRAPPER=${RUSTC_WRAPPER:-} ;; esac
+export RUSTC_WRAPPER=$ROOT/scripts/rustc
+
 say() { printf '\033[1m==>\033[0m %s\n' "$*" >&2; }
 die() { printf 'error: %s\n' "$*" >&2; exit 1; }
 
