@@ -38,6 +38,10 @@ pub(crate) fn binary_with_failpoints() -> Result<PathBuf, String> {
 }
 
 fn beside(name: &str) -> Result<PathBuf, String> {
+    // Another build, such as an earlier release: does a new test fail on it?
+    if let Some(folder) = std::env::var_os("MUSTER_PROGRAMS") {
+        return Ok(Path::new(&folder).join(name));
+    }
     let test = std::env::current_exe().expect("a test knows its own path");
     // Tests lie one directory below, programs of this package beside it.
     let mut beside = test.ancestors().skip(1).take(2).map(|dir| dir.join(name));
