@@ -58,4 +58,10 @@ mod tests {
         assert!(patience.left(false) > STANDSTILL / 2);
         assert!(Patience::new(record, Some(begun)).left(true).is_zero());
     }
+
+    #[test]
+    fn the_demo_has_no_time_limit_unless_one_is_given() {
+        let args: crate::args::Args = clap::Parser::parse_from(["muster-demo"]);
+        assert_eq!(args.max_time, None);
+    }
 }

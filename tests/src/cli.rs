@@ -70,6 +70,15 @@ impl Running {
         std::fs::read_to_string(&self.stderr).unwrap_or_default()
     }
 
+    /// SIGINT, as by Ctrl-C.
+    pub fn interrupt(&self) {
+        let pid = self.child.id().expect("the command runs");
+        let sent = std::process::Command::new("sh")
+            .args(["-c", &format!("kill -INT {pid}")])
+            .status();
+        assert!(sent.is_ok_and(|status| status.success()), "no signal to {}", self.line);
+    }
+
     /// Waits until it has ended.
     pub async fn end(self) -> Ran {
         let Self { line, child, stderr } = self;

@@ -278,6 +278,21 @@ fn the_core_knows_nothing_that_does_input_or_output() {
 }
 
 #[test]
+fn a_producer_compiles_no_server_and_no_generator_of_code() {
+    let output = Command::new(env!("CARGO"))
+        .args("tree --frozen -p muster-client --no-default-features --edges no-dev --prefix none".split(' '))
+        .current_dir(env!("CARGO_MANIFEST_DIR"))
+        .output()
+        .expect("cargo tree starts");
+    let tree = String::from_utf8_lossy(&output.stdout);
+    let crates: BTreeSet<_> = tree.lines().filter_map(|line| line.split(' ').next()).collect();
+    assert!(crates.contains("tonic"), "{output:?}");
+    for heavy in ["axum", "prost-build", "protox", "rustls"] {
+        assert!(!crates.contains(heavy), "a producer compiles {heavy}");
+    }
+}
+
+#[test]
 fn a_bad_graph_is_refused() {
     let packages: BTreeSet<String> = LAYERS
         .iter()

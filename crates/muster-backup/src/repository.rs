@@ -286,3 +286,37 @@ fn missing<T>(path: &Path, outcome: Result<T>) -> Result<T> {
         _ => error,
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use object_store::chunked::ChunkedStore;
+    use object_store::memory::InMemory;
+    use object_store::throttle::{ThrottleConfig, ThrottledStore};
+
+    use super::*;
+
+    /// A store far away, whose objects come byte by byte.
+    fn far(config: ThrottleConfig) -> Repository {
+        let store = ThrottledStore::new(ChunkedStore::new(Arc::new(InMemory::new()), 1), config);
+        Repository::new(Arc::new(store), Path::from("far"), 7, Secrecy::default())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_listing_goes_on_as_long_as_objects_come() {
+        let list = async |wait_list_per_entry| {
+            let repository = far(ThrottleConfig {
+                wait_list_per_entry,
+                ..ThrottleConfig::default()
+            });
+            for index in 0..10 {
+                repository
+                    .put(&repository.segment(index, index), Bytes::new())
+                    .await
+                    .unwrap();
+            }
+            repository.list("log", None).await
+        };
+        assert_eq!(list(DEADLINE / 2).await.unwrap().len(), 10);
+        assert!(matches!(list(DEADLINE * 2).await, Err(Error::TimedOut { .. })));
+    }
+}

@@ -744,4 +744,10 @@ mod tests {
             Err(Error::Decode { kind: "resize", .. })
         ));
     }
+
+    #[test]
+    fn each_enqueue_has_a_nonce_by_which_its_repeats_are_known() {
+        let nonce = || Enqueue::new().raw(RawJob::new("mail", "{}")).unwrap().1.nonce;
+        assert_ne!(nonce(), nonce());
+    }
 }

@@ -3,9 +3,12 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
-use muster_client::JobId;
-use muster_tests::{Cluster, binary, muster};
+use muster_client::{JobId, MemberInfo};
+use muster_tests::{Cluster, binary, eventually, muster};
+
+const LONG: Duration = Duration::from_secs(40);
 
 /// The exit code of a command whose output nobody reads: `muster … 2>&1 | head -0`.
 fn without_reader(line: &str) -> Option<i32> {
@@ -89,4 +92,88 @@ async fn an_accepted_job_that_does_not_run_is_no_refusal() {
             .contains("queue Default has no jobs now; similar names: default"),
         "{ran:?}"
     );
+}
+
+#[tokio::test]
+async fn a_check_misses_the_key_that_signs_backups() {
+    let cluster = Cluster::prepare("[backup]\nurl = \"backups\"\nsign_key = \"absent.key\"\n");
+    let checked = cluster.run_to_exit_with(&cluster.config(), 1, &["--check"]).await;
+    assert!(
+        checked.code != Some(0) && checked.stderr.contains("absent.key"),
+        "{checked:?}"
+    );
+}
+
+/// Waits until a node says that these members do not answer, and that all others do.
+async fn until_silent(cluster: &Cluster, asked: u64, silent: &[u64]) -> Vec<MemberInfo> {
+    eventually("a node knows which others answer", LONG, || async {
+        let members = cluster.status(asked).await?.members;
+        let right = |member: &MemberInfo| member.reachable == Some(!silent.contains(&member.node_id));
+        members.iter().all(right).then_some(members)
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_operator_is_told_what_is_so_while_node_after_node_goes() {
+    let mut cluster = Cluster::start().await;
+    let first = cluster.leader().await;
+    let figures = cluster.figures(first).await.unwrap();
+    assert!(
+        figures.contains("\nmuster_backup_failures_total 0\n"),
+        "a counter waits for its first event"
+    );
+    until_silent(&cluster, cluster.follower().await, &[]).await;
+
+    cluster.kill(first);
+    let last = cluster.leader().await;
+    let members = until_silent(&cluster, last, &[first]).await;
+    let gone = members.iter().find(|member| member.node_id == first).unwrap();
+    assert_eq!(gone.matched_index, None, "the new leader has never heard of its log");
+
+    let second = cluster
+        .ids()
+        .into_iter()
+        .find(|id| ![first, last].contains(id))
+        .unwrap();
+    assert_eq!(cluster.terminate(second).await, Some(0));
+    let log = cluster.log(second);
+    let (_, stop) = log.split_once("stopping").unwrap();
+    assert!(!stop.contains("ERROR"), "{stop}");
+    until_silent(&cluster, last, &[first, second]).await;
+    let removed = cluster.muster(&format!("cluster remove {first}")).await;
+    removed.bad(&["muster cluster recover"]);
+
+    cluster.kill(last);
+    let status = cluster.begin_at(&cluster.address(last), "cluster status --timeout 3s");
+    status.end().await.bad(&["no answer yet", "start a node"]);
+    let file = cluster.config_file(last).display().to_string();
+    let inspect = [
+        "cluster",
+        "recover",
+        "--inspect",
+        "--config",
+        &file,
+        "--node",
+        &last.to_string(),
+    ];
+    let ran = muster(&inspect, &[]).await.good();
+    assert!(ran.stderr.contains("compare the three numbers"), "{ran:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_interrupted_measurement_leaves_no_jobs_behind() {
+    let cluster = Cluster::start().await;
+    let client = cluster.client().await;
+    let live = async || client.get_tenant("default").await.unwrap().live();
+    // So the measurement cannot end by itself.
+    cluster.muster("kind pause muster-bench").await.good();
+    let bench = cluster.begin("bench drain --jobs 100 --seconds 600");
+    eventually("the queue is filled", LONG, || async {
+        (live().await == 100).then_some(())
+    })
+    .await;
+    bench.interrupt();
+    bench.end().await.bad(&["interrupted"]);
+    assert_eq!(live().await, 0);
 }

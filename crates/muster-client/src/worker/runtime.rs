@@ -376,3 +376,20 @@ async fn at(instant: Option<Instant>) {
         None => std::future::pending().await,
     }
 }
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    #[test]
+    fn by_default_a_worker_has_ended_before_kubernetes_kills_it() {
+        let client = crate::Client::builder()
+            .addresses(["127.0.0.1:1"])
+            .connect_lazy()
+            .unwrap();
+        let worker = Worker::builder(&client).fallback_handler(|payload, _| async move { Ok(payload.data) });
+        let longest = worker.build().unwrap().drain + STOP_GRACE + BYE_TIME;
+        assert!(longest < Duration::from_secs(30), "{longest:?}");
+    }
+}
