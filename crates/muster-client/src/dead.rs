@@ -10,6 +10,7 @@ use crate::call::RequestId;
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::history::JobSearch;
+use crate::job::text;
 use crate::limits::RateLimit;
 use crate::stale::Consistency;
 use crate::views::{JobFailure, time};
@@ -161,7 +162,7 @@ impl Client {
             rate: redrive.rate.map(RateLimit::to_proto).transpose()?,
             limit: redrive.limit,
             payload: job.payload,
-            merge_json: redrive.merge_json.clone().unwrap_or_default(),
+            merge_json: text("merge_json", redrive.merge_json.clone())?,
         };
         let id = RequestId::new();
         let response = self

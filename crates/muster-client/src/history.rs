@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::call::RequestId;
 use crate::client::Client;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::job::text;
 use crate::jobs::ListJobs;
 use crate::span;
@@ -157,6 +157,11 @@ impl JobSearch {
 
     /// What counts where live jobs are meant.
     pub(crate) fn to_filter(&self) -> Result<v1::JobFilter> {
+        not_given("ended_from", self.ended_from.is_some())?;
+        not_given("ended_before", self.ended_before.is_some())?;
+        not_given("group", self.group.is_some())?;
+        not_given("not_redriven", self.not_redriven)?;
+        not_given("suspected_stuck", self.suspected_stuck)?;
         Ok(v1::JobFilter {
             queue: text("queue", self.queue.clone())?,
             kind: text("kind", self.kind.clone())?,
@@ -167,6 +172,7 @@ impl JobSearch {
     }
 
     pub(crate) fn ended(&self) -> Result<v1::EndedJobs> {
+        not_given("suspected_stuck", self.suspected_stuck)?;
         Ok(v1::EndedJobs {
             queue: text("queue", self.queue.clone())?,
             kind: text("kind", self.kind.clone())?,
@@ -179,6 +185,17 @@ impl JobSearch {
             not_redriven: self.not_redriven,
         })
     }
+}
+
+/// Refuses a condition that a call cannot send: without it the call would take more jobs than were meant.
+fn not_given(field: &'static str, given: bool) -> Result<()> {
+    if !given {
+        return Ok(());
+    }
+    Err(Error::Invalid {
+        field,
+        message: "given, but this call cannot choose jobs by it; search for them, and name their ids".to_owned(),
+    })
 }
 
 impl Client {

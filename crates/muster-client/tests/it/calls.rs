@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use futures::StreamExt;
-use muster_client::{Client, Code, Enqueue, Error, Job, JobEvent, JobId, JobSearch, JobState, ListJobs};
+use muster_client::{
+    Cancelled, Client, Code, Enqueue, Error, Job, JobEvent, JobId, JobSearch, JobState, ListJobs, NewRedrive,
+};
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncWriteExt;
 use tonic::transport::Endpoint;
@@ -293,4 +295,30 @@ async fn an_empty_filter_is_not_taken_for_none() {
     };
     let refused = client.list(&filter).await.unwrap_err();
     assert!(matches!(refused, Error::Invalid { field: "queue", .. }), "{refused}");
+}
+
+#[tokio::test]
+async fn a_call_for_many_jobs_drops_nothing_that_it_was_told() {
+    let node = Fake::start(&Cluster::default(), |_| Act::Accept).await;
+    let client = client(&[&node]);
+    let refused = |error| match error {
+        Error::Invalid { field, .. } => field,
+        other => panic!("it was sent: {other}"),
+    };
+    let (mut stuck, mut group) = (JobSearch::default(), JobSearch::default());
+    stuck.suspected_stuck = true;
+    group.group = Some("other".to_owned());
+    for (filter, field) in [(&stuck, "suspected_stuck"), (&group, "group")] {
+        let cancelled = client.cancel_where(filter, None, &mut Cancelled::default()).await;
+        assert_eq!(cancelled.map_err(refused), Err(field));
+    }
+    assert_eq!(
+        client.purge_history(&stuck).await.map_err(refused),
+        Err("suspected_stuck")
+    );
+    let redrive = NewRedrive {
+        merge_json: Some(String::new()),
+        ..NewRedrive::default()
+    };
+    assert_eq!(client.start_redrive(&redrive).await.map_err(refused), Err("merge_json"));
 }
