@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use jiff::Timestamp;
+#[cfg(feature = "cloud")]
+use object_store::ClientConfigKey::Timeout;
 use object_store::ObjectStore;
 use object_store::local::LocalFileSystem;
 use object_store::memory::InMemory;
@@ -275,6 +277,17 @@ fn retry() -> object_store::RetryConfig {
     }
 }
 
+/// Longest request to a provider. The library's 30 s include the body, so a large file would never get through a slow link. What
+/// stands still is ended by the deadlines of [`Repository`].
+#[cfg(feature = "cloud")]
+const REQUEST_MAX: &str = "24h";
+
+#[cfg(feature = "s3")]
+fn s3(builder: object_store::aws::AmazonS3Builder) -> object_store::Result<object_store::aws::AmazonS3> {
+    let builder = builder.with_config(object_store::aws::AmazonS3ConfigKey::Client(Timeout), REQUEST_MAX);
+    with_checksums(builder).with_retry(retry()).build()
+}
+
 /// A bucket with Object Lock takes no upload without a checksum. Amazon's takes one always; other servers may not know them, and
 /// get them if `AWS_CHECKSUM_ALGORITHM` says so.
 #[cfg(feature = "s3")]
@@ -299,18 +312,18 @@ fn cloud(scheme: &str, url: &Url, wrong: &impl Fn(String) -> Error) -> Result<Ar
         #[cfg(feature = "s3")]
         "s3" | "s3a" => {
             let builder = object_store::aws::AmazonS3Builder::from_env().with_url(url.as_str());
-            Ok(Arc::new(
-                with_checksums(builder).with_retry(retry()).build().map_err(failed)?,
-            ))
+            Ok(Arc::new(s3(builder).map_err(failed)?))
         }
         #[cfg(feature = "gcs")]
         "gs" => {
             let builder = object_store::gcp::GoogleCloudStorageBuilder::from_env().with_url(url.as_str());
+            let builder = builder.with_config(object_store::gcp::GoogleConfigKey::Client(Timeout), REQUEST_MAX);
             Ok(Arc::new(builder.with_retry(retry()).build().map_err(failed)?))
         }
         #[cfg(feature = "azure")]
         "az" | "abfs" | "abfss" => {
             let builder = object_store::azure::MicrosoftAzureBuilder::from_env().with_url(url.as_str());
+            let builder = builder.with_config(object_store::azure::AzureConfigKey::Client(Timeout), REQUEST_MAX);
             Ok(Arc::new(builder.with_retry(retry()).build().map_err(failed)?))
         }
         other => Err(wrong(format!("scheme {other:?} is not known to this build; {ALLOWED}"))),
@@ -397,5 +410,40 @@ mod tests {
         assert!(matches!(location.find(None).await, Err(Error::WhichCluster { .. })));
         assert_eq!(location.find(Some(9)).await.unwrap().cluster(), 9);
         assert!(matches!(location.find(Some(8)).await, Err(Error::NoSuchCluster { .. })));
+    }
+
+    #[cfg(feature = "s3")]
+    #[tokio::test]
+    async fn a_download_from_a_bucket_may_take_minutes() {
+        use object_store::ObjectStoreExt;
+        use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = format!("http://{}", listener.local_addr().unwrap());
+        // Its own proxy too, in place of any that the environment names.
+        let builder = object_store::aws::AmazonS3Builder::new()
+            .with_endpoint(&address)
+            .with_proxy_url(&address)
+            .with_allow_http(true)
+            .with_bucket_name("far")
+            .with_access_key_id("id")
+            .with_secret_access_key("secret");
+        let (store, path) = (s3(builder).unwrap(), Path::from("large"));
+        let begin = async move {
+            let mut lines = BufReader::new(listener.accept().await.unwrap().0).lines();
+            while !lines.next_line().await.unwrap().unwrap().is_empty() {}
+            let mut bucket = lines.into_inner();
+            bucket
+                .write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nsl")
+                .await
+                .unwrap();
+            bucket
+        };
+        let (opened, mut bucket) = tokio::join!(store.get(&path), begin);
+        tokio::time::pause();
+        tokio::time::sleep(10 * DEADLINE).await;
+        tokio::time::resume();
+        bucket.write_all(b"ow").await.unwrap();
+        assert_eq!(opened.unwrap().bytes().await.unwrap(), "slow");
     }
 }

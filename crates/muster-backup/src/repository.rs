@@ -10,7 +10,7 @@ use futures::{StreamExt, TryStreamExt};
 use muster_core::TenantId;
 use muster_failpoint::failpoint;
 use object_store::path::Path;
-use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
+use object_store::{GetResultPayload, ObjectMeta, ObjectStore, ObjectStoreExt};
 use tokio::io::AsyncReadExt;
 use tokio_util::sync::CancellationToken;
 
@@ -114,9 +114,19 @@ impl Repository {
         within(DEADLINE, || format!("writing {path}"), put).await.map(drop)
     }
 
+    /// A whole object, however long that takes while bytes come.
     pub(crate) async fn get(&self, path: &Path) -> Result<Bytes> {
-        let get = async { self.store.get(path).await?.bytes().await };
-        missing(path, within(DEADLINE, || format!("reading {path}"), get).await)
+        let doing = || format!("reading {path}");
+        let opened = missing(path, within(DEADLINE, doing, self.store.get(path)).await)?;
+        // As a stream, a file would change threads for every 8 KiB.
+        if matches!(opened.payload, GetResultPayload::File(..)) {
+            return within(DEADLINE, doing, opened.bytes()).await;
+        }
+        let (mut stream, mut chunks) = (opened.into_stream(), Vec::new());
+        while let Some(chunk) = within(DEADLINE, doing, stream.try_next()).await? {
+            chunks.push(chunk);
+        }
+        Ok(chunks.concat().into())
     }
 
     pub(crate) async fn exists(&self, path: &Path) -> Result<bool> {
@@ -318,5 +328,20 @@ mod tests {
         };
         assert_eq!(list(DEADLINE / 2).await.unwrap().len(), 10);
         assert!(matches!(list(DEADLINE * 2).await, Err(Error::TimedOut { .. })));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_object_is_read_as_long_as_bytes_come() {
+        let get = async |wait_get_per_byte| {
+            let repository = far(ThrottleConfig {
+                wait_get_per_byte,
+                ..ThrottleConfig::default()
+            });
+            let path = repository.payload(TenantId(1), "large");
+            repository.put(&path, "0123456789".into()).await.unwrap();
+            repository.get(&path).await
+        };
+        assert_eq!(get(DEADLINE / 2).await.unwrap(), "0123456789");
+        assert!(matches!(get(DEADLINE * 2).await, Err(Error::TimedOut { .. })));
     }
 }
