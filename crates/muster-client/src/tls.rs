@@ -93,7 +93,7 @@ impl Tls {
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let bytes = std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(private::without_mark(&bytes)).collect();
     match found {
         Ok(found) if !found.is_empty() => Ok(found),
         _ => Err(format!("{} holds no certificates in PEM form", path.display())),

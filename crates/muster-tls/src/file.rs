@@ -18,6 +18,11 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Error> {
     std::fs::read(path).map_err(|error| Error::file(path, format!("cannot be read: {error}")))
 }
 
+/// PEM as its parser takes it, however an editor saved it. Comments in it may be of any code page.
+pub(crate) fn pem(bytes: &[u8]) -> Vec<u8> {
+    muster_text::file::decode(bytes).map_or_else(|_| bytes.to_vec(), |text| text.into_owned().into_bytes())
+}
+
 /// The certificates of a file, at least one.
 pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
     certificates_in(path, &read(path)?)
@@ -25,7 +30,7 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
 
 /// The same of its bytes.
 pub(crate) fn certificates_in(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(bytes).collect();
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem(bytes)).collect();
     let found = found.map_err(|error| Error::file(path, format!("a certificate cannot be read: {error}")))?;
     if found.is_empty() {
         return Err(Error::file(
@@ -38,10 +43,31 @@ pub(crate) fn certificates_in(path: &Path, bytes: &[u8]) -> Result<Vec<Certifica
 
 /// The key in the bytes of a file.
 pub(crate) fn key_in(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, Error> {
-    PrivateKeyDer::from_pem_slice(bytes).map_err(|error| {
+    PrivateKeyDer::from_pem_slice(&pem(bytes)).map_err(|error| {
         Error::file(
             path,
             format!("has no key that can be used: {error}; it is to be in PEM and without a password"),
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    #[test]
+    fn certificates_and_keys_are_read_as_editors_save_them() {
+        let key = rcgen::KeyPair::generate().unwrap();
+        let certificate = rcgen::CertificateParams::default().self_signed(&key).unwrap();
+        let text = format!("\u{feff}{}{}", certificate.pem(), key.serialize_pem());
+        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for bytes in [text.into_bytes(), utf16] {
+            std::fs::write(&file, &bytes).unwrap();
+            assert_eq!(certificates(file.path()).unwrap(), [certificate.der().clone()]);
+            assert_eq!(crate::web_authorities(file.path()).unwrap().len(), 1);
+            assert_eq!(key_in(file.path(), &bytes).unwrap().secret_der(), key.serialize_der());
+        }
+    }
 }

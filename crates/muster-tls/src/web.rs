@@ -7,6 +7,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
 
+use crate::file::pem;
 use crate::provider;
 
 /// TLS with endpoints that are no part of a cluster. `ca`: a file of certificates in PEM.
@@ -35,7 +36,7 @@ pub fn web_client(ca: Option<&Path>) -> Result<ClientConfig, String> {
 pub fn web_authorities(file: &Path) -> Result<RootCertStore, String> {
     let text = std::fs::read(file).map_err(|error| format!("cannot be read: {error}"))?;
     let mut found = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(&text) {
+    for certificate in CertificateDer::pem_slice_iter(&pem(&text)) {
         certificate
             .map_err(|error| error.to_string())
             .and_then(|certificate| found.add(certificate).map_err(|error| error.to_string()))

@@ -177,3 +177,14 @@ async fn an_interrupted_measurement_leaves_no_jobs_behind() {
     bench.end().await.bad(&["interrupted"]);
     assert_eq!(live().await, 0);
 }
+
+#[tokio::test]
+async fn files_of_schedules_and_workflows_are_read_as_editors_save_them() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let utf16 = "\u{feff}colour = 1\r\n".encode_utf16().flat_map(u16::to_le_bytes);
+    std::fs::write(&file, utf16.collect::<Vec<_>>()).unwrap();
+    for [noun, verb] in [["schedule", "apply"], ["workflow", "run"]] {
+        let ran = muster(&[noun, verb, file.path().to_str().unwrap()], &[]).await;
+        ran.bad(&["unknown field `colour`"]);
+    }
+}

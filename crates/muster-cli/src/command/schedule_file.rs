@@ -79,7 +79,7 @@ fn schedule(name: &str, options: &BTreeMap<String, toml::Value>) -> Result<Sched
 }
 
 pub(super) async fn apply(run: &Run, file: &Path, dry_run: bool, prune: bool) -> Result<(), Failure> {
-    let text = std::fs::read_to_string(file).map_err(|error| unreadable(file, error))?;
+    let text = muster_text::file::read(file).map_err(|error| unreadable(file, error))?;
     let wanted: File = toml::from_str(&text).map_err(|error| unreadable(file, error))?;
     let described = wanted.schedule.iter().map(|(name, options)| {
         let schedule = schedule(name, options);

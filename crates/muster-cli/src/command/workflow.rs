@@ -114,7 +114,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     let safe = "repeating the command is safe";
     match verb {
         Verb::Run { file, id } => {
-            let text = std::fs::read_to_string(&file).map_err(|error| unreadable(&file, error))?;
+            let text = muster_text::file::read(&file).map_err(|error| unreadable(&file, error))?;
             let id = id.unwrap_or_default();
             let workflow = read(&text).map_err(|why| unreadable(&file, why))?.id(id);
             let begun = client.run_workflow(workflow).await.map_err(|error| {

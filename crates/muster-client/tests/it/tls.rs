@@ -261,3 +261,16 @@ async fn a_node_may_want_a_certificate_of_the_client() {
     }
     within(builder.connect()).await.unwrap();
 }
+
+#[test]
+fn files_may_begin_with_a_byte_order_mark() {
+    let authority = Authority::new();
+    let (certificate, key) = authority.issue("app", |_| ());
+    let [ca, certificate, key] = [&authority.pem, &certificate, &key].map(|text| {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, format!("\u{feff}{text}")).unwrap();
+        file
+    });
+    let builder = builder("https://127.0.0.1:1", ca.path()).client_certificate(certificate.path(), key.path());
+    builder.connect_lazy().unwrap();
+}
