@@ -36,21 +36,41 @@ fn unreadable(file: &Path, why: impl ToString) -> Failure {
     Failure::usage(format!("read {}", file.display()), why.to_string())
 }
 
+/// A value as it is typed on the command line.
+fn text(value: &toml::Value) -> String {
+    match value {
+        toml::Value::String(text) => text.clone(),
+        toml::Value::Datetime(date) => date.to_string(),
+        other => as_json(other),
+    }
+}
+
+/// By hand, since serde makes an object of a date, and null of `nan` and `inf`. Those two stay, and are refused as no JSON.
+fn as_json(value: &toml::Value) -> String {
+    match value {
+        toml::Value::String(_) | toml::Value::Datetime(_) => json!(text(value)).to_string(),
+        toml::Value::Array(values) => format!("[{}]", values.iter().map(as_json).collect::<Vec<_>>().join(",")),
+        toml::Value::Table(table) => {
+            let fields = table
+                .iter()
+                .map(|(key, value)| format!("{}:{}", json!(key), as_json(value)));
+            format!("{{{}}}", fields.collect::<Vec<_>>().join(","))
+        }
+        other => other.to_string(),
+    }
+}
+
 /// The words that describe a schedule on the command line.
 pub(super) fn words(options: &BTreeMap<String, toml::Value>) -> Vec<String> {
-    let text = |value: &toml::Value| match value {
-        toml::Value::String(text) => text.clone(),
-        toml::Value::Table(_) => json!(value).to_string(),
-        other => other.to_string(),
-    };
     let mut words = Vec::new();
     for (key, value) in options {
         let option = format!("--{}", key.replace('_', "-"));
         match value {
             _ if key == "kind" => words.push(text(value)),
             // A payload may be a list.
-            toml::Value::Array(_) if key == "payload" => words.push(format!("{option}={}", json!(value))),
-            toml::Value::Array(values) => words.extend(values.iter().map(|value| format!("{option}={}", text(value)))),
+            toml::Value::Array(values) if key != "payload" => {
+                words.extend(values.iter().map(|value| format!("{option}={}", text(value))))
+            }
             _ => words.push(format!("{option}={}", text(value))),
         }
     }
@@ -214,5 +234,16 @@ mod tests {
             let refused = read(wrong).unwrap_err();
             assert!(refused.contains(told), "{wrong}: {refused}");
         }
+    }
+
+    #[test]
+    fn a_payload_keeps_its_values_or_is_refused() {
+        let options = toml::from_str("payload = { day = 2026-12-25, of = [1, 0.5, true, 'a\"b'] }").unwrap();
+        assert_eq!(
+            words(&options),
+            [r#"--payload={"day":"2026-12-25","of":[1,0.5,true,"a\"b"]}"#]
+        );
+        let refused = read("[schedule.a]\nevery = '1h'\nkind = 'k'\npayload = { most = inf }").unwrap_err();
+        assert!(refused.contains("is not JSON"), "{refused}");
     }
 }
