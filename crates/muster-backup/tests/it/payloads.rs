@@ -12,6 +12,8 @@ async fn payloads_stay_until_their_jobs_are_forgotten() {
     let node = Node::start(&dir.path().join("node"), |_| ()).await;
     let url = Some(dir.path().display().to_string());
     let payloads = Payloads::open(&PayloadOptions { url }).unwrap().unwrap();
+    // First: the cluster's time is 0 until a command is applied.
+    node.work(1, 2).await;
     let (cluster, now) = (node.raft.status().cluster, node.point().time_ms);
     // 1 runs, 2 ends, 3 never comes to be, and 4 may be on its way.
     for (id, stored_at) in [(1, now - 10), (2, now - 10), (3, now - 10), (4, now + 3_600_000)] {
@@ -24,7 +26,6 @@ async fn payloads_stay_until_their_jobs_are_forgotten() {
             assert!(matches!(reply, Reply::Enqueued(_)), "{reply:?}");
         }
     }
-    node.work(1, 2).await;
     node.finish(1, 2..3).await;
     assert_eq!(payloads.sweep(&node.raft, 0).await.unwrap(), 1);
     let mut left = payloads.stored(cluster).next(10).await.unwrap();
