@@ -189,10 +189,11 @@ mod tests {
         }
         assert!(failed.finish().await.is_err());
         assert_eq!(seen.parts.load(Ordering::Relaxed), 3);
+        let removed = || tokio::time::timeout(Duration::from_secs(10), seen.removed.notified());
         failed.give_up().await;
-        seen.removed.notified().await;
+        removed().await.unwrap();
         drop(upload(&seen));
-        seen.removed.notified().await;
+        removed().await.unwrap();
     }
 
     #[tokio::test]

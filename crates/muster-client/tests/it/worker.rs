@@ -480,7 +480,7 @@ async fn at_a_second_signal_jobs_are_handed_back_at_once() {
     signal();
     while !session.next().await.quiet {}
     signal();
-    let report = session.report().await;
+    let report = within(session.report()).await;
     assert!(matches!(report.outcome, Some(Outcome::Preempted(_))), "{report:?}");
     session.ack(&report, Ack::Accepted).await;
     while !session.next().await.bye {}
