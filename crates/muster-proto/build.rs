@@ -22,7 +22,22 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .open_files(files)?;
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     std::fs::write(out.join("descriptors.bin"), compiler.encode_file_descriptor_set())?;
-    let generator = || tonic_prost_build::configure().bytes(".");
+    // What few jobs have is not to make the messages of all larger.
+    let rare = [
+        "JobSpec.wait_for",
+        "Job.wait_for",
+        "Job.event",
+        "LeasedJob.event",
+        "OpenBatchRequest.on_success",
+        "OpenBatchRequest.on_complete",
+        "OpenBatchRequest.on_failure",
+    ];
+    let generator = || {
+        rare.iter()
+            .fold(tonic_prost_build::configure().bytes("."), |builder, field| {
+                builder.boxed(format!(".muster.v1.{field}"))
+            })
+    };
     generator().compile_fds(compiler.file_descriptor_set())?;
     // What `src/public.rs` should be, for the test that compares them.
     let public = out.join("public");

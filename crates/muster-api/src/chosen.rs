@@ -8,7 +8,7 @@ use crate::errors::{Error, Violation};
 use crate::list::token::{self, Place};
 use crate::list::{optional_name, optional_text};
 use crate::reason::Reason;
-use crate::validate;
+use crate::{origin, validate};
 
 /// Jobs of one call.
 pub(crate) const CHOSEN_MAX: usize = 1_000;
@@ -56,7 +56,8 @@ pub(crate) fn job_filter(filter: &v1::JobFilter) -> Result<JobFilter, Error> {
         states: validate::states(&filter.states)?,
         tag: optional_text("filter.tag", &filter.tag)?,
         correlation: optional_text("filter.correlation_id", &filter.correlation_id)?,
-        ..JobFilter::default()
+        ..origin::filter(&filter.batch, &filter.parent, filter.origin)
+            .map_err(|violation| violation.within("filter"))?
     })
 }
 

@@ -6,18 +6,18 @@ use std::time::Duration;
 
 use muster_core::ranges::SCHEDULES_DEFAULT;
 use muster_core::{
-    AGING_STRICT, Encoding, JobError, JobExtras, JobId, JobRow, JobSpec, JobState, KindVersions, KindView, LimitLevel,
-    LimitRule, LimitUse, Millis, Name, OrderView, OrderingPolicy, Payload, Priority, QueueView, RateLimit, ReportReply,
+    AGING_STRICT, Encoding, JobError, JobId, JobRow, JobSpec, JobState, KindVersions, KindView, LimitLevel, LimitRule,
+    LimitUse, Millis, Name, OrderView, OrderingPolicy, Origin, Payload, Priority, QueueView, RateLimit, ReportReply,
     Returned, SessionView, TenantView, Timestamp, UnroutableView, WorkerMatch,
 };
 use muster_proto::v1;
 
-use crate::attempts;
 use crate::dead::group_name;
 use crate::given;
 use crate::retention::retention;
 use crate::step::steps;
 use crate::workflows;
+use crate::{attempts, events, origin};
 
 /// A length of time.
 pub(crate) fn duration(duration: Duration) -> prost_types::Duration {
@@ -136,6 +136,7 @@ pub(crate) fn job(row: &JobRow) -> v1::Job {
         attempts_left_out: row.past.left_out,
         steps: steps(&row.steps),
         on_cancel_job: on_cancel(&row.spec).map(|next| given::spec(next, true)),
+        event: events::received(&row.spec, true).map(Box::new),
         ..job_without_data(row)
     }
 }
@@ -203,8 +204,8 @@ pub(crate) fn job_without_data(row: &JobRow) -> v1::Job {
         cancel_asked: row.cancel_asked,
         cancel_until: time.of(row.cancel_until),
         cancel_outcome: attempts::cancel_outcome(row),
-        on_cancel: extra(spec, |extras| Some(extras.on_cancel.as_ref()?.id)),
-        cancelled_parent: extra(spec, |extras| extras.parent),
+        on_cancel: id(on_cancel(spec).map(|next| next.id)),
+        cancelled_parent: id(spec.parent().filter(|_| spec.origin == Origin::Cancel)),
         steps: Vec::new(),
         tags: spec.tags().map(str::to_owned).collect(),
         heartbeat_timeout: some_millis(spec.heartbeat_timeout()),
@@ -215,8 +216,13 @@ pub(crate) fn job_without_data(row: &JobRow) -> v1::Job {
         suspected_stuck: false,
         lease_until: None,
         on_cancel_job: on_cancel(spec).map(|next| given::spec(next, false)),
-        workflow: extra(spec, |extras| Some(extras.member.as_ref()?.workflow)),
+        workflow: id(spec.member().map(|member| member.workflow)),
         workflow_job: spec.member().map(|member| member.name.to_string()).unwrap_or_default(),
+        batch: id(spec.batch().map(|place| place.batch)),
+        wait_for: spec.wait().map(events::wait).map(Box::new),
+        event: events::received(spec, false).map(Box::new),
+        origin: origin::shown(spec.origin),
+        parent: id(spec.parent()),
     }
 }
 
@@ -225,9 +231,8 @@ fn on_cancel(spec: &JobSpec) -> Option<&JobSpec> {
     spec.extras.as_ref()?.on_cancel.as_deref()
 }
 
-/// A job that belongs to this one, as text.
-fn extra(spec: &JobSpec, of: impl Fn(&JobExtras) -> Option<JobId>) -> String {
-    let id = spec.extras.as_deref().and_then(of);
+/// An id as text; empty for none.
+pub(crate) fn id(id: Option<JobId>) -> String {
     id.map(|id| id.to_string()).unwrap_or_default()
 }
 
@@ -520,6 +525,8 @@ pub(crate) fn leased(assignment: &muster_core::Assignment, now: Timestamp) -> v1
         steps: steps(&assignment.steps),
         heartbeat_timeout: some_millis(spec.heartbeat_timeout()),
         parents: assignment.parents.iter().map(workflows::parent).collect(),
+        batch: id(spec.batch().map(|place| place.batch)),
+        event: events::received(spec, true).map(Box::new),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Accepting jobs.
 
 use muster_backup::Payloads;
-use muster_core::{Command, Enqueued, JobId, Refusal, Reply, TenantId};
+use muster_core::{Command, Enqueued, JobId, JobSpec, Refusal, Reply, TenantId};
 use muster_proto::v1;
 use tokio::time::Instant;
 
@@ -10,14 +10,11 @@ use crate::convert;
 use crate::errors::{Error, Violation};
 use crate::history::{self, Wanted};
 use crate::identity::Access;
-use crate::limits::{JOBS_BYTES_MAX, JOBS_MAX};
+use crate::limits::{JOBS_BYTES_MAX, JOBS_MAX, SEARCHES_MAX};
 use crate::owners::check_one_owner;
 use crate::quota::count_refused;
 use crate::reason::Reason;
 use crate::validate::{self, Context};
-
-/// How often the history is searched again for a call before its client is told to repeat it.
-const SEARCHES_MAX: u32 = 3;
 
 /// What became of one job of a call.
 pub(crate) type Outcome = Result<Enqueued, Error>;
@@ -64,6 +61,18 @@ impl Api {
         jobs: Vec<v1::JobSpec>,
         all_or_nothing: bool,
     ) -> Result<Vec<Outcome>, Error> {
+        self.accept_as(caller, deadline, jobs, all_or_nothing, |_| {}).await
+    }
+
+    /// The same, with something more that is said of each job.
+    pub(crate) async fn accept_as(
+        &self,
+        caller: &Access,
+        deadline: Instant,
+        jobs: Vec<v1::JobSpec>,
+        all_or_nothing: bool,
+        amend: impl Fn(&mut JobSpec),
+    ) -> Result<Vec<Outcome>, Error> {
         if all_or_nothing {
             check_one_owner(&jobs, &caller.tenant)?;
         }
@@ -79,6 +88,7 @@ impl Api {
             let checked = owners.of(&job).and_then(|owner| {
                 context.serve(&owner.name, owner.payload_bytes_max);
                 let mut spec = validate::job_spec(job, &mut context)?;
+                amend(&mut spec);
                 if spec.payload.data.len() > owner.payload_bytes_max as usize {
                     Payloads::plan(&mut spec, self.raft().status().cluster, owner.id, context.now);
                 }

@@ -91,6 +91,10 @@ impl Api {
                 holder_state: wait.state.map_or(v1::JobState::Unspecified.into(), convert::state),
                 until: self.time_of_day().of(wait.until),
             }),
+            WaitReason::Event { wait, until } => Why::Event(v1::EventMissing {
+                wait: Some(crate::events::wait(wait)),
+                until: self.time_of_day().of(*until),
+            }),
             WaitReason::Parents { count, first } => Why::Parents(v1::ParentsWait {
                 count: *count,
                 first: first

@@ -48,6 +48,14 @@ impl Error {
             Self::Refused(
                 Refusal::UnknownWorkflow(id) | Refusal::WorkflowConflict(id) | Refusal::WorkflowGoesOn(id),
             ) => vec![("workflow", id.to_string())],
+            Self::Refused(
+                Refusal::UnknownBatch(id)
+                | Refusal::BatchConflict(id)
+                | Refusal::BatchSealed(id)
+                | Refusal::BatchCancelled(id),
+            ) => vec![("batch", id.to_string())],
+            Self::Refused(Refusal::EventConflict(id)) => vec![("event", id.to_string())],
+            Self::Refused(Refusal::UnknownEventRule(name)) => vec![("rule", name.to_string())],
             Self::Refused(Refusal::OtherItemRefused { item }) => vec![("item", item.to_string())],
             Self::Refused(Refusal::LevelFalls { current, asked }) => {
                 vec![("level", asked.to_string()), ("level_in_force", current.to_string())]

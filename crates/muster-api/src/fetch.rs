@@ -12,7 +12,7 @@ use crate::api::{Api, Caller};
 use crate::errors::Error;
 use crate::identity::Access;
 use crate::limits::{FETCH_WAIT_DEFAULT, FETCH_WAIT_MAX};
-use crate::{convert, deadline, validate};
+use crate::{children, convert, deadline, validate};
 
 impl Api {
     pub(crate) async fn fetch_jobs(
@@ -66,9 +66,16 @@ impl Api {
     pub(crate) async fn report_attempt(
         &self,
         caller: Caller,
-        request: v1::ReportAttemptRequest,
+        mut request: v1::ReportAttemptRequest,
     ) -> Result<v1::ReportAttemptResponse, Error> {
-        let report = validate::ended_attempt(request.report)?;
+        let children = request.report.as_mut().and_then(children::take);
+        let mut report = validate::ended_attempt(request.report)?;
+        if let Some(children) = children {
+            let added = self
+                .add_children(&caller.access, &mut report, children, caller.deadline)
+                .await;
+            added.map_err(|error| error.within("report"))?;
+        }
         let (job, lease) = (report.job, report.lease);
         let mut reports = vec![report];
         // A job of somebody else is as if it did not run.

@@ -10,7 +10,7 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 /// Services whose health is told; the empty name stands for the whole node.
-pub(crate) const SERVICES: [&str; 16] = [
+pub(crate) const SERVICES: [&str; 18] = [
     "",
     "muster.v1.JobService",
     "muster.v1.WorkerService",
@@ -26,6 +26,8 @@ pub(crate) const SERVICES: [&str; 16] = [
     "muster.v1.ScheduleService",
     "muster.v1.AuditService",
     "muster.v1.WorkflowService",
+    "muster.v1.BatchService",
+    "muster.v1.EventService",
     "muster.v1.StatsService",
 ];
 

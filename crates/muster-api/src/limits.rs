@@ -92,3 +92,12 @@ pub const WAIT_MAX: Duration = Duration::from_mins(10);
 pub(crate) const TOKEN_TTL_MIN: Millis = 60_000;
 pub(crate) const TOKEN_TTL_MAX: Millis = 24 * 3_600_000;
 pub(crate) const TOKEN_TTL_DEFAULT: Millis = 15 * 60_000;
+
+/// Bytes of what people call a workflow or batch.
+pub(crate) const TITLE_BYTES_MAX: usize = 128;
+/// Bytes of an event's id.
+pub(crate) const EVENT_ID_BYTES_MAX: usize = 128;
+/// Bytes of its key.
+pub(crate) const EVENT_KEY_BYTES_MAX: usize = 256;
+/// How often the history is searched again for a call before its client is told to repeat it.
+pub(crate) const SEARCHES_MAX: u32 = 3;

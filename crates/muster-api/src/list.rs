@@ -15,7 +15,7 @@ use crate::dead::group_id;
 use crate::errors::{Error, Violation};
 use crate::limits::{METADATA_BYTES_MAX, PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX};
 use crate::reason::Reason;
-use crate::{convert, validate};
+use crate::{convert, origin, validate};
 use looks::Looks;
 use token::{Mark, Place};
 
@@ -43,6 +43,7 @@ impl Api {
             group: group_id("group", &request.group)?,
             unrevived: request.not_redriven,
             stuck_at: u64::from(request.suspected_stuck),
+            ..origin::filter(&request.batch, &request.parent, request.origin)?
         };
         if request.suspected_stuck {
             if !(filter.states.is_empty() || filter.states.contains(&JobState::Running)) {

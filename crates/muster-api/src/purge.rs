@@ -10,7 +10,7 @@ use crate::errors::{Error, Violation};
 use crate::list::token::{self, BEGIN, Place};
 use crate::list::{HISTORY_BUDGET, optional_name, optional_text};
 use crate::reason::Reason;
-use crate::validate;
+use crate::{origin, validate};
 
 impl Api {
     pub(crate) async fn purge_history(
@@ -79,7 +79,7 @@ impl Api {
             correlation: optional_text("jobs.correlation_id", &jobs.correlation_id)?,
             group: group_id("jobs.group", &jobs.group)?,
             unrevived: jobs.not_redriven,
-            stuck_at: 0,
+            ..origin::filter(&jobs.batch, &jobs.parent, jobs.origin).map_err(|violation| violation.within("jobs"))?
         })
     }
 }

@@ -113,6 +113,18 @@ reasons! {
     WorkflowConflict "WORKFLOW_CONFLICT" AlreadyExists;
     /// The workflow has not ended.
     WorkflowGoesOn "WORKFLOW_GOES_ON" FailedPrecondition;
+    /// No such batch in this tenant.
+    BatchNotFound "BATCH_NOT_FOUND" NotFound;
+    /// The id belongs to another batch.
+    BatchConflict "BATCH_CONFLICT" AlreadyExists;
+    /// The batch takes nothing from outside any more.
+    BatchSealed "BATCH_SEALED" FailedPrecondition;
+    /// The batch takes nothing any more.
+    BatchCancelled "BATCH_CANCELLED" FailedPrecondition;
+    /// The id belongs to another event.
+    EventConflict "EVENT_CONFLICT" AlreadyExists;
+    /// No such event rule in this tenant.
+    EventRuleNotFound "EVENT_RULE_NOT_FOUND" NotFound;
     /// The job is not dead.
     JobNotDead "JOB_NOT_DEAD" FailedPrecondition;
     /// The job runs or has ended, so it does not wait for its time.

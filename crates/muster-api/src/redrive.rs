@@ -6,10 +6,8 @@ use muster_proto::v1;
 use crate::api::{Api, Caller, unexpected};
 use crate::enqueue::count_accepted;
 use crate::errors::Error;
+use crate::limits::SEARCHES_MAX;
 use crate::{convert, validate};
-
-/// How often the history is searched again before the client is told to repeat the call.
-const SEARCHES_MAX: u32 = 3;
 
 impl Api {
     pub(crate) async fn redrive_job(

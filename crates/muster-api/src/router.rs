@@ -11,8 +11,10 @@ use muster_net::{CANCELLED_MAX, NEVER, Port, ServerTls};
 use muster_node::Node;
 use muster_proto::v1::audit_service_server::AuditServiceServer;
 use muster_proto::v1::backup_service_server::BackupServiceServer;
+use muster_proto::v1::batch_service_server::BatchServiceServer;
 use muster_proto::v1::cluster_service_server::ClusterServiceServer;
 use muster_proto::v1::dead_job_service_server::DeadJobServiceServer;
+use muster_proto::v1::event_service_server::EventServiceServer;
 use muster_proto::v1::history_service_server::HistoryServiceServer;
 use muster_proto::v1::job_service_server::JobServiceServer;
 use muster_proto::v1::key_service_server::KeyServiceServer;
@@ -182,6 +184,8 @@ impl Services {
             .add_service(Reasoned(limit!(LimitServiceServer)))
             .add_service(Reasoned(limit!(AuditServiceServer)))
             .add_service(Reasoned(limit!(WorkflowServiceServer)))
+            .add_service(Reasoned(limit!(BatchServiceServer)))
+            .add_service(Reasoned(limit!(EventServiceServer)))
             .add_service(Reasoned(limit!(StatsServiceServer)));
         Ok(Self {
             routes: routes.into_axum_router().layer(json.clone()),

@@ -15,9 +15,10 @@ mod worker;
 
 pub(crate) use defaults::{defaults, option_names};
 pub(crate) use field::{
-    count, instant, job_id, name, node, number, optional_address, required, shown, span, text, within_bytes,
+    absent, count, instant, job_id, labels, name, node, number, optional_address, optional_id, required, shown, span,
+    text, within_bytes,
 };
-pub(crate) use job::{Context, job_spec, ordering_key, priority, states};
+pub(crate) use job::{Context, job_spec, ordering_key, priority, states, template};
 pub(crate) use limit::{level, limit, limit_key, limiter_name, rate_limit, selector};
 pub(crate) use tenant::{create_tenant, update_tenant};
 pub(crate) use worker::{ended_attempt, fetch, frame, hello, note};

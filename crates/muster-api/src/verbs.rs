@@ -3,8 +3,10 @@
 use muster_proto::v1;
 use muster_proto::v1::audit_service_server::AuditService;
 use muster_proto::v1::backup_service_server::BackupService;
+use muster_proto::v1::batch_service_server::BatchService;
 use muster_proto::v1::cluster_service_server::ClusterService;
 use muster_proto::v1::dead_job_service_server::DeadJobService;
+use muster_proto::v1::event_service_server::EventService;
 use muster_proto::v1::history_service_server::HistoryService;
 use muster_proto::v1::job_service_server::JobService;
 use muster_proto::v1::key_service_server::KeyService;
@@ -196,6 +198,21 @@ verbs! {
         call list_workflows(ListWorkflowsRequest) -> ListWorkflowsResponse;
         call cancel_workflow(CancelWorkflowRequest) -> CancelWorkflowResponse;
         call_with_jobs retry_workflow(RetryWorkflowRequest) -> RetryWorkflowResponse;
+    }
+    BatchService {
+        call_with_jobs open_batch(OpenBatchRequest) -> OpenBatchResponse;
+        call seal_batch(SealBatchRequest) -> SealBatchResponse;
+        call_with_jobs extend_batch(ExtendBatchRequest) -> ExtendBatchResponse;
+        call get_batch(GetBatchRequest) -> GetBatchResponse;
+        call list_batches(ListBatchesRequest) -> ListBatchesResponse;
+        call cancel_batch(CancelBatchRequest) -> CancelBatchResponse;
+        call retry_batch(RetryBatchRequest) -> RetryBatchResponse;
+    }
+    EventService {
+        call_with_jobs publish_event(PublishEventRequest) -> PublishEventResponse;
+        call set_event_rule(SetEventRuleRequest) -> SetEventRuleResponse;
+        call delete_event_rule(DeleteEventRuleRequest) -> DeleteEventRuleResponse;
+        call list_event_rules(ListEventRulesRequest) -> ListEventRulesResponse;
     }
     StatsService {
         call get_stats(GetStatsRequest) -> GetStatsResponse;

@@ -13,13 +13,13 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::api::{Answers, Api, Caller};
+use crate::api::{Answers, Api, Caller, WeakApi};
 use crate::errors::{Error, Violation};
 use crate::identity::Access;
 use crate::limits::MESSAGE_BYTES_MAX;
 use crate::reason::Reason;
 use crate::reasoned::reasoned;
-use crate::{convert, validate};
+use crate::{children, convert, validate};
 
 /// Answers to reports about the jobs of others that wait for their way out.
 const STRAYS_MAX: usize = 1_000;
@@ -88,7 +88,14 @@ impl Api {
         let failure = Arc::new(OnceLock::new());
         let (stray, strays) = mpsc::channel(STRAYS_MAX);
         // One task a worker: it ends with the client's frames or with the session, whichever is first.
-        tokio::spawn(read(frames, sender, Arc::clone(&failure), access, stray));
+        tokio::spawn(read(
+            self.downgrade(),
+            frames,
+            sender,
+            Arc::clone(&failure),
+            access,
+            stray,
+        ));
         let first = v1::WorkResponse {
             frame: Some(v1::work_response::Frame::Welcome(welcome)),
         };
@@ -130,6 +137,7 @@ type Failure = Arc<OnceLock<Status>>;
 /// Carries the worker's frames to its session until either ends. Dropping the sender without a bye tells the session
 /// that the worker vanished.
 async fn read(
+    api: WeakApi,
     mut frames: Streaming<v1::WorkRequest>,
     sender: SessionSender,
     failure: Failure,
@@ -141,7 +149,7 @@ async fn read(
             frame = frames.message() => frame,
             _ = sender.ended() => return,
         };
-        let mut input = match frame {
+        let (mut input, children) = match frame {
             Ok(Some(frame)) => match input(frame) {
                 Ok(input) => input,
                 Err(error) => {
@@ -157,6 +165,10 @@ async fn read(
                 return;
             }
         };
+        if !children.is_empty() {
+            let Some(api) = api.upgrade() else { return };
+            api.add_all_children(&access, &mut input.reports, children).await;
+        }
         for report in access.take_foreign(&mut input.reports) {
             // A caller that guesses so much need not hear all of it.
             let _full = stray.try_send(convert::ack(report.job, report.lease.fence(), ReportReply::LeaseLost));
@@ -181,9 +193,12 @@ fn lost(ack: v1::ReportAck) -> v1::WorkResponse {
     }
 }
 
-fn input(frame: v1::WorkRequest) -> Result<SessionInput, Error> {
+fn input(frame: v1::WorkRequest) -> Result<(SessionInput, children::OfFrame), Error> {
     match frame.frame {
-        Some(v1::work_request::Frame::Work(work)) => Ok(validate::frame(work)),
+        Some(v1::work_request::Frame::Work(mut work)) => {
+            let children = children::take_all(&mut work);
+            Ok((validate::frame(work), children))
+        }
         Some(v1::work_request::Frame::Hello(_)) => Err(Violation::new(
             Reason::FrameInvalid,
             "frame",
@@ -192,7 +207,7 @@ fn input(frame: v1::WorkRequest) -> Result<SessionInput, Error> {
         )
         .into()),
         // A kind of frame that a newer client knows: a sign of life at least.
-        None => Ok(SessionInput::default()),
+        None => Ok(Default::default()),
     }
 }
 

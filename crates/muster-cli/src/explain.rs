@@ -10,7 +10,7 @@ use muster_client::{
 use serde_json::{Value, json};
 
 use crate::json::{Json, rfc3339};
-use crate::{human, limits, table, unique};
+use crate::{events, human, limits, table, unique};
 
 /// All that is known, a line per fact.
 pub(crate) fn page(explained: &JobExplanation, now: SystemTime) -> String {
@@ -136,6 +136,7 @@ fn line(reason: &WaitReason, explained: &JobExplanation, now: SystemTime) -> Str
         }
         WaitReason::Limit(wait) => limit(wait, now),
         WaitReason::UniqueKey(wait) => unique::wait(wait, now),
+        WaitReason::Event { wait, until } => events::missing(wait, *until, now),
         WaitReason::Parents { count, first } => {
             let named = first.iter().take(3).map(|(job, state)| format!("{job} ({state})"));
             let named = named.collect::<Vec<_>>().join(", ");
@@ -421,6 +422,9 @@ fn reason_json(reason: &WaitReason) -> Value {
         }),
         WaitReason::NoSlot => json!({ "reason": "no_slot" }),
         WaitReason::UniqueKey(wait) => unique::wait_json(wait),
+        WaitReason::Event { wait, until } => {
+            json!({ "reason": "event", "wait_for": events::wait_json(wait), "until": until.and_then(rfc3339) })
+        }
         WaitReason::Parents { count, first } => {
             let first = first
                 .iter()

@@ -12,8 +12,8 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use crate::story;
 use crate::unique;
+use crate::{events, story};
 
 /// A result. Payloads stand in it as they were sent: if they were read and written again, numbers would lose digits, keys their order, and
 /// one of two equal keys would be gone.
@@ -106,7 +106,10 @@ pub(crate) fn job(job: &JobInfo, with_payload: bool) -> Json {
         "suspected_stuck": job.suspected_stuck,
         "lease_until": instant(job.lease_until),
     });
-    let value = Json::from(joined(told, options(job))).with("result", secret(&job.result, job.result_key()));
+    let source = json!({ "origin": job.origin, "parent": job.parent, "batch": job.batch });
+    let value = Json::from(joined(joined(told, source), options(job)))
+        .with("event", events::received_json(job.event.as_deref()))
+        .with("result", secret(&job.result, job.result_key()));
     if !with_payload {
         return value;
     }
@@ -146,6 +149,7 @@ fn next_job(next: &NextJob) -> Json {
 /// How a job is to run, as its caller said.
 fn options(job: &JobInfo) -> Value {
     json!({
+        "wait_for": job.wait_for.as_deref().map(events::wait_json),
         "limit_keys": job.limit_keys,
         "cost": job.cost,
         "ordering_key": job.ordering_key,
@@ -383,7 +387,7 @@ pub(crate) fn millis(length: Duration) -> u64 {
 }
 
 /// Bytes, or with which key they are encrypted.
-fn secret(data: &[u8], key: Option<&str>) -> Json {
+pub(crate) fn secret(data: &[u8], key: Option<&str>) -> Json {
     key.map_or_else(|| bytes(data), |key| json!({ "encrypted_with": key }).into())
 }
 

@@ -8,9 +8,11 @@
 
 mod args;
 mod backoff;
+mod batches;
 mod command;
 mod context;
 mod defaults;
+mod events;
 pub mod exit;
 mod explain;
 mod failure;

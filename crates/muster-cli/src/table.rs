@@ -6,10 +6,10 @@ use std::time::{Duration, SystemTime};
 
 use muster_client::{
     ClusterStatus, JobDefaults, JobInfo, JobState, JobsMemory, JoinTokenInfo, MemberLevel, MembershipChange, NextJob,
-    OrderingPolicy, QueueInfo, Stale, UpgradeInfo, WorkerInfo,
+    OrderingPolicy, Origin, QueueInfo, Stale, UpgradeInfo, WorkerInfo,
 };
 
-use crate::{backoff, defaults, human, json, story, unique};
+use crate::{backoff, defaults, events, human, json, story, unique};
 
 /// Longest error text in a list.
 const ERROR_CHARS: usize = 60;
@@ -149,6 +149,14 @@ pub(crate) fn job_page(job: &JobInfo, now: SystemTime) -> String {
         ("heartbeat", job.heartbeat_timeout.map(human::duration)),
         ("workflow", job.workflow.clone()),
         ("its name there", job.workflow_job.clone()),
+        (
+            "made by",
+            (job.origin != Origin::Api).then(|| job.origin.as_str().to_owned()),
+        ),
+        ("parent", job.parent.clone().filter(|_| job.cancelled_parent.is_none())),
+        ("batch", job.batch.clone()),
+        ("needs", job.wait_for.as_deref().map(events::named)),
+        ("got event", job.event.as_ref().map(|event| format!("{:?}", event.id))),
         ("redriven from", job.redriven_from.clone()),
         ("redriven as", job.redriven_as.clone()),
         ("group", job.group.clone()),
@@ -707,6 +715,11 @@ pub(crate) mod tests {
             cancelled_parent: None,
             workflow: None,
             workflow_job: None,
+            origin: Origin::Api,
+            parent: None,
+            batch: None,
+            wait_for: None,
+            event: None,
             steps: Vec::new(),
             backoff: Some(Backoff::Linear {
                 base: Duration::from_secs(2),

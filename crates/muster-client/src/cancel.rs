@@ -131,8 +131,8 @@ impl Client {
         Ok(all)
     }
 
-    /// The same for all live jobs that the filter matches, in as many calls as it takes. It may only have queue, kind, states, tag and
-    /// correlation id. `done` has what was done also if this fails midway.
+    /// The same for all live jobs that the filter matches, in as many calls as it takes. It may only have queue, kind, states, tag,
+    /// correlation id, batch, parent and origin. `done` has what was done also if this fails midway.
     pub async fn cancel_where(&self, filter: &JobSearch, grace: Option<Duration>, done: &mut Cancelled) -> Result<()> {
         self.cancel_pages(filter, grace, false, done).await
     }

@@ -1,5 +1,7 @@
 //! Encrypts payloads, results and error texts on their way to the cluster, and decrypts what comes back.
 
+use std::collections::HashMap;
+
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
@@ -37,6 +39,11 @@ pub(crate) enum Encrypted {
     NoKey { key: String },
     #[error("this was encrypted with key {key}, and altered since or taken from a job of another tenant or kind")]
     Altered { key: String },
+}
+
+/// What stands for the kind when the payload of an event is encrypted: nobody knows yet which jobs get it. No kind has such a name.
+pub(crate) fn event_kind(name: &str) -> String {
+    format!("event:{name}")
 }
 
 /// With a keyring it encrypts; without one it lets all pass.
@@ -110,6 +117,35 @@ impl Codec {
         Ok((plain.slice(1 + length..), own))
     }
 
+    /// The same of a job, which may have it from the event that its metadata names.
+    pub(crate) fn open_job_payload(
+        &self,
+        tenant: &str,
+        kind: &str,
+        metadata: &HashMap<String, String>,
+        data: Bytes,
+        content_type: String,
+    ) -> Result<(Bytes, String), Encrypted> {
+        let event = sealed::payload_key(&content_type).and_then(|_| metadata.get("muster-event"));
+        let opened = event.and_then(|name| {
+            self.open_payload(tenant, &event_kind(name), data.clone(), content_type.clone())
+                .ok()
+        });
+        // A redrive may have given it another one.
+        opened.map_or_else(|| self.open_payload(tenant, kind, data, content_type), Ok)
+    }
+
+    /// Decrypts the event that a job waited for, if there is a key for it.
+    pub(crate) fn open_event(&self, tenant: &str, mut event: v1::ReceivedEvent) -> v1::ReceivedEvent {
+        let kind = event_kind(&event.name);
+        if let Some(payload) = &mut event.payload
+            && let Ok(plain) = self.open_payload(tenant, &kind, payload.data.clone(), payload.content_type.clone())
+        {
+            (payload.data, payload.content_type) = plain;
+        }
+        event
+    }
+
     /// Encrypts a handler's result. `job`: its id.
     pub(crate) fn seal_result(&self, tenant: &str, kind: &str, job: &str, result: Bytes) -> Bytes {
         let Some(keyring) = self.0.as_ref().filter(|_| !result.is_empty()) else {
@@ -142,7 +178,13 @@ impl Codec {
         }
         let (tenant, kind) = (&*job.tenant, &*job.kind);
         if let Some(payload) = &mut job.payload
-            && let Ok(plain) = self.open_payload(tenant, kind, payload.data.clone(), payload.content_type.clone())
+            && let Ok(plain) = self.open_job_payload(
+                tenant,
+                kind,
+                &job.metadata,
+                payload.data.clone(),
+                payload.content_type.clone(),
+            )
         {
             (payload.data, payload.content_type) = plain;
         }
@@ -152,6 +194,7 @@ impl Codec {
         {
             (payload.data, payload.content_type) = plain;
         }
+        job.event = job.event.take().map(|event| Box::new(self.open_event(tenant, *event)));
         let owner = |what| Owner { what, tenant, kind };
         if let Ok(plain) = self.open_result(tenant, kind, job.result.clone()) {
             job.result = plain;

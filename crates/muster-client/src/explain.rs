@@ -8,6 +8,7 @@ use muster_proto::v1::wait_reason::Reason as Why;
 
 use crate::client::Client;
 use crate::error::Result;
+use crate::events::WaitFor;
 use crate::id::JobId;
 use crate::limits::{Limit, LimitLevel};
 use crate::stale::{Answer, Consistency};
@@ -67,6 +68,13 @@ pub enum WaitReason {
     NoSlot,
     /// Another job holds its unique key.
     UniqueKey(UniqueKeyWait),
+    /// Its event has not come.
+    Event {
+        /// Which.
+        wait: WaitFor,
+        /// When it stops waiting; `None`: never, or its parents have not ended.
+        until: Option<SystemTime>,
+    },
     /// Jobs of its workflow have not ended.
     Parents {
         /// How many.
@@ -267,6 +275,10 @@ impl WaitReason {
                 key: wait.key,
                 holder: wait.holder,
             }),
+            Some(Why::Event(missing)) => Self::Event {
+                wait: missing.wait.unwrap_or_default().into(),
+                until: time(missing.until),
+            },
             Some(Why::Parents(wait)) => Self::Parents {
                 count: wait.count,
                 first: wait

@@ -10,8 +10,10 @@ use serde::Serialize;
 use crate::call::RequestId;
 use crate::client::Client;
 use crate::error::{Error, Result};
+use crate::id::{JobId, id_text};
 use crate::job::text;
 use crate::jobs::ListJobs;
+use crate::origin::Origin;
 use crate::span;
 use crate::stale::Consistency;
 use crate::states::JobState;
@@ -117,6 +119,12 @@ pub struct JobSearch {
     pub not_redriven: bool,
     /// Running ones alone that run for far longer than others of their kind.
     pub suspected_stuck: bool,
+    /// Of this batch, or of one within it.
+    pub batch: Option<JobId>,
+    /// Made by this job.
+    pub parent: Option<JobId>,
+    /// Made so.
+    pub origin: Option<Origin>,
     /// Jobs per page, 1–1,000; 0 means 100.
     pub page_size: u32,
     /// [`JobPage::next`] of the page before.
@@ -149,6 +157,9 @@ impl JobSearch {
             ended_before: self.ended_before.map(Into::into),
             tag: text("tag", self.tag.clone())?,
             correlation_id: text("correlation_id", self.correlation_id.clone())?,
+            batch: id_text(self.batch),
+            parent: id_text(self.parent),
+            origin: self.origin.map_or(0, Origin::to_proto),
             group: text("group", self.group.clone())?,
             not_redriven: self.not_redriven,
             suspected_stuck: self.suspected_stuck,
@@ -168,6 +179,9 @@ impl JobSearch {
             states: self.states.iter().map(|state| state.to_proto()).collect(),
             tag: text("tag", self.tag.clone())?,
             correlation_id: text("correlation_id", self.correlation_id.clone())?,
+            batch: id_text(self.batch),
+            parent: id_text(self.parent),
+            origin: self.origin.map_or(0, Origin::to_proto),
         })
     }
 
@@ -181,6 +195,9 @@ impl JobSearch {
             ended_before: self.ended_before.map(Into::into),
             tag: text("tag", self.tag.clone())?,
             correlation_id: text("correlation_id", self.correlation_id.clone())?,
+            batch: id_text(self.batch),
+            parent: id_text(self.parent),
+            origin: self.origin.map_or(0, Origin::to_proto),
             group: text("group", self.group.clone())?,
             not_redriven: self.not_redriven,
         })

@@ -28,6 +28,17 @@ impl JobId {
         Self(uuid::Builder::from_unix_timestamp_millis(millis, &random).into_uuid())
     }
 
+    /// The id so many behind this one. A program that numbers its jobs from one id gives them the same ids when it runs again.
+    #[must_use]
+    pub fn plus(self, steps: u64) -> Self {
+        const RANDOM: u64 = (1 << 62) - 1;
+        let (high, low) = self.0.as_u64_pair();
+        Self(Uuid::from_u64_pair(
+            high,
+            (low & !RANDOM) | (low.wrapping_add(steps) & RANDOM),
+        ))
+    }
+
     /// The UUID.
     pub fn as_uuid(self) -> Uuid {
         self.0
@@ -61,6 +72,11 @@ impl FromStr for JobId {
             message: format!("{text:?} is not a UUID: {e}"),
         })
     }
+}
+
+/// An id as the proto has it: empty for none.
+pub(crate) fn id_text(id: Option<JobId>) -> String {
+    id.map(|id| id.to_string()).unwrap_or_default()
 }
 
 #[cfg(test)]

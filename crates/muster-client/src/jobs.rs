@@ -115,15 +115,7 @@ impl<J: Job> JobHandle<J> {
     /// Waits at most `timeout` for the handler's output. [`Error::JobEnded`] when the job ended otherwise,
     /// [`Error::StillLive`] when the time passed first.
     pub async fn wait(&self, timeout: Duration) -> Result<J::Output> {
-        let job = self.client.wait(self.enqueued.id, timeout).await?;
-        if job.state == JobState::Succeeded {
-            return decode_output::<J>(&job.result);
-        }
-        Err(Error::JobEnded {
-            id: job.id,
-            state: job.state,
-            failure: job.failure,
-        })
+        self.client.wait_output::<J>(self.enqueued.id, timeout).await
     }
 
     /// See [`Client::cancel`].
@@ -167,6 +159,19 @@ impl Client {
         let owner = self.owner(&spec)?;
         let enqueued = self.producer().enqueue(self.entry(id, spec)?, deadline).await?;
         Ok(JobHandle::new(owner, enqueued))
+    }
+
+    /// As [`JobHandle::wait`], for a job that came by something else: a workflow, a rule, a batch.
+    pub async fn wait_output<J: Job>(&self, id: JobId, timeout: Duration) -> Result<J::Output> {
+        let job = self.wait(id, timeout).await?;
+        if job.state == JobState::Succeeded {
+            return decode_output::<J>(&job.result);
+        }
+        Err(Error::JobEnded {
+            id: job.id,
+            state: job.state,
+            failure: job.failure,
+        })
     }
 
     /// A job on its way to the cluster, encrypted if the client has a keyring.

@@ -50,6 +50,7 @@ mod admin;
 mod attempts;
 mod audit;
 mod backup;
+mod batches;
 mod call;
 mod caller;
 mod cancel;
@@ -61,6 +62,8 @@ mod connector;
 mod dead;
 mod defaults;
 mod error;
+mod event_rules;
+mod events;
 mod explain;
 mod history;
 mod id;
@@ -72,7 +75,9 @@ mod keys;
 mod kinds;
 mod limits;
 mod members;
+mod new_job;
 mod operate;
+mod origin;
 mod outage;
 mod priority;
 mod private;
@@ -99,6 +104,7 @@ pub use admin::{NewTenant, Quota, TenantChange};
 pub use attempts::{AttemptEnd, AttemptInfo, LogLine};
 pub use audit::{AuditChecked, AuditInfo, AuditPage, AuditRecord, AuditSearch};
 pub use backup::{ArchiveInfo, BackupInfo, BackupProgress, BackupStatus};
+pub use batches::{Batch, BatchCallback, BatchInfo, BatchState};
 pub use cancel::{CancelGrace, CancelOutcome, Cancelled};
 pub use client::{Client, ClientBuilder, DEFAULT_ATTEMPT_TIMEOUT, DEFAULT_DEADLINE};
 pub use cluster::{
@@ -107,6 +113,8 @@ pub use cluster::{
 pub use dead::{DeadGroup, DeadGroups, NewRedrive, RedriveInfo};
 pub use defaults::{JobDefaults, JobOption};
 pub use error::{Error, Reason, Result};
+pub use event_rules::{EventRule, EventRuleInfo};
+pub use events::{Event, Published, ReceivedEvent, WaitFor};
 pub use explain::{
     AttemptHolder, Backlog, JobExplanation, LanePosition, LimitCause, LimitWait, OrderingWait, TenantShare,
     UniqueKeyWait, WaitReason, WorkerMatch,
@@ -120,7 +128,9 @@ pub use keyring::Keyring;
 pub use keys::{Grant, KeyInfo, Role};
 pub use kinds::{KindInfo, UnroutableJobs};
 pub use limits::{HeldOrder, Limit, LimitInfo, LimitLevel, LimitSelector, LimiterInfo, LimiterState, RateLimit};
+pub use new_job::NewJob;
 pub use operate::{ChangedJobs, JobEvent, RefusedJob};
+pub use origin::Origin;
 pub use priority::{PriorityChange, PriorityOrder};
 pub use schedule_views::{PreviewedInstant, ScheduleChange, ScheduleInfo, TickInfo};
 pub use schedules::{CatchUp, Overlap, Schedule};

@@ -80,7 +80,7 @@ impl Client {
     }
 
     /// The same for all scheduled and retrying jobs that the filter matches, in as many calls as it takes. It may only have queue, kind,
-    /// states, tag and correlation id. `done` has what was done also if this fails midway.
+    /// states, tag, correlation id, batch, parent and origin. `done` has what was done also if this fails midway.
     pub async fn run_now_where(&self, filter: &JobSearch, done: &mut ChangedJobs) -> Result<()> {
         self.run_pages(filter, false, done).await
     }
@@ -155,8 +155,8 @@ impl Client {
     }
 
     /// The jobs that a filter fits, each as it stands after a change. Nothing is missed from when this returns. Changes of a job that follow each
-    /// other faster than they are read are told as one: the latest. The filter may only have queue, kind, states, tag and correlation id.
-    /// The stream goes on until it is dropped, or fails.
+    /// other faster than they are read are told as one: the latest. The filter may only have queue, kind, states, tag, correlation id,
+    /// batch, parent and origin. The stream goes on until it is dropped, or fails.
     pub async fn watch_jobs(
         &self,
         filter: &JobSearch,

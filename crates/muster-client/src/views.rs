@@ -13,10 +13,12 @@ use crate::attempts::AttemptInfo;
 use crate::cancel::CancelOutcome;
 use crate::defaults::JobDefaults;
 use crate::error::Result;
+use crate::events::{ReceivedEvent, WaitFor};
 use crate::history::Retention;
 use crate::id::JobId;
 use crate::job::{Backoff, OrderingPolicy, TAGS};
 use crate::limits::RateLimit;
+use crate::origin::Origin;
 use crate::priority::PriorityOrder;
 use crate::sealed;
 use crate::states::{JobState, Priority};
@@ -166,6 +168,16 @@ pub struct JobInfo {
     pub workflow: Option<String>,
     /// Its name there.
     pub workflow_job: Option<String>,
+    /// What made it.
+    pub origin: Origin,
+    /// The job that made it, by its handler or by its cancel.
+    pub parent: Option<String>,
+    /// The innermost batch that it is of.
+    pub batch: Option<String>,
+    /// The event that it waits for, or did.
+    pub wait_for: Option<Box<WaitFor>>,
+    /// That event, once it has come.
+    pub event: Option<Box<ReceivedEvent>>,
     /// Names of the steps that its handler has done and is not to do again; none once it has succeeded.
     pub steps: Vec<String>,
     /// How far its last attempt is, or was.
@@ -351,6 +363,11 @@ impl From<v1::Job> for JobInfo {
             cancelled_parent: (!job.cancelled_parent.is_empty()).then_some(job.cancelled_parent),
             workflow: (!job.workflow.is_empty()).then_some(job.workflow),
             workflow_job: (!job.workflow_job.is_empty()).then_some(job.workflow_job),
+            origin: Origin::from_proto(job.origin),
+            parent: (!job.parent.is_empty()).then_some(job.parent),
+            batch: (!job.batch.is_empty()).then_some(job.batch),
+            wait_for: job.wait_for.map(|wait| Box::new((*wait).into())),
+            event: job.event.map(|event| Box::new((*event).into())),
             steps: job.steps.into_iter().map(|step| step.name).collect(),
             backoff: job.backoff.as_ref().and_then(Backoff::from_proto),
             attempt_timeout: job.attempt_timeout.and_then(|time| time.try_into().ok()),

@@ -17,7 +17,8 @@ const BASE: usize = 48;
 const ID: usize = 17;
 
 impl Command {
-    /// The jobs that it adds, all of one tenant. Other commands end what is there, or are few.
+    /// The jobs that it adds, all of one tenant. Other commands end what is there, or are few. A report is never
+    /// refused, since it frees room: the API asks whether there is some for its children.
     pub fn new_jobs(&self) -> &[JobSpec] {
         match self {
             Self::Enqueue(spec) | Self::Redrive { spec, .. } => std::slice::from_ref(&**spec),
@@ -25,6 +26,8 @@ impl Command {
             // What it describes will come.
             Self::Schedule(command) => command.template(),
             Self::Workflow(command) => command.jobs(),
+            Self::Batch(command) => command.jobs(),
+            Self::Event(command) => command.jobs(),
             Self::Once { command, .. } | Self::Audited { command, .. } => command.new_jobs(),
             Self::Bootstrap { .. }
             | Self::Cancel { .. }
@@ -64,10 +67,10 @@ impl Command {
     /// Estimated encoded size in bytes, before packing.
     pub fn encoded_bytes(&self) -> usize {
         BASE + match self {
-            Self::Enqueue(_) | Self::Redrive { .. } | Self::EnqueueMany { .. } => {
+            Self::Enqueue(_) | Self::Redrive { .. } | Self::EnqueueMany { .. } | Self::Batch(_) | Self::Event(_) => {
                 self.new_jobs().iter().map(spec_bytes).sum()
             }
-            Self::Report { results, .. } => results.iter().map(|report| outcome_bytes(&report.outcome)).sum(),
+            Self::Report { results, .. } => results.iter().map(|report| report.outcome.encoded_bytes()).sum(),
             Self::Vouch { sessions } => sessions.len() * ID,
             Self::SetPriority { jobs, .. } => jobs.len() * ID,
             Self::Notes { notes, .. } => notes.iter().map(Note::bytes).sum(),
@@ -122,14 +125,15 @@ impl Command {
     }
 }
 
-fn outcome_bytes(outcome: &AttemptOutcome) -> usize {
-    BASE + match outcome {
-        AttemptOutcome::Succeeded { result } => result.len(),
-        AttemptOutcome::Failed { error, .. } => error.class.len() + error.message.len(),
-        AttemptOutcome::Preempted
-        | AttemptOutcome::Snoozed { .. }
-        | AttemptOutcome::Cancelled
-        | AttemptOutcome::Throttled { .. } => 0,
+impl AttemptOutcome {
+    /// Estimated encoded size in bytes, before packing.
+    pub fn encoded_bytes(&self) -> usize {
+        BASE + match self {
+            Self::SucceededWith { result, children } => result.len() + children.iter().map(spec_bytes).sum::<usize>(),
+            Self::Succeeded { result } => result.len(),
+            Self::Failed { error, .. } => error.class.len() + error.message.len(),
+            Self::Preempted | Self::Snoozed { .. } | Self::Cancelled | Self::Throttled { .. } => 0,
+        }
     }
 }
 
@@ -146,7 +150,12 @@ fn spec_bytes(spec: &JobSpec) -> usize {
         let steps: usize = extras.steps.iter().map(Step::bytes).sum();
         let member = extras.member.as_ref();
         let member = member.map_or(0, |member| ID + 8 + member.name.len() + 4 * member.parents.len());
-        steps + member + extras.on_cancel.as_ref().map_or(0, |spec| spec_bytes(spec))
+        let batch = extras.batch.as_ref().map_or(0, |place| ID * (2 + place.within.len()));
+        let wait = extras
+            .wait
+            .as_ref()
+            .map_or(0, |wait| ID + wait.name.len() + wait.bytes());
+        steps + member + batch + wait + extras.on_cancel.as_ref().map_or(0, |spec| spec_bytes(spec))
     });
     150 + extras
         + spec.payload.data.len()

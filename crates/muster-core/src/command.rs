@@ -6,10 +6,12 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::audit::{AuditCommand, AuditedCall};
+use crate::batch::BatchCommand;
 use crate::cancel::CancelCommand;
 use crate::cluster::ClusterCommand;
 use crate::dead::{DeadCommand, RedriveId};
 use crate::defaults::SetDefaults;
+use crate::event::EventCommand;
 use crate::hash;
 use crate::history::{HistoryCommand, Keep, SetHistory};
 use crate::identity::IdentityCommand;
@@ -277,6 +279,10 @@ pub enum Command {
     Operate(Box<OperateCommand>),
     /// About workflows.
     Workflow(Box<WorkflowCommand>),
+    /// About batches of jobs.
+    Batch(Box<BatchCommand>),
+    /// About events of applications.
+    Event(Box<EventCommand>),
 }
 
 impl Command {
@@ -307,6 +313,8 @@ impl Command {
                 | Self::Schedule(_)
                 | Self::Audit(_)
                 | Self::Workflow(_)
+                | Self::Batch(_)
+                | Self::Event(_)
                 | Self::Tenancy(_)
                 | Self::SetDefaults(_)
                 | Self::Operate(_)
@@ -364,6 +372,14 @@ pub enum AttemptOutcome {
         retry_after: Millis,
         /// What the service said.
         why: JobError,
+    },
+    /// Done, and these jobs are enqueued with that. If one of them is refused, none is enqueued and the attempt has failed
+    /// ([`crate::CHILD_REFUSED`]).
+    SucceededWith {
+        /// At most 64 KiB.
+        result: Bytes,
+        /// Under ids that were minted for this report. They get the tenant of the job, and its batch unless they name one.
+        children: Vec<JobSpec>,
     },
 }
 

@@ -1,8 +1,9 @@
 //! The replicated state and its one way of change.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::audit::Audit;
+use crate::batch::Batches;
 use crate::cancel::Graces;
 use crate::charts::Charts;
 use crate::cluster::Cluster;
@@ -12,6 +13,7 @@ use crate::defaults::Defaults;
 use crate::dirty::Dirty;
 use crate::dispatch::Dispatch;
 use crate::ended::Ring;
+use crate::event::{EventRules, Waits};
 use crate::hash::Effects;
 use crate::history::{History, Revived};
 use crate::identity::Identity;
@@ -48,9 +50,8 @@ pub(crate) const ENDED: u32 = 0x8000_0000;
 ///
 /// Everything but `meta`, the rows of tenants, sessions, fleets, rules, gates, held orders, timed unique keys, nodes, keys, requests, schedules,
 /// calendars, workflows with the ends of parents, groups of dead jobs, the settings of the history, the end of the audit log, the charts, the
-/// graces and defaults, the jobs, what they said, how they hold their leases and the ring of ended ones is an index that follows from them;
-/// `check_invariants` recounts it and `restore`
-/// rebuilds it.
+/// graces and defaults, batches, event rules and kept events, the jobs, what they said, how they hold their leases and the ring of ended ones
+/// is an index that follows from them; `check_invariants` recounts it and `restore` rebuilds it.
 #[derive(Debug)]
 pub struct Core {
     pub(crate) meta: MetaRow,
@@ -84,6 +85,9 @@ pub struct Core {
     pub(crate) audit: Audit,
     pub(crate) long: Long,
     pub(crate) workflows: Workflows,
+    pub(crate) batches: Batches,
+    pub(crate) waits: Waits,
+    pub(crate) event_rules: EventRules,
     pub(crate) charts: Charts,
     pub(crate) live: LiveCounts,
     /// Bytes of all live jobs, their last failures among them.
@@ -130,6 +134,8 @@ pub(crate) struct Entry {
     pub(crate) detached: Vec<u32>,
     /// Jobs of workflows that ended in it, and for whose children nothing was done yet.
     pub(crate) member_ends: VecDeque<MemberEnd>,
+    /// Batches that may have to end or to call back.
+    pub(crate) batches: BTreeSet<(TenantId, JobId)>,
 }
 
 impl Default for Core {
@@ -180,6 +186,9 @@ impl Core {
             audit: Audit::default(),
             long: Long::default(),
             workflows: Workflows::default(),
+            batches: Batches::default(),
+            waits: Waits::default(),
+            event_rules: EventRules::default(),
             charts: Charts::default(),
             live: LiveCounts::default(),
             job_bytes: 0,
@@ -213,11 +222,11 @@ impl Core {
 
     /// The earliest replicated time at which a `Tick` would do something.
     pub fn next_due(&self) -> Option<Timestamp> {
-        if self.dispatch.has_work() {
+        if self.dispatch.has_work() || self.batches.are_swept() {
             return Some(self.meta.now);
         }
         let others = self.dispatch.first_timer().into_iter().chain(self.unique.first_end());
-        let others = others.chain(self.long.first_deadline());
+        let others = others.chain(self.long.first_deadline()).chain(self.waits.first_end());
         self.timers.first().into_iter().chain(others).min()
     }
 

@@ -212,6 +212,9 @@ impl Core {
             + self.workflows.rows.changes_len()
             + self.workflows.parents.changes_len()
             + self.charts.changes_len()
+            + self.batches.rows.changes_len()
+            + self.waits.kept.changes_len()
+            + self.event_rules.rows.changes_len()
     }
 
     /// Takes rows of about `max` changed jobs, ended jobs or tenants ahead of `take_changes`, while there are more than that; then
@@ -294,6 +297,9 @@ impl Core {
         self.workflows.rows.take_changes(&mut changes);
         self.workflows.parents.take_changes(&mut changes);
         self.charts.take_changes(&mut changes);
+        self.batches.rows.take_changes(&mut changes);
+        self.waits.kept.take_changes(&mut changes);
+        self.event_rules.rows.take_changes(&mut changes);
         changes
     }
 

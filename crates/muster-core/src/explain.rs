@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::event::EventWait;
 use crate::ids::{JobId, Millis, Name, NodeId, SessionId, Timestamp};
 use crate::job::{JobRow, JobState};
 use crate::limit::{LimitLevel, LimitRule};
@@ -69,6 +70,13 @@ pub enum WaitReason {
         count: u32,
         /// The first of them, and their states.
         first: Vec<(JobId, JobState)>,
+    },
+    /// Its event has not come.
+    Event {
+        /// Which.
+        wait: EventWait,
+        /// When it stops waiting; 0: never, or nobody knows yet.
+        until: Timestamp,
     },
 }
 

@@ -32,7 +32,10 @@ pub(crate) fn report(outcome: &AttemptOutcome) -> u64 {
         xxh3_64_with_seed(error.message.as_bytes(), class ^ wait)
     };
     let digest = match outcome {
-        AttemptOutcome::Succeeded { result } => xxh3_64_with_seed(result, 1),
+        // A repeat has children with other ids, or none if the job has ended.
+        AttemptOutcome::Succeeded { result } | AttemptOutcome::SucceededWith { result, .. } => {
+            xxh3_64_with_seed(result, 1)
+        }
         AttemptOutcome::Failed {
             error,
             retryable,
@@ -114,6 +117,9 @@ pub(crate) enum Effect {
     LinesKept,
     WorkflowBegun,
     MinuteCounted,
+    BatchChanged,
+    EventPublished,
+    EventRuleSet,
 }
 
 impl Effects {

@@ -6,9 +6,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::attempt::Attempts;
+use crate::batch::BatchJob;
 use crate::blob::Blob;
 use crate::dead::GroupId;
 use crate::defaults::OptionSet;
+use crate::event::EventWait;
 use crate::ids::{JobId, LeaseId, LogIndex, Millis, Name, SessionId, TenantId, Timestamp};
 use crate::limit::JobLimits;
 use crate::notes::{AttemptLog, Progress};
@@ -24,8 +26,8 @@ use crate::workflow::WorkflowJob;
 pub enum JobState {
     /// Waits for its `available_at`.
     Scheduled = 1,
-    /// Its time has come, but it waits for an earlier job of its ordering key, for the holder of its unique key, or for jobs
-    /// of its workflow.
+    /// Its time has come, but it waits for an earlier job of its ordering key, for the holder of its unique key, for jobs
+    /// of its workflow, or for an event.
     Blocked = 2,
     /// May start as soon as a worker, its tenant's share and its limits allow.
     Available = 3,
@@ -216,7 +218,7 @@ pub enum Start {
 }
 
 /// Who caused a job.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Origin {
     /// A call of the public interface.
     #[default]
@@ -227,6 +229,12 @@ pub enum Origin {
     Cancel,
     /// A schedule.
     Schedule,
+    /// The handler of another job.
+    Parent,
+    /// A batch whose callback it is.
+    Callback,
+    /// A rule, for an event.
+    Event,
 }
 
 /// A job as its client describes it, validated and given an id before it reaches the core.
@@ -276,7 +284,7 @@ pub struct JobSpec {
 pub struct JobExtras {
     /// The job that is enqueued in the log entry in which this one ends as cancelled. Of the same tenant, and without one of its own.
     pub on_cancel: Option<Box<JobSpec>>,
-    /// The job whose end brought this one.
+    /// The job that brought this one, by its handler or by its cancel.
     pub parent: Option<JobId>,
     /// Steps that it has done before it begins. Taken out when it is accepted.
     pub steps: Vec<Step>,
@@ -292,6 +300,10 @@ pub struct JobExtras {
     pub member: Option<Box<WorkflowJob>>,
     /// Where its payload lies, if it is too large for the log.
     pub blob: Option<Box<Blob>>,
+    /// Its place in a batch.
+    pub batch: Option<Box<BatchJob>>,
+    /// The event that it waits for, or did.
+    pub wait: Option<Box<EventWait>>,
 }
 
 impl From<Unique> for JobExtras {
@@ -314,6 +326,11 @@ impl JobSpec {
     /// Of its like it is the only one, or the next.
     pub fn unique(&self) -> Option<&Unique> {
         self.extras.as_ref()?.unique.as_ref()
+    }
+
+    /// The job that brought it.
+    pub fn parent(&self) -> Option<JobId> {
+        self.extras.as_ref()?.parent
     }
 
     /// What it has in common with jobs that belong to it.

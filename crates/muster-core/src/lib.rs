@@ -8,6 +8,7 @@ mod apply;
 mod attempt;
 mod audit;
 mod backoff;
+mod batch;
 mod blob;
 mod cancel;
 mod carried;
@@ -21,6 +22,7 @@ mod defaults;
 mod dirty;
 mod dispatch;
 mod ended;
+mod event;
 mod explain;
 mod few;
 mod fifo;
@@ -38,6 +40,7 @@ mod limit;
 mod lineage;
 mod live;
 mod long;
+mod made;
 mod memory;
 mod notes;
 mod operate;
@@ -67,9 +70,14 @@ mod unique;
 mod view;
 mod workflow;
 
+pub use crate::apply::CHILD_REFUSED;
 pub use crate::attempt::{Attempt, AttemptEnd, Attempts};
 pub use crate::audit::{
     AuditCommand, AuditNote, AuditOutcome, AuditPart, AuditRecord, AuditRow, AuditedCall, SetAudit,
+};
+pub use crate::batch::{
+    BatchChange, BatchChanged, BatchCommand, BatchCounts, BatchJob, BatchRow, Callback, Entrance, NewBatch, Occasion,
+    Sweep,
 };
 pub use crate::blob::{BLOB_WAIT_MAX, Blob};
 pub use crate::cancel::{CancelCommand, CancelOutcome, GraceRow};
@@ -85,6 +93,9 @@ pub use crate::dead::{
     common_message,
 };
 pub use crate::defaults::{DefaultsRow, JobDefaults, OptionSet, SetDefaults};
+pub use crate::event::{
+    EventCommand, EventRule, EventRuleRow, EventWait, KeptEventRow, NewEvent, Published, ReceivedEvent,
+};
 pub use crate::explain::*;
 pub use crate::history::{
     HistoryCommand, HistoryRow, KEPT_IDS, KEPT_KEYS, Keep, Purge, Release, Removal, Removed, Revived, SetHistory,

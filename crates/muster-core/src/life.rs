@@ -44,6 +44,7 @@ impl Core {
         let owner = &mut self.tenants[tenant as usize];
         owner.jobs.insert(accepted, number);
         owner.bytes += bytes;
+        self.waits.add(owner.row.id, &self.jobs[number], number);
         self.hold_lane(lane);
         self.index(number);
         self.add_deadline(number);
@@ -201,6 +202,8 @@ impl Core {
         }
         if job.spec.extras.is_some() {
             self.leave_workflow(&job.spec, &row);
+            self.leave_batch(row.tenant, &job.spec, state);
+            self.waits.remove(row.tenant, &job, number);
         }
         self.entry.events.push(Event::JobEnded(Arc::new(row)));
         if order != NO_ORDER {

@@ -1,6 +1,7 @@
 //! Jobs that follow from others: who revives a job, and who is enqueued when it is cancelled. Their ids follow from the old one's, so that each comes
 //! once however often it is asked for.
 
+use crate::batch::Entrance;
 use crate::ids::{JobId, LogIndex};
 use crate::job::{JobRow, JobSpec, Origin, Start};
 
@@ -23,6 +24,12 @@ impl JobId {
     #[must_use]
     pub fn retried(self) -> Self {
         self.follower(0xd6e8_feb8_6659_fd93_a5a3_5648_95b9_41cb)
+    }
+
+    /// The id of a job that the core makes: by what tells its log entry from others, and the job from others of that entry.
+    pub(crate) fn made_in(entry: u64, seed: u64) -> Self {
+        let both = u128::from(entry) << 64 | u128::from(seed);
+        Self(xxhash_rust::xxh3::xxh3_128(&both.to_le_bytes())).follower(1)
     }
 
     /// Multiplied by an odd number all ids stay apart. Version 8 is for those of one's own making (RFC 9562).
@@ -49,6 +56,11 @@ impl JobRow {
         // Its children have been decided about: it takes no place in the workflow again.
         if let Some(extras) = &mut extras {
             extras.member = None;
+            // Its batch counts one job in its place. Under other ids there may be any number.
+            extras.batch.take_if(|_| id != self.spec.id.revived());
+            if let Some(place) = &mut extras.batch {
+                place.entrance = Entrance::Revives(self.state);
+            }
         }
         if let Some(next) = extras.as_mut().and_then(|extras| extras.on_cancel.as_mut()) {
             next.follow_cancel_of(id);

@@ -133,6 +133,7 @@ impl Job {
                 Some(at) => (at, What::TimeOfDay),
                 None => (self.available_at, What::Due),
             },
+            JobState::Blocked if self.awaits_event() => (self.waits_until()?, What::Event),
             JobState::Available | JobState::Blocked => (self.expires_at()?, What::Expiry),
             JobState::Running => (self.lease_ends(), What::Timeout),
             _ => return None,

@@ -16,6 +16,10 @@ const KEY_MEMORY: u64 = 128;
 const UNIQUE_KEY_MEMORY: u64 = 192;
 /// Of a place in a workflow: its name, and its parents and children if there are about two.
 const MEMBER_MEMORY: u64 = 256;
+/// Of a place in a batch, or a parent.
+const RELATED_MEMORY: u64 = 256;
+/// Of the wait for an event, with its place in the index.
+const WAIT_MEMORY: u64 = 576;
 /// Of an ordering key that live jobs have, or that a dead one holds: its line, and its place in the index.
 const ORDER_MEMORY: u64 = 288;
 /// Of a lane: each combination of queue, kind, limit keys and the like that live jobs have.
@@ -39,6 +43,9 @@ impl Core {
         jobs + self.notes.memory()
             + self.schedules.memory()
             + self.workflows.memory()
+            + self.batches.memory()
+            + self.waits.memory()
+            + self.event_rules.memory()
             + orders * ORDER_MEMORY
             + lanes * LANE_MEMORY
             + queues * QUEUE_MEMORY
@@ -50,8 +57,10 @@ impl Core {
         let Some(tenant) = self.tenant_by_id(tenant) else {
             return 0;
         };
-        let schedules = self.schedules.owned(tenant.row.id).memory();
-        schedules + tenant.live.total() * JOB_MEMORY + tenant.bytes + u64::from(tenant.lanes) * LANE_MEMORY
+        let id = tenant.row.id;
+        let events = self.waits.memory_of(id) + self.event_rules.memory_of(id);
+        let sources = self.schedules.owned(id).memory() + self.batches.memory_of(id) + events;
+        sources + tenant.live.total() * JOB_MEMORY + tenant.bytes + u64::from(tenant.lanes) * LANE_MEMORY
     }
 }
 
@@ -65,9 +74,18 @@ impl JobSpec {
     /// What only this job takes, whatever else there is.
     fn own_memory(&self) -> u64 {
         let key = if self.idempotency_key.is_some() { KEY_MEMORY } else { 0 };
+        if self.extras.is_none() {
+            return self.bytes() + key;
+        }
         let unique = if self.unique().is_some() { UNIQUE_KEY_MEMORY } else { 0 };
         let member = if self.member().is_some() { MEMBER_MEMORY } else { 0 };
-        self.bytes() + key + unique + member
+        let related = if self.batch().is_some() || self.parent().is_some() {
+            RELATED_MEMORY
+        } else {
+            0
+        };
+        let wait = if self.wait().is_some() { WAIT_MEMORY } else { 0 };
+        self.bytes() + key + unique + member + related + wait
     }
 }
 

@@ -49,7 +49,7 @@ impl Core {
     /// The state of a job that is due: it may start, or not yet.
     pub(crate) fn due_state(&self, number: u32) -> JobState {
         let job = &self.jobs[number];
-        if job.awaits_key() || job.awaits_parents() {
+        if job.awaits_key() || job.awaits_parents() || job.awaits_event() {
             return JobState::Blocked;
         }
         self.order_state(number)

@@ -7,7 +7,7 @@ use crate::dead::GroupId;
 use crate::defaults::JobDefaults;
 use crate::explain::WorkerMatch;
 use crate::ids::{JobId, Millis, Name, TenantId, Timestamp};
-use crate::job::{JobRow, JobSpec, JobState};
+use crate::job::{JobRow, JobSpec, JobState, Origin};
 use crate::limit::{LimitRule, LimitSelector};
 use crate::quota::QuotaUse;
 use crate::row::{SessionRow, Totals};
@@ -197,7 +197,7 @@ pub struct SessionView {
 }
 
 /// When a job was accepted, by which lists are ordered: time, then place among the jobs of that time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Acceptance {
     /// `JobRow::enqueued_at`.
     pub at: Timestamp,
@@ -228,6 +228,12 @@ pub struct JobFilter {
     pub unrevived: bool,
     /// Live ones that have run for so long by this time that they may be stuck; 0: all.
     pub stuck_at: Timestamp,
+    /// Of this batch, or of one within it.
+    pub batch: Option<JobId>,
+    /// Brought by this job.
+    pub parent: Option<JobId>,
+    /// What made them.
+    pub origin: Option<Origin>,
 }
 
 impl JobFilter {
@@ -238,6 +244,9 @@ impl JobFilter {
             && (self.states.is_empty() || self.states.contains(&state))
             && self.tag.as_ref().is_none_or(|tag| spec.tags().any(|own| own == &**tag))
             && (self.correlation.is_none() || self.correlation.as_deref() == spec.correlation())
+            && self.batch.is_none_or(|batch| spec.is_in_batch(batch))
+            && (self.parent.is_none() || self.parent == spec.parent())
+            && self.origin.is_none_or(|origin| origin == spec.origin)
     }
 
     /// Whether an ended job fits.

@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::blob::BLOB_BYTES;
+use crate::event::EventWait;
 use crate::gcra;
 use crate::ids::{Millis, Timestamp};
 use crate::job::JobSpec;
@@ -151,8 +152,8 @@ impl Quota {
 }
 
 impl JobSpec {
-    /// Bytes that count for a tenant's quota: payload, metadata and keys, and those of the job that a cancel brings. Never
-    /// changes while it lives.
+    /// Bytes that count for a tenant's quota: payload, metadata and keys, those of the job that a cancel brings, and those of
+    /// the event that it waited for.
     pub fn bytes(&self) -> u64 {
         let metadata: usize = self.metadata.iter().map(|(key, value)| key.len() + value.len()).sum();
         let key = self.idempotency_key.as_ref().map_or(0, |key| key.len());
@@ -162,7 +163,8 @@ impl JobSpec {
         let unique = self.unique().map_or(0, |unique| unique.key.len());
         // One that lies elsewhere costs its address.
         let payload = self.blob().map_or(self.payload.data.len(), |_| BLOB_BYTES);
-        (payload + metadata + key + order + unique) as u64 + on_cancel
+        let wait = self.wait().map_or(0, EventWait::bytes);
+        (payload + metadata + key + order + unique + wait) as u64 + on_cancel
     }
 }
 

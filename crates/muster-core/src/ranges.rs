@@ -95,6 +95,22 @@ pub const WORKFLOW_JOBS_MAX: usize = 10_000;
 /// Edges between them.
 pub const WORKFLOW_EDGES_MAX: usize = 100_000;
 
+/// Batches of a tenant, with the ended ones that are kept.
+pub const BATCHES_MAX: usize = 10_000;
+/// Batches that one job is counted in.
+pub const BATCH_DEPTH_MAX: usize = 8;
+
+/// Event rules of a tenant.
+pub const EVENT_RULES_MAX: usize = 1_000;
+/// Those for events of one name.
+pub const RULES_OF_EVENT_MAX: usize = 100;
+/// Jobs that wait for one name and key.
+pub const WAITERS_MAX: usize = 10_000;
+/// Bytes of an event's payload, times the jobs that get it.
+pub const EVENT_BYTES_MAX: usize = 64 << 20;
+/// How long an event is kept for jobs that come after it.
+pub const EVENT_KEPT_MAX: Millis = 24 * 3_600_000;
+
 /// A value out of its range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OutOfRange {
@@ -303,7 +319,7 @@ impl ScheduleSpec {
                 "none, or a delay after each tick",
             ));
         }
-        self.job.options.check().map_err(|fault| fault.within("job"))
+        self.job.check_template().map_err(|fault| fault.within("job"))
     }
 }
 

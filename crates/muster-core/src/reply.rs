@@ -6,9 +6,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::audit::AuditRecord;
+use crate::batch::BatchChanged;
 use crate::cluster::{ClusterRefusal, NodeState};
 use crate::command::TenantSettings;
 use crate::defaults::JobDefaults;
+use crate::event::Published;
 use crate::history::Removal;
 use crate::ids::{JobId, LeaseId, LogIndex, Name, NodeId, RequestId, SessionId, TenantId, Timestamp};
 use crate::job::{JobRow, JobSpec, JobState};
@@ -101,6 +103,8 @@ pub enum Reply {
         /// Jobs that run again.
         jobs: u32,
     },
+    /// To `EventCommand::Publish`. `None`: it had been published before.
+    Published(Option<Arc<Published>>),
 }
 
 /// A job was accepted, or had been before.
@@ -262,6 +266,24 @@ pub enum Refusal {
     /// Only an ended workflow is retried.
     #[error("workflow {0} has not ended; wait for its end, or cancel it first")]
     WorkflowGoesOn(JobId),
+    /// No such batch in this tenant, or it ended long ago.
+    #[error("batch {0} does not exist, or ended long ago")]
+    UnknownBatch(JobId),
+    /// The id belongs to another batch.
+    #[error("batch {0} was opened before with another name, parent or callback; give each batch an id of its own")]
+    BatchConflict(JobId),
+    /// Nothing comes in from outside.
+    #[error("batch {0} is sealed: only its own jobs can add to it")]
+    BatchSealed(JobId),
+    /// Nothing comes in at all.
+    #[error("batch {0} was cancelled and takes no more jobs")]
+    BatchCancelled(JobId),
+    /// The id belongs to another event.
+    #[error("event {0:?} was published before with another name or payload; give each event an id of its own")]
+    EventConflict(Name),
+    /// No rule of that name in this tenant.
+    #[error("event rule {0:?} does not exist")]
+    UnknownEventRule(Name),
 }
 
 impl From<ClusterRefusal> for Refusal {
@@ -383,7 +405,7 @@ pub enum Event {
     HistoryRemoved(Arc<Removal>),
     /// A call left a record in the audit log.
     Audited(Arc<AuditRecord>),
-    /// A job was accepted that nobody enqueued by itself: the end of another one brought it, or its workflow.
+    /// A job was accepted that nobody enqueued by itself: the end of another one brought it, its workflow, a batch or a rule.
     JobMade {
         /// Its state.
         state: JobState,
@@ -410,6 +432,10 @@ pub enum Event {
         /// Its session.
         session: SessionId,
     },
+    /// Something became of a batch.
+    BatchChanged(Box<BatchChanged>),
+    /// An event of an application was taken. The events before this one tell of its jobs.
+    Published(Arc<Published>),
 }
 
 /// What became of a tick, or of several that came to the same.

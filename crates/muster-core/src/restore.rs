@@ -84,6 +84,9 @@ impl Core {
                 Row::Workflow(row) => core.workflows.rows.restore(row).map_err(RestoreError)?,
                 Row::WorkflowParent(row) => core.workflows.parents.restore(row).map_err(RestoreError)?,
                 Row::Chart(row) => core.charts.restore(row).map_err(RestoreError)?,
+                Row::Batch(row) => core.batches.restore(row).map_err(RestoreError)?,
+                Row::KeptEvent(row) => core.waits.restore(row).map_err(RestoreError)?,
+                Row::EventRule(row) => core.event_rules.restore(row).map_err(RestoreError)?,
             }
         }
         if !any {
@@ -352,6 +355,9 @@ impl Core {
         rows.extend(self.workflows.rows.rows());
         rows.extend(self.workflows.parents.rows());
         rows.extend(self.charts.stored());
+        rows.extend(self.batches.rows.rows());
+        rows.extend(self.waits.kept.rows());
+        rows.extend(self.event_rules.rows.rows());
         rows
     }
 }

@@ -7,12 +7,14 @@ use muster_encoding::{KeyPart, KeyParts, write_key};
 use serde::{Deserialize, Serialize};
 
 use crate::audit::AuditRow;
+use crate::batch::BatchRow;
 use crate::cancel::GraceRow;
 use crate::charts::ChartRow;
 use crate::cluster::{ChangesRow, JoinTokenRow, NodeRow, TokenHash};
 use crate::command::{KindVersions, SessionSpec, TenantSettings};
 use crate::dead::{DeadGroupsRow, RedriveRow};
 use crate::defaults::DefaultsRow;
+use crate::event::{EventRuleRow, KeptEventRow};
 use crate::history::HistoryRow;
 use crate::identity::KeyRow;
 use crate::ids::{JobId, LogIndex, Name, NodeId, SessionId, TenantId, Timestamp};
@@ -158,6 +160,12 @@ row_kinds! {
     32 WorkflowParent(ParentRow) row: workflow JobId = row.workflow, position u32 = row.position;
     /// What happened in a step of time; under 0 the minute under way.
     33 Chart(ChartRow) row: until u64 = row.until;
+    /// A batch that goes on, or ended lately.
+    34 Batch(BatchRow) row: tenant TenantId = row.tenant, id JobId = row.id;
+    /// An event that is kept for jobs that come after it.
+    35 KeptEvent(KeptEventRow) row: tenant TenantId = row.tenant, name Name = row.name.clone(), key Name = row.key.clone();
+    /// Which events bring which job.
+    36 EventRule(EventRuleRow) row: tenant TenantId = row.tenant, name Name = row.rule.name.clone();
 }
 
 /// Ids are written as their numbers.

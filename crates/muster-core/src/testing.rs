@@ -147,6 +147,46 @@ impl Bed {
         view.expect("the tenant is there")
     }
 
+    /// Bounds the live jobs of tenant `default`.
+    pub(crate) fn jobs_max(&mut self, jobs_max: u64) {
+        let quota = Quota {
+            jobs_max,
+            ..Quota::default()
+        };
+        self.set_tenant(
+            "default",
+            TenantSettings {
+                quota,
+                ..TenantSettings::default()
+            },
+        );
+    }
+
+    /// Jobs that the core made in the last entry, in order.
+    pub(crate) fn made(&self) -> Vec<JobSpec> {
+        let made = self.events.iter().filter_map(|event| match event {
+            Event::JobMade { spec, .. } => Some((**spec).clone()),
+            _ => None,
+        });
+        made.collect()
+    }
+
+    pub(crate) fn suspend(&mut self, tenant: &str) {
+        let (name, note) = (tenant.into(), "".into());
+        assert_eq!(self.one(TenancyCommand::Suspend { name, note }.into()), Reply::Done);
+    }
+
+    /// Purges a suspended tenant that has little.
+    pub(crate) fn purge(&mut self, tenant: &str) {
+        let empty = || TenancyCommand::Empty { name: tenant.into() }.into();
+        assert!((0..3).any(|_| self.one(empty()) == Reply::Left { count: 0 }));
+        let remove = TenancyCommand::Remove {
+            name: tenant.into(),
+            ended_jobs: 0,
+        };
+        assert!(matches!(self.one(remove.into()), Reply::Purged(_)));
+    }
+
     pub(crate) fn set_tenant(&mut self, name: &str, settings: TenantSettings) -> Reply {
         self.one(Command::SetTenant {
             name: name.into(),
@@ -274,6 +314,13 @@ pub(crate) fn unique(id: u128, key: &str, until: Until, on_conflict: OnConflict)
 pub(crate) fn succeeded() -> AttemptOutcome {
     AttemptOutcome::Succeeded {
         result: Bytes::from_static(b"done"),
+    }
+}
+
+pub(crate) fn with_children(children: Vec<JobSpec>) -> AttemptOutcome {
+    AttemptOutcome::SucceededWith {
+        result: Bytes::new(),
+        children,
     }
 }
 

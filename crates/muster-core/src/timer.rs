@@ -25,6 +25,8 @@ pub(crate) enum What {
     Timeout,
     /// A fleet without sessions is forgotten.
     Fleet,
+    /// A job has waited long enough for its event.
+    Event,
 }
 
 /// A timer. `order` is the job's sequence or the fleet's id and unique among timers of its kind; `target` the job's

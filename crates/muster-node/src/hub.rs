@@ -167,6 +167,8 @@ impl NodeHub {
                 | Event::HistoryRemoved(_)
                 | Event::JobMade { .. }
                 | Event::Ticked(_)
+                | Event::BatchChanged(_)
+                | Event::Published(_)
                 | Event::Audited(_)
                 | Event::SessionOpened { .. } => {}
             }

@@ -26,3 +26,8 @@ pub mod peer {
 /// Descriptors of both, encoded as a `FileDescriptorSet`, for gRPC reflection.
 #[cfg(feature = "server")]
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+
+/// Bytes that a message takes on its way.
+pub fn encoded_len(message: &impl prost::Message) -> usize {
+    message.encoded_len()
+}

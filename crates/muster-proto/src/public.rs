@@ -886,6 +886,32 @@ pub struct JobSpec {
     pub heartbeat_timeout: ::core::option::Option<::prost_types::Duration>,
     #[prost(message, optional, tag = "61")]
     pub deadline: ::core::option::Option<::prost_types::Duration>,
+    #[prost(string, tag = "90")]
+    pub batch: ::prost::alloc::string::String,
+    #[prost(message, optional, boxed, tag = "91")]
+    pub wait_for: ::core::option::Option<::prost::alloc::boxed::Box<EventWait>>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EventWait {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub timeout: ::core::option::Option<::prost_types::Duration>,
+    #[prost(bool, tag = "4")]
+    pub run_on_timeout: bool,
+    #[prost(bool, tag = "5")]
+    pub only_new: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReceivedEvent {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub payload: ::core::option::Option<Payload>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EnqueueRequest {
@@ -1100,6 +1126,16 @@ pub struct Job {
     pub workflow: ::prost::alloc::string::String,
     #[prost(string, tag = "81")]
     pub workflow_job: ::prost::alloc::string::String,
+    #[prost(string, tag = "90")]
+    pub batch: ::prost::alloc::string::String,
+    #[prost(message, optional, boxed, tag = "91")]
+    pub wait_for: ::core::option::Option<::prost::alloc::boxed::Box<EventWait>>,
+    #[prost(message, optional, boxed, tag = "92")]
+    pub event: ::core::option::Option<::prost::alloc::boxed::Box<ReceivedEvent>>,
+    #[prost(enumeration = "JobOrigin", tag = "93")]
+    pub origin: i32,
+    #[prost(string, tag = "94")]
+    pub parent: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Progress {
@@ -1227,7 +1263,7 @@ pub struct Backlog {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WaitReason {
-    #[prost(oneof = "wait_reason::Reason", tags = "1, 2, 3, 4, 5, 6, 7, 80")]
+    #[prost(oneof = "wait_reason::Reason", tags = "1, 2, 3, 4, 5, 6, 7, 80, 90")]
     pub reason: ::core::option::Option<wait_reason::Reason>,
 }
 /// Nested message and enum types in `WaitReason`.
@@ -1250,6 +1286,8 @@ pub mod wait_reason {
         UniqueKey(super::UniqueKeyWait),
         #[prost(message, tag = "80")]
         Parents(super::ParentsWait),
+        #[prost(message, tag = "90")]
+        Event(super::EventMissing),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1289,6 +1327,13 @@ pub struct ParentsWait {
     pub count: u32,
     #[prost(message, repeated, tag = "2")]
     pub first: ::prost::alloc::vec::Vec<WaitedJob>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EventMissing {
+    #[prost(message, optional, tag = "1")]
+    pub wait: ::core::option::Option<EventWait>,
+    #[prost(message, optional, tag = "2")]
+    pub until: ::core::option::Option<::prost_types::Timestamp>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WaitedJob {
@@ -1512,6 +1557,12 @@ pub struct ListJobsRequest {
     pub not_redriven: bool,
     #[prost(bool, tag = "60")]
     pub suspected_stuck: bool,
+    #[prost(string, tag = "90")]
+    pub batch: ::prost::alloc::string::String,
+    #[prost(string, tag = "91")]
+    pub parent: ::prost::alloc::string::String,
+    #[prost(enumeration = "JobOrigin", tag = "92")]
+    pub origin: i32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListJobsResponse {
@@ -1545,6 +1596,12 @@ pub struct JobFilter {
     pub tag: ::prost::alloc::string::String,
     #[prost(string, tag = "5")]
     pub correlation_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "90")]
+    pub batch: ::prost::alloc::string::String,
+    #[prost(string, tag = "91")]
+    pub parent: ::prost::alloc::string::String,
+    #[prost(enumeration = "JobOrigin", tag = "92")]
+    pub origin: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetPriorityResponse {
@@ -1907,6 +1964,50 @@ impl OnConflict {
             "ON_CONFLICT_REPLACE" => Some(Self::Replace),
             "ON_CONFLICT_DEBOUNCE" => Some(Self::Debounce),
             "ON_CONFLICT_SUPERSEDE" => Some(Self::Supersede),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum JobOrigin {
+    Unspecified = 0,
+    Api = 1,
+    Redrive = 2,
+    Cancel = 3,
+    Schedule = 4,
+    Parent = 5,
+    Callback = 6,
+    Event = 7,
+}
+impl JobOrigin {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "JOB_ORIGIN_UNSPECIFIED",
+            Self::Api => "JOB_ORIGIN_API",
+            Self::Redrive => "JOB_ORIGIN_REDRIVE",
+            Self::Cancel => "JOB_ORIGIN_CANCEL",
+            Self::Schedule => "JOB_ORIGIN_SCHEDULE",
+            Self::Parent => "JOB_ORIGIN_PARENT",
+            Self::Callback => "JOB_ORIGIN_CALLBACK",
+            Self::Event => "JOB_ORIGIN_EVENT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "JOB_ORIGIN_UNSPECIFIED" => Some(Self::Unspecified),
+            "JOB_ORIGIN_API" => Some(Self::Api),
+            "JOB_ORIGIN_REDRIVE" => Some(Self::Redrive),
+            "JOB_ORIGIN_CANCEL" => Some(Self::Cancel),
+            "JOB_ORIGIN_SCHEDULE" => Some(Self::Schedule),
+            "JOB_ORIGIN_PARENT" => Some(Self::Parent),
+            "JOB_ORIGIN_CALLBACK" => Some(Self::Callback),
+            "JOB_ORIGIN_EVENT" => Some(Self::Event),
             _ => None,
         }
     }
@@ -2603,6 +2704,12 @@ pub struct EndedJobs {
     pub group: ::prost::alloc::string::String,
     #[prost(bool, tag = "9")]
     pub not_redriven: bool,
+    #[prost(string, tag = "90")]
+    pub batch: ::prost::alloc::string::String,
+    #[prost(string, tag = "91")]
+    pub parent: ::prost::alloc::string::String,
+    #[prost(enumeration = "JobOrigin", tag = "92")]
+    pub origin: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PurgeHistoryRequest {
@@ -5106,6 +5213,434 @@ pub mod backup_service_client {
         }
     }
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct OpenBatchRequest {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub parent: ::prost::alloc::string::String,
+    #[prost(message, optional, boxed, tag = "4")]
+    pub on_success: ::core::option::Option<::prost::alloc::boxed::Box<JobSpec>>,
+    #[prost(message, optional, boxed, tag = "5")]
+    pub on_complete: ::core::option::Option<::prost::alloc::boxed::Box<JobSpec>>,
+    #[prost(message, optional, boxed, tag = "6")]
+    pub on_failure: ::core::option::Option<::prost::alloc::boxed::Box<JobSpec>>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OpenBatchResponse {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SealBatchRequest {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SealBatchResponse {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExtendBatchRequest {
+    #[prost(string, tag = "1")]
+    pub job_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub fence: u64,
+    #[prost(message, repeated, tag = "3")]
+    pub jobs: ::prost::alloc::vec::Vec<JobSpec>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExtendBatchResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub jobs: ::prost::alloc::vec::Vec<Enqueued>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetBatchRequest {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetBatchResponse {
+    #[prost(message, optional, tag = "1")]
+    pub batch: ::core::option::Option<Batch>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListBatchesRequest {
+    #[prost(uint32, tag = "1")]
+    pub page_size: u32,
+    #[prost(string, tag = "2")]
+    pub after: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub parent: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListBatchesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub batches: ::prost::alloc::vec::Vec<Batch>,
+    #[prost(bool, tag = "2")]
+    pub more: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelBatchRequest {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub grace: ::core::option::Option<::prost_types::Duration>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelBatchResponse {
+    #[prost(uint64, tag = "1")]
+    pub jobs: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RetryBatchRequest {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RetryBatchResponse {
+    #[prost(uint64, tag = "1")]
+    pub jobs: u64,
+    #[prost(string, tag = "2")]
+    pub redrive: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Batch {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "BatchState", tag = "3")]
+    pub state: i32,
+    #[prost(string, tag = "4")]
+    pub parent: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "5")]
+    pub created_at: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(message, optional, tag = "6")]
+    pub ended_at: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(message, optional, tag = "7")]
+    pub expected_end: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(uint64, tag = "8")]
+    pub jobs: u64,
+    #[prost(uint64, tag = "9")]
+    pub pending: u64,
+    #[prost(uint64, tag = "10")]
+    pub succeeded: u64,
+    #[prost(uint64, tag = "11")]
+    pub dead: u64,
+    #[prost(uint64, tag = "12")]
+    pub cancelled: u64,
+    #[prost(uint64, tag = "13")]
+    pub expired: u64,
+    #[prost(uint64, tag = "14")]
+    pub retried: u64,
+    #[prost(uint32, tag = "15")]
+    pub pending_batches: u32,
+    #[prost(message, optional, tag = "16")]
+    pub on_success: ::core::option::Option<BatchCallback>,
+    #[prost(message, optional, tag = "17")]
+    pub on_complete: ::core::option::Option<BatchCallback>,
+    #[prost(message, optional, tag = "18")]
+    pub on_failure: ::core::option::Option<BatchCallback>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BatchCallback {
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub job_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum BatchState {
+    Unspecified = 0,
+    Open = 1,
+    Running = 2,
+    Succeeded = 3,
+    Failed = 4,
+    Cancelled = 5,
+    Cancelling = 6,
+}
+impl BatchState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "BATCH_STATE_UNSPECIFIED",
+            Self::Open => "BATCH_STATE_OPEN",
+            Self::Running => "BATCH_STATE_RUNNING",
+            Self::Succeeded => "BATCH_STATE_SUCCEEDED",
+            Self::Failed => "BATCH_STATE_FAILED",
+            Self::Cancelled => "BATCH_STATE_CANCELLED",
+            Self::Cancelling => "BATCH_STATE_CANCELLING",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "BATCH_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "BATCH_STATE_OPEN" => Some(Self::Open),
+            "BATCH_STATE_RUNNING" => Some(Self::Running),
+            "BATCH_STATE_SUCCEEDED" => Some(Self::Succeeded),
+            "BATCH_STATE_FAILED" => Some(Self::Failed),
+            "BATCH_STATE_CANCELLED" => Some(Self::Cancelled),
+            "BATCH_STATE_CANCELLING" => Some(Self::Cancelling),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod batch_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct BatchServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> BatchServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> BatchServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            BatchServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        pub async fn open_batch(
+            &mut self,
+            request: impl tonic::IntoRequest<super::OpenBatchRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::OpenBatchResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.BatchService/OpenBatch",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.BatchService", "OpenBatch"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn seal_batch(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SealBatchRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SealBatchResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.BatchService/SealBatch",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.BatchService", "SealBatch"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn extend_batch(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExtendBatchRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExtendBatchResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.BatchService/ExtendBatch",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.BatchService", "ExtendBatch"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn get_batch(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetBatchRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetBatchResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.BatchService/GetBatch",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.BatchService", "GetBatch"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn list_batches(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListBatchesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListBatchesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.BatchService/ListBatches",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.BatchService", "ListBatches"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn cancel_batch(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelBatchRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelBatchResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.BatchService/CancelBatch",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.BatchService", "CancelBatch"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn retry_batch(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RetryBatchRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RetryBatchResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.BatchService/RetryBatch",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.BatchService", "RetryBatch"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeadGroup {
     #[prost(string, tag = "1")]
@@ -5372,6 +5907,266 @@ pub mod dead_job_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("muster.v1.DeadJobService", "StopRedrive"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PublishEventRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub payload: ::core::option::Option<Payload>,
+    #[prost(map = "string, string", tag = "4")]
+    pub metadata: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    #[prost(string, tag = "5")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "6")]
+    pub keep_for: ::core::option::Option<::prost_types::Duration>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PublishEventResponse {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub existed: bool,
+    #[prost(message, repeated, tag = "3")]
+    pub jobs: ::prost::alloc::vec::Vec<EventJob>,
+    #[prost(uint32, tag = "4")]
+    pub woken: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EventJob {
+    #[prost(string, tag = "1")]
+    pub rule: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub job: ::core::option::Option<Enqueued>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct EventRule {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub event: ::prost::alloc::string::String,
+    #[prost(map = "string, string", tag = "3")]
+    pub filter: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    #[prost(message, optional, tag = "4")]
+    pub job: ::core::option::Option<JobSpec>,
+    #[prost(uint64, tag = "5")]
+    pub matched: u64,
+    #[prost(message, optional, tag = "6")]
+    pub matched_at: ::core::option::Option<::prost_types::Timestamp>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetEventRuleRequest {
+    #[prost(message, optional, tag = "1")]
+    pub rule: ::core::option::Option<EventRule>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetEventRuleResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteEventRuleRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteEventRuleResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListEventRulesRequest {
+    #[prost(uint32, tag = "1")]
+    pub page_size: u32,
+    #[prost(string, tag = "2")]
+    pub after: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListEventRulesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub rules: ::prost::alloc::vec::Vec<EventRule>,
+    #[prost(bool, tag = "2")]
+    pub more: bool,
+}
+/// Generated client implementations.
+pub mod event_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct EventServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> EventServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> EventServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            EventServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        pub async fn publish_event(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PublishEventRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PublishEventResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.EventService/PublishEvent",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.EventService", "PublishEvent"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn set_event_rule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetEventRuleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetEventRuleResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.EventService/SetEventRule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.EventService", "SetEventRule"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn delete_event_rule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteEventRuleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteEventRuleResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.EventService/DeleteEventRule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.EventService", "DeleteEventRule"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn list_event_rules(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListEventRulesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListEventRulesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.EventService/ListEventRules",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.EventService", "ListEventRules"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -6740,7 +7535,7 @@ pub struct WorkflowMember {
     #[prost(message, optional, tag = "8")]
     pub ended_at: ::core::option::Option<::prost_types::Timestamp>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ParentResult {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -6756,6 +7551,8 @@ pub struct ParentResult {
     pub left_out: bool,
     #[prost(message, optional, tag = "7")]
     pub error: ::core::option::Option<JobError>,
+    #[prost(message, optional, tag = "8")]
+    pub result_json: ::core::option::Option<::prost_types::Value>,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -7145,6 +7942,8 @@ pub struct Succeeded {
     pub result: ::prost::bytes::Bytes,
     #[prost(message, optional, tag = "2")]
     pub result_json: ::core::option::Option<::prost_types::Value>,
+    #[prost(message, repeated, tag = "3")]
+    pub children: ::prost::alloc::vec::Vec<JobSpec>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Failed {
@@ -7261,6 +8060,10 @@ pub struct LeasedJob {
     pub heartbeat_timeout: ::core::option::Option<::prost_types::Duration>,
     #[prost(message, repeated, tag = "80")]
     pub parents: ::prost::alloc::vec::Vec<ParentResult>,
+    #[prost(string, tag = "90")]
+    pub batch: ::prost::alloc::string::String,
+    #[prost(message, optional, boxed, tag = "91")]
+    pub event: ::core::option::Option<::prost::alloc::boxed::Box<ReceivedEvent>>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportAck {

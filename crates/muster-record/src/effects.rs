@@ -16,7 +16,7 @@ use crate::{AcceptedJob, Claims, Counts, Effect, Enqueued, How, Id, ReportVerdic
 /// What a report says.
 pub fn how(outcome: &AttemptOutcome) -> How {
     match outcome {
-        AttemptOutcome::Succeeded { .. } => How::Succeeded,
+        AttemptOutcome::Succeeded { .. } | AttemptOutcome::SucceededWith { .. } => How::Succeeded,
         AttemptOutcome::Failed { retryable: false, .. } => How::FailedForGood,
         AttemptOutcome::Failed { retry_after, .. } => How::Failed {
             retry_after_ms: *retry_after,
@@ -342,6 +342,8 @@ fn event_effects(effects: &mut Vec<Effect>, core: &Core, event: &Event, cause: C
         | Event::HistoryRemoved(_)
         | Event::JobReplaced { .. }
         | Event::WorkerDrained { .. }
+        | Event::BatchChanged(_)
+        | Event::Published(_)
         | Event::CallMerged(_) => {}
         Event::Ticked(ticked) => ticked_effects(effects, core, ticked),
     }

@@ -211,6 +211,8 @@ fn the_samples_have_every_command_and_reply() {
         Command::Detach(_) => 36,
         Command::Operate(_) => 37,
         Command::Workflow(_) => 38,
+        Command::Batch(_) => 39,
+        Command::Event(_) => 40,
     };
     let reply = |reply: &Reply| match reply {
         Reply::Done => 0,
@@ -233,11 +235,12 @@ fn the_samples_have_every_command_and_reply() {
         Reply::WorkflowRun { .. } => 17,
         Reply::WorkflowCancelled { .. } => 18,
         Reply::WorkflowRetried { .. } => 19,
+        Reply::Published(_) => 20,
     };
     let complete = |numbers: BTreeSet<usize>| numbers.iter().copied().eq(0..numbers.len());
     let commands = [samples::batch().commands, cluster_samples::commands()].concat();
     let commands: BTreeSet<_> = commands.iter().map(command).collect();
-    assert!(complete(commands.clone()) && commands.len() == 39, "{commands:?}");
+    assert!(complete(commands.clone()) && commands.len() == 41, "{commands:?}");
     let replies: BTreeSet<_> = samples::replies().iter().map(reply).collect();
-    assert!(complete(replies.clone()) && replies.len() == 20, "{replies:?}");
+    assert!(complete(replies.clone()) && replies.len() == 21, "{replies:?}");
 }

@@ -37,7 +37,11 @@ mod state;
 mod store;
 
 #[cfg(test)]
+mod batch_samples;
+#[cfg(test)]
 mod cluster_samples;
+#[cfg(test)]
+mod event_samples;
 #[cfg(test)]
 mod fixtures;
 #[cfg(any(test, fuzzing))]

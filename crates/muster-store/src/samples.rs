@@ -9,7 +9,7 @@ use crate::cluster_samples;
 use crate::log::{EntryKind, LogEntry, LogPosition};
 use crate::schedule_samples;
 use crate::state::{DeadGroup, KnownJob};
-use crate::workflow_samples;
+use crate::{batch_samples, event_samples, workflow_samples};
 
 pub(crate) fn spec(number: u64) -> JobSpec {
     JobSpec {
@@ -87,6 +87,8 @@ fn followed() -> JobSpec {
             stored_at: 1_700_000_000_000,
             fingerprint: 0xbeef,
         })),
+        batch: Some(Box::new(batch_samples::place())),
+        wait: Some(Box::new(event_samples::wait())),
     }));
     spec
 }
@@ -475,6 +477,9 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
         ),
         ("row-workflow", Row::Workflow(workflow_samples::workflow())),
         ("row-workflow-parent", Row::WorkflowParent(workflow_samples::parent())),
+        ("row-batch", Row::Batch(batch_samples::row())),
+        ("row-kept-event", Row::KeptEvent(event_samples::kept())),
+        ("row-event-rule", Row::EventRule(event_samples::rule_row())),
     ];
     rows.push((
         "row-grace",
@@ -853,6 +858,13 @@ pub(crate) fn batch() -> Batch {
         workflow_samples::run(),
         workflow_samples::cancel(),
         workflow_samples::retry(),
+        batch_samples::open(),
+        batch_samples::seal(),
+        batch_samples::cancel(),
+        batch_samples::children(),
+        event_samples::publish(),
+        event_samples::set_rule(),
+        event_samples::delete_rule(),
     ];
     Batch {
         stamped_at: 1_700_000_000_000,
@@ -951,6 +963,7 @@ pub(crate) fn replies() -> Vec<Reply> {
             running: 2,
         },
         Reply::WorkflowRetried { jobs: 3 },
+        event_samples::published(),
     ]
 }
 

@@ -171,7 +171,8 @@ impl Notes {
 
     /// A job is shown with its data.
     pub(crate) fn shown(&self, access: &Access, job: &JobRow) {
-        if job.spec.payload.data.is_empty() && job.spec.blob().is_none() && job.result.is_empty() {
+        let has_event = job.spec.wait().is_some_and(|wait| wait.event.is_some());
+        if !has_event && job.spec.payload.data.is_empty() && job.spec.blob().is_none() && job.result.is_empty() {
             return;
         }
         let call = AuditedCall {

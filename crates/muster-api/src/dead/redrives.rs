@@ -139,5 +139,8 @@ fn ended_jobs(filter: &JobFilter, time: TimeOfDay) -> v1::EndedJobs {
         correlation_id: text(&filter.correlation),
         group: group_name(filter.group),
         not_redriven: filter.unrevived,
+        batch: convert::id(filter.batch),
+        parent: convert::id(filter.parent),
+        origin: filter.origin.map_or(0, crate::origin::shown),
     }
 }

@@ -22,7 +22,12 @@ struct Shown {
     json: &'static str,
 }
 
-const SHOWN: [Shown; 5] = [
+const SHOWN: [Shown; 6] = [
+    Shown {
+        message: "muster.v1.ParentResult",
+        bytes: "result",
+        json: "result_json",
+    },
     Shown {
         message: "muster.v1.Payload",
         bytes: "data",

@@ -59,7 +59,14 @@ pub(crate) fn query(tenant: TenantId, filter: &JobFilter) -> u64 {
     let mut hasher = DefaultHasher::new();
     (tenant, &filter.queue, &filter.kind, &filter.states).hash(&mut hasher);
     (&filter.tag, &filter.correlation, filter.ended_from, filter.ended_before).hash(&mut hasher);
-    (filter.group, filter.unrevived).hash(&mut hasher);
+    (
+        filter.group,
+        filter.unrevived,
+        filter.batch,
+        filter.parent,
+        filter.origin,
+    )
+        .hash(&mut hasher);
     hasher.finish()
 }
 

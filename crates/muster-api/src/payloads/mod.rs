@@ -3,7 +3,7 @@
 mod sweep;
 
 use bytes::Bytes;
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt};
 use muster_backup::Payloads;
 use muster_core::{Blob, Core, JobSpec, SECOND_RELEASE};
 use muster_proto::v1;
@@ -70,10 +70,6 @@ impl Api {
         deadline: Instant,
         outcomes: &mut [Option<Outcome>],
     ) -> Pending {
-        let away = |spec: &mut JobSpec| {
-            let blob = spec.blob().filter(|_| spec.bytes_away() == 0).cloned()?;
-            Some((blob, std::mem::take(&mut spec.payload.data)))
-        };
         let planned: Vec<_> = pending.wanted.iter_mut().map(|wanted| away(&mut wanted.spec)).collect();
         if planned.iter().all(Option::is_none) {
             return pending;
@@ -88,6 +84,13 @@ impl Api {
             .collect()
             .await;
         pending.refuse(refused, outcomes)
+    }
+
+    /// Stores the payloads of jobs that are accepted all or none.
+    pub(crate) async fn store_all(&self, jobs: &mut [JobSpec], deadline: Instant) -> Result<(), Error> {
+        let planned: Vec<_> = jobs.iter_mut().filter_map(away).collect();
+        let puts = futures::stream::iter(planned).map(|planned| store(self.payloads().cloned(), planned, deadline));
+        puts.buffered(AT_ONCE).try_collect().await
     }
 
     /// A job that revives another one gets a payload of its own. False: there is none any more.
@@ -124,6 +127,12 @@ impl Api {
             Err(_) => tracing::warn!(job = %spec.id, "a payload cannot be shown in time"),
         }
     }
+}
+
+/// Takes the payload out of a job that says where it is to lie.
+fn away(spec: &mut JobSpec) -> Option<(Blob, Bytes)> {
+    let blob = spec.blob().filter(|_| spec.bytes_away() == 0).cloned()?;
+    Some((blob, std::mem::take(&mut spec.payload.data)))
 }
 
 async fn store(payloads: Option<Payloads>, (blob, data): (Blob, Bytes), deadline: Instant) -> Result<(), Error> {

@@ -42,6 +42,19 @@ pub(crate) fn job_id(field: &str, value: &str) -> Result<JobId, Violation> {
         .map_err(|_| Violation::new(Reason::IdInvalid, field, shown(value), "a UUID as text"))
 }
 
+/// The same, if one is given.
+pub(crate) fn optional_id(field: &str, value: &str) -> Result<Option<JobId>, Violation> {
+    (!value.is_empty()).then(|| job_id(field, value)).transpose()
+}
+
+/// Refuses the first of these fields that is given. `allowed`: why it must be absent.
+pub(crate) fn absent(fields: &[(&str, bool)], allowed: &str) -> Result<(), Violation> {
+    match fields.iter().find(|(_, given)| *given) {
+        Some((field, _)) => Err(Violation::new(Reason::FieldsExclusive, *field, "given", allowed)),
+        None => Ok(()),
+    }
+}
+
 /// Identity of a node.
 pub(crate) fn node(field: &str, value: u64) -> Result<NodeId, Violation> {
     if value == 0 {

@@ -2,16 +2,17 @@
 
 use muster_core::ranges::{DEADLINE, JITTER_PERCENT, LEASE_FOR};
 use muster_core::{
-    Backoff, Encoding, JobExtras, JobLimits, JobOptions, JobSpec, JobState, LIMIT_KEYS_MAX, LimitKey, LogIndex, Millis,
-    Name, OnConflict, OrderingKey, OrderingPolicy, Origin, Payload, Priority, Start, TAGS, TAGS_MAX, Timestamp, Unique,
+    Backoff, Encoding, Entrance, EventWait, JobExtras, JobId, JobLimits, JobOptions, JobSpec, JobState, LIMIT_KEYS_MAX,
+    LimitKey, LogIndex, Millis, Name, OnConflict, OrderingKey, OrderingPolicy, Origin, Payload, Priority, Start, TAGS,
+    TAGS_MAX, Timestamp, Unique,
 };
 use muster_proto::v1;
 
 use super::{defaults, field, limit, unique, value};
 use crate::errors::Violation;
 use crate::limits::{
-    CONTENT_TYPE_BYTES_MAX, FAR_MAX, IDEMPOTENCY_KEY_BYTES_MAX, METADATA_BYTES_MAX, METADATA_PAIRS_MAX,
-    ORDERING_KEY_BYTES_MAX, SPAN_MAX,
+    CONTENT_TYPE_BYTES_MAX, EVENT_KEY_BYTES_MAX, FAR_MAX, IDEMPOTENCY_KEY_BYTES_MAX, METADATA_BYTES_MAX,
+    METADATA_PAIRS_MAX, ORDERING_KEY_BYTES_MAX, SPAN_MAX,
 };
 use crate::mint::Mint;
 use crate::payloads::Large;
@@ -69,6 +70,23 @@ pub(crate) fn job_spec(mut job: v1::JobSpec, context: &mut Context) -> Result<Jo
     Ok(spec)
 }
 
+/// What the cluster is to make jobs of later. A repeat of the call gives the same.
+pub(crate) fn template(job: v1::JobSpec, context: &mut Context) -> Result<JobSpec, Violation> {
+    let given = [
+        ("id", !job.id.is_empty()),
+        ("tenant", !job.tenant.is_empty() && *job.tenant != *context.tenant),
+    ];
+    field::absent(&given, "absent: the job gets one when it is made")?;
+    let spec = job_spec(job, context)?;
+    spec.check_template()?;
+    Ok(JobSpec {
+        id: JobId(0),
+        seed: 0,
+        history_searched: 0,
+        ..spec
+    })
+}
+
 /// The job that is enqueued when `parent` ends as cancelled.
 fn on_cancel_spec(job: v1::JobSpec, parent: &JobSpec, context: &mut Context) -> Result<JobSpec, Violation> {
     let given = [
@@ -77,12 +95,11 @@ fn on_cancel_spec(job: v1::JobSpec, parent: &JobSpec, context: &mut Context) -> 
         ("run_at", job.run_at.is_some()),
         ("on_cancel", job.on_cancel.is_some()),
         ("unique", job.unique.is_some()),
+        ("batch", !job.batch.is_empty()),
+        ("wait_for", job.wait_for.is_some()),
         ("tenant", !job.tenant.is_empty() && *job.tenant != *parent.tenant),
     ];
-    if let Some((field, _)) = given.into_iter().find(|(_, given)| *given) {
-        let allowed = "absent: the cancel enqueues the job";
-        return Err(Violation::new(Reason::FieldsExclusive, field, "given", allowed));
-    }
+    field::absent(&given, "absent: the cancel enqueues the job")?;
     // It lies in the log with its parent.
     let large = std::mem::take(&mut context.large);
     let spec = plain_spec(job, context);
@@ -141,6 +158,7 @@ fn plain_spec(job: v1::JobSpec, context: &mut Context) -> Result<JobSpec, Violat
             0,
         )?,
         deadline: field::span("deadline", job.deadline.as_ref(), *DEADLINE.start(), *DEADLINE.end(), 0)?,
+        wait: job.wait_for.map(|wait| event_wait(*wait)).transpose()?.map(Box::new),
         ..JobExtras::default()
     };
     check_deadline(extras.deadline, start, context.now)?;
@@ -167,7 +185,27 @@ fn plain_spec(job: v1::JobSpec, context: &mut Context) -> Result<JobSpec, Violat
         extras: (extras != JobExtras::default()).then(|| Box::new(extras)),
     };
     spec.name_options(named);
+    if let Some(batch) = field::optional_id("batch", &job.batch)? {
+        spec.put_in_batch(batch, Entrance::Outside);
+    }
     Ok(spec)
+}
+
+fn event_wait(wait: v1::EventWait) -> Result<EventWait, Violation> {
+    if wait.run_on_timeout && wait.timeout.is_none() {
+        return Err(field::required(
+            "wait_for.timeout",
+            "a length of time, since run_on_timeout is given",
+        ));
+    }
+    Ok(EventWait {
+        name: field::name("wait_for.name", &wait.name)?,
+        key: field::text("wait_for.key", &wait.key, EVENT_KEY_BYTES_MAX)?,
+        timeout: field::span("wait_for.timeout", wait.timeout.as_ref(), 1, FAR_MAX, 0)?,
+        run_on_timeout: wait.run_on_timeout,
+        only_new: wait.only_new,
+        ..EventWait::default()
+    })
 }
 
 /// The states of a filter.

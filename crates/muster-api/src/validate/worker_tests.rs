@@ -167,7 +167,7 @@ fn what_is_wrong_with_a_report_is_how_its_attempt_ended() {
         let result = vec![0; bytes].into();
         Some(Outcome::Succeeded(v1::Succeeded {
             result,
-            result_json: None,
+            ..v1::Succeeded::default()
         }))
     };
     check(succeeded(64 << 10), None);

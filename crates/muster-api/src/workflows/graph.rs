@@ -87,6 +87,7 @@ fn spec(mut job: v1::JobSpec, id: JobId, tenant: &str, context: &mut Context) ->
             "absent: a repeat is known by the id of the workflow",
         ),
         ("unique", job.unique.is_some(), "absent in a workflow"),
+        ("batch", !job.batch.is_empty(), "absent in a workflow"),
         (
             "tenant",
             !job.tenant.is_empty() && job.tenant != tenant,

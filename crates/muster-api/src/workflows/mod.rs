@@ -18,15 +18,10 @@ use crate::cancel::grace;
 use crate::convert::{self, TimeOfDay};
 use crate::enqueue::count_accepted;
 use crate::errors::Error;
-use crate::limits::{PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX};
-use crate::memory::Share;
+use crate::limits::{PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX, SEARCHES_MAX, TITLE_BYTES_MAX};
 use crate::mint::Mint;
-use crate::validate::{self, Context};
+use crate::validate;
 
-/// How often the history is searched again before the client is told to repeat the call.
-const SEARCHES_MAX: u32 = 3;
-/// Bytes of a workflow's name.
-const NAME_BYTES_MAX: usize = 128;
 /// Live jobs that are read in one go: nothing is applied meanwhile.
 const READ_MAX: usize = 500;
 
@@ -40,12 +35,12 @@ impl Api {
             "" => Mint::new().job_id(self.raft().clock()),
             given => validate::job_id("id", given)?,
         };
-        let name = validate::text("name", &request.name, NAME_BYTES_MAX)?;
+        let name = validate::text("name", &request.name, TITLE_BYTES_MAX)?;
         let owner = self.tenant(&caller.tenant, caller.deadline).await?;
-        let mut context = Context::new(self.raft().clock(), 0);
-        context.serve(&caller.tenant, owner.settings.payload_bytes_max);
+        let mut context = self.context_of(&owner);
+        context.large = self.large_payloads();
         let Graph { mut jobs, given } = graph(request.jobs, id, &caller.tenant, &mut context)?;
-        self.check_room(&caller, owner.id, &jobs)?;
+        self.prepare(&owner, &mut jobs, caller.deadline).await?;
         self.await_second_release(caller.deadline).await;
         let first = jobs.first().map_or((id, 0), |spec| (spec.id, spec.seed));
         let answer = |existed| v1::RunWorkflowResponse {
@@ -125,16 +120,6 @@ impl Api {
         self.ended(deadline, look).await
     }
 
-    /// Whether the tenant may have so many more jobs when memory runs out.
-    fn check_room(&self, caller: &Caller, tenant: TenantId, jobs: &[JobSpec]) -> Result<(), Error> {
-        let memory = self.raft().memory();
-        let Some(share) = self.raft().read(|core| Share::of(core, tenant, memory)) else {
-            return Ok(());
-        };
-        let bytes = jobs.iter().map(JobSpec::memory).sum();
-        share.against(&caller.tenant, bytes).map_or(Ok(()), Err)
-    }
-
     pub(crate) async fn get_workflow(
         &self,
         caller: Caller,
@@ -208,10 +193,7 @@ impl Api {
         request: v1::ListWorkflowsRequest,
     ) -> Result<v1::ListWorkflowsResponse, Error> {
         let size = validate::number("page_size", request.page_size, 1, PAGE_SIZE_MAX, PAGE_SIZE_DEFAULT)? as usize;
-        let after = match request.after.as_str() {
-            "" => None,
-            id => Some(validate::job_id("after", id)?),
-        };
+        let after = validate::optional_id("after", &request.after)?;
         self.linearize(caller.deadline).await?;
         let tenant = self.tenant_of_read(&caller.tenant)?;
         let mut rows: Vec<WorkflowRow> = self
@@ -324,6 +306,7 @@ pub(crate) fn parent(end: &ParentEnd) -> v1::ParentResult {
         state: convert::state(end.state),
         result: end.result.clone(),
         left_out: end.left_out,
+        result_json: None,
         error: end
             .error
             .as_ref()

@@ -51,12 +51,19 @@ impl Api {
             let (given, allowed) = ("a workflow of which nothing failed", "one with jobs that can run again");
             return Err(Violation::new(Reason::OutOfRange, "id", given, allowed).into());
         }
-        let retry = WorkflowRetry {
+        let mut retry = WorkflowRetry {
             tenant: caller.tenant.clone(),
             id,
             retries: row.retries,
             ..described(&members, &again, applied)
         };
+        for spec in &mut retry.jobs {
+            if let Some(before) = spec.blob().map(|blob| blob.job)
+                && !self.copy_payload(spec, caller.deadline).await?
+            {
+                return Err(Error::PayloadLost(before));
+            }
+        }
         let command = WorkflowCommand::Retry(Box::new(retry));
         match self.propose(command.into(), caller.deadline).await? {
             Reply::WorkflowRetried { jobs } => {

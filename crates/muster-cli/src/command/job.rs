@@ -6,13 +6,14 @@ use std::time::{Duration, SystemTime};
 use clap::{Args, Subcommand};
 use futures::StreamExt;
 use muster_client::{
-    Backoff, Enqueue, JobId, JobInfo, JobSearch, JobState, ListJobs, OrderingPolicy, Priority, RawJob,
+    Backoff, Enqueue, JobId, JobInfo, JobSearch, JobState, ListJobs, OrderingPolicy, Origin, Priority, RawJob,
 };
 use muster_server::ranges;
 use serde_json::{Value, json};
 
 use super::{Run, Stale, cancel, logs, names, operate, payload, redrive, wait};
 use crate::args::Format;
+use crate::events::WaitArgs;
 use crate::failure::Failure;
 use crate::json::Json;
 use crate::unique::UniqueArgs;
@@ -67,6 +68,15 @@ pub enum Verb {
         /// With this correlation id
         #[arg(long, value_name = "ID")]
         correlation_id: Option<String>,
+        /// Of this batch, or of one within it
+        #[arg(long, value_name = "ID")]
+        batch: Option<JobId>,
+        /// Made by this job
+        #[arg(long, value_name = "ID")]
+        parent: Option<JobId>,
+        /// Made by: api, schedule, event, parent, callback, cancel or redrive
+        #[arg(long)]
+        origin: Option<Origin>,
         /// Only running jobs that run for over ten times as long as others of their kind
         #[arg(long, conflicts_with_all = ["state", "ended_after", "ended_before"])]
         stuck: bool,
@@ -221,7 +231,7 @@ pub struct EnqueueArgs {
     run_at: Option<SystemTime>,
     /// Id of the job, a UUID; to repeat a call safely, give the id of the first one [default: a new one]
     #[arg(long)]
-    id: Option<JobId>,
+    pub(super) id: Option<JobId>,
     /// Idempotency key: within 24 h, a second job with the same key returns the first one instead
     #[arg(long)]
     key: Option<String>,
@@ -281,6 +291,11 @@ pub struct EnqueueArgs {
     ordering: OrderingPolicy,
     #[command(flatten)]
     unique: UniqueArgs,
+    /// The open batch that it comes into
+    #[arg(long, value_name = "ID")]
+    batch: Option<JobId>,
+    #[command(flatten)]
+    event: WaitArgs,
     /// Wait until the job has ended, and show it on standard error; exit code 6 if it did not succeed, 7 if its end was not seen
     /// within --timeout
     #[arg(long)]
@@ -331,6 +346,9 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             kind,
             tag,
             correlation_id,
+            batch,
+            parent,
+            origin,
             stuck,
             ended_after,
             ended_before,
@@ -342,6 +360,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             (filter.ended_from, filter.ended_before) = (ended_after, ended_before);
             (filter.tag, filter.correlation_id) = (tag, correlation_id);
             filter.suspected_stuck = stuck;
+            (filter.batch, filter.parent, filter.origin) = (batch, parent, origin);
             list(run, filter, limit, stale).await
         }
         Verb::Wait { id } => {
@@ -391,21 +410,11 @@ async fn explain(run: &Run, id: JobId, stale: Stale) -> Result<(), Failure> {
 }
 
 async fn enqueue(run: &Run, args: EnqueueArgs) -> Result<(), Failure> {
-    let mut job = payload::read(&args.kind, args.payload.as_deref(), args.content_type.clone())?;
-    job.schema_version = args.schema_version;
     // Minted here, so that an unknown outcome can be repeated under the same id.
     let id = args.id.unwrap_or_default();
     let wait_for_end = args.wait;
-    let on_cancel = args.on_cancel.as_ref().map(|kind| {
-        let job = payload::read(kind, args.on_cancel_payload.as_deref(), None)?;
-        Ok::<_, Failure>((job, Enqueue::new().queue(args.queue.clone())))
-    });
-    let on_cancel = on_cancel.transpose()?;
     let action = format!("enqueue a job of kind {:?}", args.kind);
-    let mut options = options(id, args);
-    if let Some((job, its_own)) = on_cancel {
-        options = options.on_cancel_raw(job, its_own);
-    }
+    let (job, options) = described(id, args)?;
     let enqueued = run.client.enqueue_raw(job, options).await.map_err(|error| {
         Failure::new(action, error)
             .if_unknown(format!("it may have been accepted; repeat it safely with --id {id}"))
@@ -432,15 +441,24 @@ async fn enqueue(run: &Run, args: EnqueueArgs) -> Result<(), Failure> {
     wait::succeeded(action, id, job)
 }
 
-/// The job of a schedule. Each tick makes one with an id of its own, and nobody waits for it.
+/// A job of a schedule, workflow, batch or rule. It gets its id from there, and nobody waits for it.
 pub(super) fn template(args: EnqueueArgs) -> Result<(RawJob, Enqueue), Failure> {
     if args.id.is_some() || args.wait {
         let message = "--id and --wait are for a single job that is enqueued now";
         return Err(Failure::usage("describe the job", message));
     }
+    described(JobId::default(), args)
+}
+
+fn described(id: JobId, args: EnqueueArgs) -> Result<(RawJob, Enqueue), Failure> {
     let mut job = payload::read(&args.kind, args.payload.as_deref(), args.content_type.clone())?;
     job.schema_version = args.schema_version;
-    Ok((job, options(JobId::default(), args)))
+    let Some(kind) = &args.on_cancel else {
+        return Ok((job, options(id, args)));
+    };
+    let next = payload::read(kind, args.on_cancel_payload.as_deref(), None)?;
+    let its_own = Enqueue::new().queue(args.queue.clone());
+    Ok((job, options(id, args).on_cancel_raw(next, its_own)))
 }
 
 fn options(id: JobId, args: EnqueueArgs) -> Enqueue {
@@ -503,7 +521,10 @@ fn options(id: JobId, args: EnqueueArgs) -> Enqueue {
     if let Some(key) = args.ordering_key {
         options = options.ordered(key, args.ordering);
     }
-    args.unique.add_to(options)
+    if let Some(batch) = args.batch {
+        options = options.batch(batch);
+    }
+    args.event.add_to(args.unique.add_to(options))
 }
 
 pub(super) async fn list(run: &Run, mut filter: JobSearch, limit: u32, stale: Stale) -> Result<(), Failure> {

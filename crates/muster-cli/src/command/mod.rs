@@ -3,10 +3,14 @@
 mod admin;
 mod audit;
 mod backup;
+mod batch;
+mod batch_add;
 mod cancel;
 mod cluster;
 mod context;
 mod dead;
+mod event;
+mod event_rule;
 mod history;
 mod job;
 mod key;
@@ -60,6 +64,10 @@ pub enum Command {
     Schedule(ScheduleArgs),
     /// Run graphs of jobs: each begins when those have ended that it waits for
     Workflow(WorkflowArgs),
+    /// Count many jobs together, and run others when they have ended
+    Batch(BatchArgs),
+    /// Publish events, and set the rules that make jobs of them
+    Event(EventArgs),
     /// Create, list and change tenants: weights, quotas, guaranteed slots; suspend, export and purge them
     Tenant(TenantArgs),
     /// Limit how many jobs start or run at once: in the cluster, a tenant, a queue, a kind, or for a key
@@ -141,6 +149,16 @@ noun!(
     /// `muster workflow …`
     WorkflowArgs,
     workflow
+);
+noun!(
+    /// `muster batch …`
+    BatchArgs,
+    batch
+);
+noun!(
+    /// `muster event …`
+    EventArgs,
+    event
 );
 noun!(
     /// `muster tenant …`
@@ -232,6 +250,8 @@ pub(crate) async fn run(command: Command, mut root: clap::Command) -> u8 {
         Command::Kind(args) => args.global.clone(),
         Command::Schedule(args) => args.global.clone(),
         Command::Workflow(args) => args.global.clone(),
+        Command::Batch(args) => args.global.clone(),
+        Command::Event(args) => args.global.clone(),
         Command::Tenant(args) => args.global.clone(),
         Command::Limit(args) => args.global.clone(),
         Command::Key(args) => args.global.clone(),
@@ -287,6 +307,8 @@ async fn call(command: Command, global: Global) -> Result<(), Failure> {
         Command::Kind(args) => kind::run(&run, args.verb).await,
         Command::Schedule(args) => schedule::run(&run, args.verb).await,
         Command::Workflow(args) => workflow::run(&run, args.verb).await,
+        Command::Batch(args) => Box::pin(batch::run(&run, args.verb)).await,
+        Command::Event(args) => Box::pin(event::run(&run, args.verb)).await,
         Command::Tenant(args) => tenant::run(&run, args.verb).await,
         Command::Limit(args) => limit::run(&run, args.verb).await,
         Command::Key(args) => key::run(&run, args.verb).await,

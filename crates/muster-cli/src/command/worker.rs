@@ -3,13 +3,13 @@
 use std::time::{Duration, SystemTime};
 
 use clap::Subcommand;
-use muster_client::{FetchJobs, FetchedJob, JobError, JobId};
+use muster_client::{Enqueue, FetchJobs, FetchedJob, JobError, JobId, JobState, NewJob, ParentResult};
 use serde_json::{Value, json};
 
 use super::{Run, Stale, operate, payload};
 use crate::failure::Failure;
 use crate::json::Json;
-use crate::{human, json, parse, table};
+use crate::{events, exit, human, json, parse, table};
 
 /// Longest payload in a table.
 const PAYLOAD_CHARS: usize = 200;
@@ -54,6 +54,9 @@ pub enum Verb {
         /// Do not retry it
         #[arg(long, requires = "error")]
         dead: bool,
+        /// Enqueue this job with the success, in the same queue; repeat it for several
+        #[arg(long, value_name = "KIND[=JSON|@FILE]", conflicts_with = "error")]
+        child: Vec<String>,
     },
     /// Send a worker no more jobs; it finishes those that it has, and its program is told
     Drain {
@@ -88,13 +91,14 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             result,
             error,
             dead,
+            child,
         } => {
             let ended = match error {
                 Some(message) if dead => Err(JobError::permanent(message)),
                 Some(message) => Err(JobError::retry(message)),
                 None => Ok(payload::read("result", result.as_deref(), None)?.payload.to_vec()),
             };
-            return report(run, id, fence, ended).await;
+            return report(run, id, fence, ended, &child).await;
         }
     };
     let failed = |error| Failure::new("list the workers", error);
@@ -111,6 +115,11 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     Ok(())
 }
 
+fn parent(end: &ParentResult) -> Json {
+    let told = json!({ "name": end.name, "job": end.job, "state": end.state.as_str(), "left_out": end.left_out });
+    Json::from(told).with("result", json::bytes(&end.result))
+}
+
 async fn fetch(run: &Run, wanted: &FetchJobs) -> Result<(), Failure> {
     let failed = |error| Failure::new("fetch a job", error);
     let jobs = run.client.fetch_jobs(wanted).await.map_err(failed)?;
@@ -123,8 +132,11 @@ async fn fetch(run: &Run, wanted: &FetchJobs) -> Result<(), Failure> {
             "attempt": job.attempt,
             "metadata": job.metadata,
             "content_type": job.content_type,
+            "batch": job.batch,
         }));
         told.with("payload", json::bytes(&job.payload))
+            .with("parents", job.parents.iter().map(parent).collect::<Json>())
+            .with("event", events::received_json(job.event.as_ref()))
     };
     let row = |job: &FetchedJob| {
         let payload = String::from_utf8_lossy(&job.payload);
@@ -142,10 +154,23 @@ async fn fetch(run: &Run, wanted: &FetchJobs) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn report(run: &Run, id: JobId, fence: u64, ended: Result<Vec<u8>, JobError>) -> Result<(), Failure> {
+async fn report(
+    run: &Run,
+    id: JobId,
+    fence: u64,
+    ended: Result<Vec<u8>, JobError>,
+    children: &[String],
+) -> Result<(), Failure> {
     let failed = |error| Failure::new(format!("report job {id}"), error).if_unknown("repeating the command is safe");
     // Encryption goes by the kind.
     let job = run.client.get(id).await.map_err(failed)?;
+    let child = |text: &String| {
+        let (kind, given) = text
+            .split_once('=')
+            .map_or((&**text, None), |(kind, given)| (kind, Some(given)));
+        NewJob::raw(payload::read(kind, given, None)?, Enqueue::new().queue(&job.queue)).map_err(failed)
+    };
+    let children = children.iter().map(child).collect::<Result<Vec<_>, _>>()?;
     let job = FetchedJob {
         id: job.id,
         tenant: job.tenant,
@@ -153,8 +178,20 @@ async fn report(run: &Run, id: JobId, fence: u64, ended: Result<Vec<u8>, JobErro
         fence,
         ..FetchedJob::default()
     };
-    run.client.report(&job, ended).await.map_err(failed)?;
+    let state = match ended {
+        Ok(result) => run.client.report_with_children(&job, result, children).await,
+        Err(_) => run.client.report(&job, ended).await.map(|()| None),
+    };
+    let refused = state.map_err(failed)?.is_some_and(|state| state != JobState::Succeeded);
     let job = run.client.get(id).await.map_err(failed)?;
+    if refused {
+        let why = job.attempt_failure.map(|why| why.to_string()).unwrap_or_default();
+        return Err(Failure::local(
+            format!("complete job {id}, which is {}", job.state),
+            why,
+            exit::FAILED,
+        ));
+    }
     run.output
         .text(json::job(&job, false), &format!("job {id} is {}", job.state));
     Ok(())

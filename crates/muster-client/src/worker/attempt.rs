@@ -14,7 +14,7 @@ use super::context::Context;
 use super::failure::JobError;
 use super::handler::{RawPayload, Registered};
 use super::stats::{Counters, add};
-use crate::codec::Codec;
+use crate::codec::{Codec, Encrypted};
 
 /// An attempt that ended. `None`: it was dropped.
 pub(super) struct Ended {
@@ -66,8 +66,16 @@ pub(super) fn begin(
     let task = async move {
         let own = context.clone();
         let run = async {
-            let (data, content_type) =
-                codec.open_payload(own.tenant(), own.kind(), payload.data, payload.content_type)?;
+            if let Some(key) = own.event().and_then(|event| event.payload_key()) {
+                return Err(Encrypted::NoKey { key: key.to_owned() }.into());
+            }
+            let (data, content_type) = codec.open_job_payload(
+                own.tenant(),
+                own.kind(),
+                own.metadata(),
+                payload.data,
+                payload.content_type,
+            )?;
             handler.run(RawPayload { data, content_type }, own).await
         };
         slot.end(caught(&context, &counters, run).await);

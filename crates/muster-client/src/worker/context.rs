@@ -8,15 +8,18 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use muster_proto::v1;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::children::Children;
 use super::failure::JobError;
 use super::log::{self, Lines};
 use super::notes::{self, Notes};
 use super::state::State;
 use super::step::Steps;
 use crate::client::Client;
+use crate::events::ReceivedEvent;
 use crate::id::JobId;
 use crate::span::after;
 use crate::views::time;
@@ -66,6 +69,9 @@ struct Inner {
     heartbeat_timeout: Option<Duration>,
     steps: Steps,
     parents: Vec<ParentResult>,
+    batch: Option<JobId>,
+    event: Option<Box<ReceivedEvent>>,
+    children: Mutex<Children>,
     token: CancellationToken,
     stop: OnceLock<StopReason>,
     /// Of a handler that takes jobs in groups: it has this one.
@@ -79,6 +85,9 @@ impl Context {
         let parents = job.parents.into_iter();
         let parents = parents.map(|parent| ParentResult::opened(parent, &job.tenant, client.codec()));
         let parents = parents.collect();
+        let event = job
+            .event
+            .map(|event| Box::new(client.codec().open_event(&job.tenant, *event).into()));
         Self {
             inner: Arc::new(Inner {
                 id,
@@ -103,11 +112,20 @@ impl Context {
                 heartbeat_timeout: job.heartbeat_timeout.and_then(|time| time.try_into().ok()),
                 steps: Steps::new(client, job.steps),
                 parents,
+                batch: Some(job.batch)
+                    .filter(|id| !id.is_empty())
+                    .and_then(|id| id.parse().ok()),
+                event,
+                children: Mutex::default(),
                 token: CancellationToken::new(),
                 stop: OnceLock::new(),
                 in_call: AtomicBool::new(false),
             }),
         }
+    }
+
+    pub(super) fn children(&self) -> &Mutex<Children> {
+        &self.inner.children
     }
 
     pub(super) fn steps(&self) -> &Steps {
@@ -206,6 +224,16 @@ impl Context {
     /// The same of one of them, by its name in the workflow.
     pub fn parent(&self, name: &str) -> Option<&ParentResult> {
         self.inner.parents.iter().find(|parent| parent.name == name)
+    }
+
+    /// The innermost batch that the job is of.
+    pub fn batch(&self) -> Option<JobId> {
+        self.inner.batch
+    }
+
+    /// The event that the job waited for; `None`: it did not wait, or in vain.
+    pub fn event(&self) -> Option<&ReceivedEvent> {
+        self.inner.event.as_deref()
     }
 
     /// What was given to [`crate::WorkerBuilder::state`]: a pool of connections, a client, settings. An error if nothing of this type

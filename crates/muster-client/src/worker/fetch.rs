@@ -9,12 +9,17 @@ use muster_proto::v1::attempt_report::Outcome;
 use muster_proto::v1::worker_service_client::WorkerServiceClient;
 use tokio::time::Instant;
 
+use super::children::Children;
 use super::failure::JobError;
 use super::secret;
 use crate::client::Client;
 use crate::error::Result;
+use crate::events::ReceivedEvent;
 use crate::jobs::MESSAGE_MAX;
+use crate::new_job::NewJob;
 use crate::span::{after, optional};
+use crate::states::JobState;
+use crate::workflows::ParentResult;
 
 /// Wait of the cluster when not said.
 const WAIT: Duration = Duration::from_secs(20);
@@ -68,6 +73,12 @@ pub struct FetchedJob {
     pub heartbeat_timeout: Option<Duration>,
     /// Until the attempt times out; `None`: never.
     pub time_left: Option<Duration>,
+    /// Of a job of a workflow: how the jobs ended that it waited for.
+    pub parents: Vec<ParentResult>,
+    /// The innermost batch that it is of.
+    pub batch: Option<String>,
+    /// The event that it waited for, if that came.
+    pub event: Option<ReceivedEvent>,
 }
 
 impl Client {
@@ -107,12 +118,22 @@ impl Client {
         let checkpoint = secret::open_checkpoint(self.codec(), &mut job);
         let payload = job.payload.unwrap_or_default();
         let (data, content_type) = (payload.data, payload.content_type);
-        let opened = self
-            .codec()
-            .open_payload(&job.tenant, &job.kind, data.clone(), content_type.clone());
+        let opened = self.codec().open_job_payload(
+            &job.tenant,
+            &job.kind,
+            &job.metadata,
+            data.clone(),
+            content_type.clone(),
+        );
         let (payload, content_type) = opened.unwrap_or((data, content_type));
         let length = |length: Option<prost_types::Duration>| Duration::try_from(length?).ok();
+        let parent = |parent| ParentResult::opened(parent, &job.tenant, self.codec());
         FetchedJob {
+            parents: job.parents.into_iter().map(parent).collect(),
+            batch: Some(job.batch).filter(|id| !id.is_empty()),
+            event: job
+                .event
+                .map(|event| self.codec().open_event(&job.tenant, *event).into()),
             id: job.id,
             tenant: job.tenant,
             queue: job.queue,
@@ -135,10 +156,35 @@ impl Client {
         let outcome = match ended {
             Ok(result) => Outcome::Succeeded(v1::Succeeded {
                 result: result.into(),
-                result_json: None,
+                ..v1::Succeeded::default()
             }),
             Err(error) => error.into_outcome(&job.limit_keys),
         };
+        self.report_outcome(job, outcome).await.map(drop)
+    }
+
+    /// Says that a fetched job succeeded, and enqueues its children in the same log entry. Returns the job's state, which is another than
+    /// succeeded if a child was refused; `None` if the report had been taken before.
+    pub async fn report_with_children(
+        &self,
+        job: &FetchedJob,
+        result: impl Into<Bytes>,
+        children: impl IntoIterator<Item = NewJob>,
+    ) -> Result<Option<JobState>> {
+        let mut all = Children::default();
+        for child in children {
+            all.add(self.codec(), &job.tenant, child)?;
+        }
+        let done = v1::Succeeded {
+            result: result.into(),
+            result_json: None,
+            children: all.jobs,
+        };
+        let state = self.report_outcome(job, Outcome::Succeeded(done)).await?.state;
+        Ok((state != 0).then(|| JobState::from_proto(state)))
+    }
+
+    async fn report_outcome(&self, job: &FetchedJob, outcome: Outcome) -> Result<v1::ReportAttemptResponse> {
         let message = v1::ReportAttemptRequest {
             report: Some(v1::AttemptReport {
                 job_id: job.id.clone(),
@@ -157,7 +203,7 @@ impl Client {
             let request = envelope.wrap(message.clone());
             async move { WorkerServiceClient::new(channel).report_attempt(request).await }
         });
-        sent.await.map(drop)
+        sent.await
     }
 
     /// Says that a fetched job still runs. True: somebody wants it cancelled, so stop and report [`JobError::cancelled`]. Refused with

@@ -55,3 +55,10 @@ pub(super) fn too_late(context: &Context) {
     let (kind, attempt) = (context.kind(), context.attempt());
     tracing::warn!(%job, kind, attempt, "lease lost before the end of the attempt was reported: the job runs again");
 }
+
+/// The cluster did not take a success, since it did not take the children.
+pub(super) fn child_refused(context: &Context) {
+    let job = context.job_id();
+    let (kind, attempt) = (context.kind(), context.attempt());
+    tracing::warn!(%job, kind, attempt, "a child was refused, so the job has not succeeded: its error says why");
+}

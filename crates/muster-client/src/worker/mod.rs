@@ -13,6 +13,7 @@
 
 mod attempt;
 mod builder;
+mod children;
 mod context;
 mod failure;
 mod farewell;

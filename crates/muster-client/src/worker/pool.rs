@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::attempt::{self, Ended};
 use super::builder::{EVERY, Handlers};
+use super::children::spec_bytes;
 use super::context::{Context, StopReason};
 use super::failure::JobError;
 use super::handler::{RawPayload, Registered};
@@ -93,7 +94,9 @@ fn report_bytes(report: &v1::AttemptReport) -> usize {
     /// Ids, and the class and message of an error.
     const OTHERS: usize = 5 << 10;
     match &report.outcome {
-        Some(Outcome::Succeeded(succeeded)) => OTHERS + succeeded.result.len(),
+        Some(Outcome::Succeeded(succeeded)) => {
+            OTHERS + succeeded.result.len() + succeeded.children.iter().map(spec_bytes).sum::<usize>()
+        }
         _ => OTHERS,
     }
 }
@@ -204,8 +207,10 @@ impl Pool {
     pub(super) fn take_frame(&mut self) -> v1::WorkerFrame {
         let mut bytes = 0;
         let fits = self.reports.iter().take(REPORTS_MAX).take_while(|report| {
+            // One with many children may be larger by itself.
+            let is_first = bytes == 0;
             bytes += report_bytes(report) + self.notes.bytes_of(report.fence);
-            bytes <= REPORT_BYTES_MAX
+            is_first || bytes <= REPORT_BYTES_MAX
         });
         let rest = self.reports.split_off(fits.count());
         let reports = std::mem::replace(&mut self.reports, rest);
@@ -356,6 +361,15 @@ impl Pool {
             return;
         }
         match report.outcome {
+            Some(Outcome::Succeeded(done))
+                if !done.children.is_empty()
+                    && !matches!(ack.state(), v1::JobState::Succeeded | v1::JobState::Unspecified) =>
+            {
+                add(&self.counters.failed);
+                if let Some(lease) = lease {
+                    journal::child_refused(&lease.context);
+                }
+            }
             Some(Outcome::Succeeded(_)) => add(&self.counters.succeeded),
             Some(Outcome::Failed(_)) => {
                 add(&self.counters.failed);
@@ -446,6 +460,7 @@ impl Pool {
                 Some(Ok(result)) => Outcome::Succeeded(v1::Succeeded {
                     result,
                     result_json: None,
+                    children: std::mem::take(&mut running.context.children().lock().jobs),
                 }),
                 Some(Err(_)) if stop == Some(StopReason::Cancel) => Outcome::Cancelled(v1::AttemptCancelled {}),
                 Some(Err(_)) if stop == Some(StopReason::Shutdown) => Outcome::Preempted(v1::Preempted {}),

@@ -132,7 +132,7 @@ async fn large_results_go_in_frames_that_a_node_reads() {
         fence,
         outcome: Some(Outcome::Succeeded(v1::Succeeded {
             result: result.clone(),
-            result_json: None,
+            ..v1::Succeeded::default()
         })),
         ..v1::AttemptReport::default()
     };

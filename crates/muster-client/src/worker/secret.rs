@@ -26,10 +26,7 @@ pub(super) fn seal(codec: &Codec, of: (&str, &str), limit_keys: &[String], job: 
     match outcome {
         // Encrypted it is somewhat longer.
         Outcome::Succeeded(done) => match check_size(codec.seal_result(tenant, kind, job, done.result)) {
-            Ok(result) => Outcome::Succeeded(v1::Succeeded {
-                result,
-                result_json: None,
-            }),
+            Ok(result) => Outcome::Succeeded(v1::Succeeded { result, ..done }),
             Err(error) => error.into_outcome(limit_keys),
         },
         Outcome::Failed(failed) => Outcome::Failed(v1::Failed {

@@ -31,6 +31,10 @@ impl Steps {
         }
     }
 
+    pub(super) fn client(&self) -> &Client {
+        &self.client
+    }
+
     pub(super) fn codec(&self) -> &Codec {
         self.client.codec()
     }

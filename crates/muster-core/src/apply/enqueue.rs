@@ -15,11 +15,12 @@ use crate::live::{Job, Kept, Rare};
 use crate::order::NO_ORDER;
 use crate::prefetch::{GROUP, WORTH};
 use crate::reply::{Enqueued, Refusal, Reply};
+use crate::step::Step;
 use crate::unique::{Meeting, OnConflict, Unique};
 use crate::workflow;
 
 /// What is to become of a job that is enqueued.
-enum Decision {
+pub(crate) enum Decision {
     /// It is new: owner and fingerprint.
     Accept(u32, u64),
     /// It was accepted before.
@@ -34,6 +35,10 @@ struct Earlier {
     /// Who has taken which unique key, by tenant and kind.
     unique: HashMap<(u32, Name, Name), JobId, FixedState>,
     planned: Planned,
+    /// How many wait for each name and key of an event.
+    waits: HashMap<(Name, Name), usize, FixedState>,
+    /// The job whose unique key is free by the time they come.
+    leaving: Option<JobId>,
 }
 
 impl Core {
@@ -110,6 +115,18 @@ impl Core {
         )
     }
 
+    /// The first item that stands against accepting all. `leaving`: a running job that succeeds just before they come.
+    pub(crate) fn first_refusal(&self, jobs: &[JobSpec], leaving: Option<u32>) -> Option<(usize, Refusal)> {
+        let mut earlier = Earlier::default();
+        if let Some(number) = leaving {
+            earlier.planned = self.planned_without(number);
+            earlier.leaving = self.leaves_key_free(number).then_some(self.jobs[number].spec.id);
+        }
+        jobs.iter()
+            .enumerate()
+            .find_map(|(at, spec)| Some((at, self.refusal_among(spec, &mut earlier)?)))
+    }
+
     /// Why an item would be refused if all earlier ones had been accepted.
     fn refusal_among(&self, spec: &JobSpec, earlier: &mut Earlier) -> Option<Refusal> {
         let (owner, fingerprint) = match self.decide(spec, None) {
@@ -139,18 +156,30 @@ impl Core {
                 }
                 Some(_) => {}
                 None => {
-                    if let Err(refusal) = self.meet_holder(owner, spec, false) {
-                        return Some(refusal);
+                    match self.meet_holder(owner, spec, false) {
+                        Err(Refusal::UniqueConflict { holder, .. }) if Some(holder) == earlier.leaving => {}
+                        Err(refusal) => return Some(refusal),
+                        Ok(_) => {}
                     }
                     earlier.unique.insert(key, spec.id);
                 }
             }
         }
+        if let Some(wait) = spec.awaited() {
+            let before = earlier.waits.entry((wait.name.clone(), wait.key.clone())).or_default();
+            if let Err(refusal) = self
+                .waits
+                .check_room(self.tenants[owner as usize].row.id, spec, *before)
+            {
+                return Some(refusal);
+            }
+            *before += 1;
+        }
         self.plan_quota(owner, spec, &mut earlier.planned).err()
     }
 
     /// Decides without changing anything. `redriven`: a job whose idempotency key may be taken over.
-    fn decide(&self, spec: &JobSpec, redriven: Option<JobId>) -> Result<Decision, Refusal> {
+    pub(crate) fn decide(&self, spec: &JobSpec, redriven: Option<JobId>) -> Result<Decision, Refusal> {
         let tenant = self.tenant_number(&spec.tenant)?;
         spec.options.check()?;
         if let Some(next) = spec.extras.as_ref().and_then(|extras| extras.on_cancel.as_ref()) {
@@ -177,12 +206,7 @@ impl Core {
                 Err(conflict(holder, "idempotency_key"))
             };
         }
-        if let Some(note) = self.suspension(tenant) {
-            return Err(Refusal::TenantSuspended {
-                tenant: spec.tenant.clone(),
-                note: note.clone(),
-            });
-        }
+        self.check_not_suspended(tenant)?;
         if spec.may_lose_blob(self.meta.now) {
             // What was looked at before is too old here as well.
             return Err(Refusal::SearchHistoryAgain {
@@ -197,6 +221,11 @@ impl Core {
             });
         }
         self.check_costs(tenant, spec)?;
+        if spec.extras.is_some() {
+            let owner = self.tenants[tenant as usize].row.id;
+            self.check_entrance(owner, spec)?;
+            self.waits.check_room(owner, spec, 0)?;
+        }
         Ok(Decision::Accept(tenant, fingerprint))
     }
 
@@ -261,15 +290,7 @@ impl Core {
 
     pub(crate) fn accept(&mut self, tenant: u32, mut spec: JobSpec, fingerprint: u64, from: Option<JobId>) -> Enqueued {
         let now = self.meta.now;
-        let steps = spec
-            .extras
-            .as_mut()
-            .map(|extras| {
-                extras.named = OptionSet::NONE;
-                std::mem::take(&mut extras.steps)
-            })
-            .unwrap_or_default();
-        spec.extras = spec.extras.filter(|extras| **extras != JobExtras::default());
+        let steps = self.take_extras(tenant, &mut spec);
         let awaits_parents = self.has_live_parents(&spec);
         spec.available_at = if awaits_parents {
             workflow::UNKNOWN
@@ -297,7 +318,7 @@ impl Core {
             JobState::Blocked
         } else if available_at > now {
             JobState::Scheduled
-        } else if awaits_key || self.must_wait(order, sequence) {
+        } else if awaits_key || spec.awaited().is_some() || self.must_wait(order, sequence) {
             JobState::Blocked
         } else {
             JobState::Available
@@ -353,6 +374,20 @@ impl Core {
             state,
             existed: false,
         }
+    }
+
+    /// Settles what few jobs have, of one that is being accepted. Returns the steps that it has done already.
+    fn take_extras(&mut self, tenant: u32, spec: &mut JobSpec) -> Vec<Step> {
+        let Some(extras) = &mut spec.extras else {
+            return Vec::new();
+        };
+        extras.named = OptionSet::NONE;
+        let steps = std::mem::take(&mut extras.steps);
+        let owner = self.tenants[tenant as usize].row.id;
+        self.join_batch(owner, spec);
+        self.waits.give_kept(owner, spec, self.meta.now);
+        spec.extras.take_if(|extras| **extras == JobExtras::default());
+        steps
     }
 
     /// Number of the job's ordering key, or `NO_ORDER`; the key's name is shared from then on.

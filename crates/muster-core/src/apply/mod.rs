@@ -1,5 +1,6 @@
 //! The one way in which the state changes.
 
+mod children;
 mod clock;
 mod cluster;
 #[cfg(test)]
@@ -22,6 +23,9 @@ mod tenant;
 #[cfg(test)]
 mod tests;
 mod tick;
+
+pub use children::CHILD_REFUSED;
+pub(crate) use enqueue::Decision;
 
 use crate::command::{Batch, Command};
 use crate::core::{Core, ENDED, Entry};
@@ -63,6 +67,7 @@ impl Core {
         self.follow_workflows();
         self.note_answers(&replies);
         self.enqueue_followers();
+        self.settle_batches();
         self.drop_detached();
         self.unshut_for_stuck();
         self.assign();
@@ -164,6 +169,8 @@ impl Core {
             Command::Detach(detachment) => self.detach(&detachment),
             Command::Operate(command) => self.operate_command(*command),
             Command::Workflow(command) => self.workflow_command(*command),
+            Command::Batch(command) => self.batch_command(*command),
+            Command::Event(command) => self.event_command(*command),
         };
         reply.unwrap_or_else(Reply::Refused)
     }

@@ -27,7 +27,7 @@ impl Core {
             used.jobs -= 1;
             used.bytes -= self.jobs[number].spec.bytes();
         }
-        let admitted = quota.admit(&mut used, (0, 0), spec.bytes(), self.meta.now);
+        let admitted = quota.admit(&mut used, (0, 0), self.bytes_of_new(tenant, spec), self.meta.now);
         admitted.map_err(|excess| Refusal::QuotaExceeded {
             tenant: owner.row.name.clone(),
             excess,
@@ -42,13 +42,31 @@ impl Core {
             return Ok(());
         }
         let (used, own) = planned.0.entry(tenant).or_insert_with(|| (owner.quota_use(), (0, 0)));
-        let bytes = spec.bytes();
+        let bytes = self.bytes_of_new(tenant, spec);
         let admitted = quota.admit(used, *own, bytes, self.meta.now);
         *own = (own.0 + 1, own.1.saturating_add(bytes));
         admitted.map_err(|excess| Refusal::QuotaExceeded {
             tenant: owner.row.name.clone(),
             excess,
         })
+    }
+
+    /// What a job counts for once it is accepted: it may get an event at once.
+    fn bytes_of_new(&self, tenant: u32, spec: &JobSpec) -> u64 {
+        let event = self
+            .waits
+            .kept_for(self.tenants[tenant as usize].row.id, spec, self.meta.now);
+        spec.bytes() + event.map_or(0, |event| event.bytes() as u64)
+    }
+
+    /// A plan that begins when this live job has ended.
+    pub(super) fn planned_without(&self, number: u32) -> Planned {
+        let job = &self.jobs[number];
+        let tenant = self.dispatch.lanes()[job.lane].tenant;
+        let mut used = self.tenants[tenant as usize].quota_use();
+        used.jobs -= 1;
+        used.bytes -= job.spec.bytes();
+        Planned(HashMap::from_iter([(tenant, (used, (0, 0)))]))
     }
 
     /// Counts an accepted job for the enqueue rate. Jobs and bytes follow from the jobs that are there.

@@ -36,6 +36,7 @@ impl Core {
         }
         self.found_members(members);
         self.enqueue_followers();
+        self.settle_batches();
         self.stop_history();
         self.run_freed_schedules();
         self.unshut_for_stuck();

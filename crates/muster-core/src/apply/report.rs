@@ -62,7 +62,9 @@ fn unasked() -> JobError {
 impl From<AttemptOutcome> for Ending {
     fn from(outcome: AttemptOutcome) -> Self {
         match outcome {
-            AttemptOutcome::Succeeded { result } => Self::Succeeded(result),
+            AttemptOutcome::Succeeded { result } | AttemptOutcome::SucceededWith { result, .. } => {
+                Self::Succeeded(result)
+            }
             AttemptOutcome::Failed {
                 error,
                 retryable,
@@ -130,7 +132,10 @@ impl Core {
             };
         }
         let reported = (report.lease, digest);
-        ReportReply::Accepted(self.end_attempt(number, report.outcome.into(), Some(reported)))
+        ReportReply::Accepted(match report.outcome {
+            AttemptOutcome::SucceededWith { result, children } => self.succeed_with(number, result, children, reported),
+            outcome => self.end_attempt(number, outcome.into(), Some(reported)),
+        })
     }
 
     /// Ends the attempt in progress; returns the job's state after it. `reported`: by its holder, under this lease, in a report with

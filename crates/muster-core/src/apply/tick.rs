@@ -30,6 +30,8 @@ impl Core {
                 _ => self.open_due_gate(),
             }
         }
+        self.sweep_next_batch();
+        self.waits.forget_due(now, TIMERS_MAX);
         self.forget_audit();
         Reply::Done
     }
@@ -50,6 +52,7 @@ impl Core {
             What::Expiry => self.end_job(number, JobState::Expired, Bytes::new(), None),
             What::Fleet => self.dispatch.forget_fleet(timer.order, &mut self.timers),
             What::Timeout => self.time_out(number),
+            What::Event => self.event_timed_out(number),
         }
     }
 

@@ -156,23 +156,10 @@ impl Core {
         let mut followers = std::mem::take(&mut self.entry.followers);
         // In an order that does not depend on that of the ends.
         followers.sort_by_key(|spec| spec.id);
-        for mut spec in followers {
-            let Ok(tenant) = self.tenant_number(&spec.tenant) else {
-                continue;
-            };
+        for spec in followers {
             // A job ends once. Somebody else may have taken the id all the same.
-            if self.known(spec.id).is_some() {
-                continue;
-            }
-            self.fill_in(&mut spec);
-            let fingerprint = spec.fingerprint();
-            let made = self.accept(tenant, spec, fingerprint, None);
-            if let Some(number) = self.live_number(made.job) {
-                let spec = self.jobs[number].spec.clone();
-                self.entry.events.push(Event::JobMade {
-                    state: made.state,
-                    spec,
-                });
+            if self.known(spec.id).is_none() {
+                self.accept_promised(spec);
             }
         }
     }

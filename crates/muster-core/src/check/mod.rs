@@ -43,6 +43,9 @@ impl Core {
         self.check_dead()?;
         self.check_audit()?;
         self.check_workflows()?;
+        self.check_batches()?;
+        self.check_waits()?;
+        self.event_rules.check()?;
         self.check_charts()?;
         self.check_purged()?;
         self.check_long()?;

@@ -19,7 +19,7 @@ impl Core {
         }
         for (_, job) in self.jobs.iter().filter(|(_, job)| job.order == NO_ORDER) {
             holds(
-                job.state != JobState::Blocked || job.awaits_key() || job.awaits_parents(),
+                job.state != JobState::Blocked || job.awaits_key() || job.awaits_parents() || job.awaits_event(),
                 || format!("job {} is blocked by nothing", job.spec.id),
             )?;
         }
@@ -45,7 +45,7 @@ impl Core {
                 holds(alike, || format!("job {id} is in another's order"))?;
                 let may_go = place == 0 && order.held.is_none();
                 let fine = match state {
-                    JobState::Blocked => !may_go || job.awaits_key() || job.awaits_parents(),
+                    JobState::Blocked => !may_go || job.awaits_key() || job.awaits_parents() || job.awaits_event(),
                     JobState::Available | JobState::Running | JobState::Retrying => may_go,
                     _ => true,
                 };

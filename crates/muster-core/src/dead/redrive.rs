@@ -6,7 +6,7 @@ use crate::apply::out_of_range;
 use crate::core::Core;
 use crate::gcra;
 use crate::hash::{Effect, digest};
-use crate::ids::{Name, TenantId};
+use crate::ids::{JobId, Name, TenantId};
 use crate::level::SECOND_RELEASE;
 use crate::reply::{Refusal, Reply};
 
@@ -29,6 +29,14 @@ impl Core {
     /// Redrives of many jobs, under way or ended lately.
     pub fn redrives(&self) -> impl Iterator<Item = &RedriveRow> {
         self.dead.redrives.iter()
+    }
+
+    /// The redrives under way that are for the jobs of this batch.
+    pub fn retries_of(&self, tenant: TenantId, batch: JobId) -> impl Iterator<Item = RedriveId> {
+        let own = self
+            .redrives()
+            .filter(move |row| row.tenant == tenant && row.what.jobs.batch == Some(batch));
+        own.filter(|row| row.ended_at == 0).map(|row| row.what.id)
     }
 
     pub(crate) fn dead_command(&mut self, command: DeadCommand) -> Result<Reply, Refusal> {
@@ -99,7 +107,7 @@ impl Core {
         Ok(())
     }
 
-    fn stop_redrive(&mut self, tenant: &Name, id: RedriveId) -> Result<(), Refusal> {
+    pub(crate) fn stop_redrive(&mut self, tenant: &Name, id: RedriveId) -> Result<(), Refusal> {
         let number = self.tenant_number(tenant)?;
         let owner = self.tenants[number as usize].row.id;
         let known = self.dead.redrives.get(&id).filter(|row| row.tenant == owner);

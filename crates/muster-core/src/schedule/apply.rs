@@ -45,7 +45,7 @@ impl Core {
     }
 
     /// The owner's identity.
-    fn owner(&self, tenant: &Name) -> Result<TenantId, Refusal> {
+    pub(crate) fn owner(&self, tenant: &Name) -> Result<TenantId, Refusal> {
         let number = self.tenant_number(tenant)?;
         Ok(self.tenants[number as usize].row.id)
     }

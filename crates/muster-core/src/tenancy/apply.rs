@@ -38,6 +38,17 @@ impl Core {
         self.dispatch.gates()[gate].paused.as_ref()
     }
 
+    /// Refuses what is new for a suspended tenant.
+    pub(crate) fn check_not_suspended(&self, tenant: u32) -> Result<(), Refusal> {
+        let Some(note) = self.suspension(tenant) else {
+            return Ok(());
+        };
+        Err(Refusal::TenantSuspended {
+            tenant: self.tenants[tenant as usize].row.name.clone(),
+            note: note.clone(),
+        })
+    }
+
     fn set_suspended(&mut self, name: &Name, note: Option<Name>) -> Result<Reply, Refusal> {
         let tenant = self.tenant_number(name)?;
         if &**name == SYSTEM_TENANT {
@@ -106,7 +117,11 @@ impl Core {
         for (queue, key) in held.iter().take(STEP - ended).cloned() {
             self.release_order(name.clone(), queue, key)?;
         }
-        let left = self.tenants[tenant as usize].jobs.len() + held.len().saturating_sub(STEP - ended);
+        // What these ends bring is among what is left.
+        self.settle_batches();
+        let owner = &self.tenants[tenant as usize];
+        let events = usize::from(self.waits.forget_of(owner.row.id, STEP));
+        let left = owner.jobs.len() + held.len().saturating_sub(STEP - ended) + events;
         Ok(Reply::Left { count: left as u64 })
     }
 
@@ -156,6 +171,9 @@ impl Core {
         receipt.keys = self.forget_keys_of(receipt.id());
         self.forget_settings_of(tenant, &name)?;
         self.forget_workflows_of(receipt.id());
+        self.batches.forget_of(receipt.id());
+        self.waits.forget_of(receipt.id(), usize::MAX);
+        self.event_rules.forget_of(receipt.id());
         self.effects.note(Effect::TenantGone, receipt.tenant, text(&name));
         self.free_name(tenant, &name);
         Ok(Reply::Purged(Box::new(receipt)))
@@ -224,7 +242,7 @@ impl Core {
                     || tenant.kinds.cost_rows(row.id).next().is_some()
                     || self.workflows(row.id, None).next().is_some()
                     || self.cancel_graces(row.id).next().is_some()
-                    || self.schedules.owned(row.id).memory() > 0
+                    || self.memory_of(row.id) > 0
                     || !self.calendars(row.id).is_empty()
                     || self
                         .keys()

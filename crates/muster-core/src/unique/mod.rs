@@ -92,6 +92,14 @@ impl Core {
         key_of(tenant, spec).is_some_and(|key| self.unique.taken.get(&key).is_some())
     }
 
+    /// Whether the end of a live job leaves its unique key to whoever comes next.
+    pub(crate) fn leaves_key_free(&self, number: u32) -> bool {
+        let job = &self.jobs[number];
+        let key = key_of(self.dispatch.lanes()[job.lane].tenant, &job.spec).filter(|_| job.holds_key());
+        key.and_then(|key| self.unique.taken.get(&key))
+            .is_some_and(|taken| taken.next.is_none())
+    }
+
     /// What a job waits for that is to have a unique key next.
     pub(crate) fn key_wait(&self, number: u32) -> Option<KeyWait> {
         let job = &self.jobs[number];

@@ -13,7 +13,7 @@ use crate::ids::{JobId, Millis, Name, TenantId};
 use crate::job::{JobError, JobRow, JobSpec, JobState, Start};
 use crate::level::SECOND_RELEASE;
 use crate::ranges::{WORKFLOW_EDGES_MAX, WORKFLOW_JOBS_MAX, check_cancel_grace};
-use crate::reply::{Event, Refusal, Reply};
+use crate::reply::{Refusal, Reply};
 
 impl Core {
     pub(crate) fn workflow_command(&mut self, command: WorkflowCommand) -> Result<Reply, Refusal> {
@@ -80,13 +80,7 @@ impl Core {
         self.entry.events.reserve(jobs.len());
         for (at, (spec, fingerprint)) in jobs.into_iter().zip(own).enumerate() {
             let made = self.accept(tenant, spec, *fingerprint, revives.get(at).copied().flatten());
-            if let Some(number) = self.live_number(made.job) {
-                let spec = Arc::clone(&self.jobs[number].spec);
-                self.entry.events.push(Event::JobMade {
-                    state: made.state,
-                    spec,
-                });
-            }
+            self.tell_made(made);
         }
     }
 
@@ -265,6 +259,8 @@ impl Core {
         };
         let state = if available_at > self.meta.now {
             JobState::Scheduled
+        } else if self.jobs[number].awaits_event() {
+            JobState::Blocked
         } else {
             self.order_state(number)
         };

@@ -360,7 +360,7 @@ impl Run {
     fn how(result: &muster_core::AttemptReport, answer: ReportReply) -> How {
         use muster_core::AttemptOutcome::*;
         match &result.outcome {
-            Succeeded { .. } => How::Succeeded,
+            Succeeded { .. } | SucceededWith { .. } => How::Succeeded,
             Failed { retryable: false, .. } => How::FailedForGood,
             Preempted | Snoozed { .. } | Throttled { .. } => How::Uncounted,
             Cancelled if answer == ReportReply::Accepted(JobState::Cancelled) => How::Cancelled,

@@ -11,6 +11,8 @@ use super::types::{SessionEnd, SessionInput};
 
 /// Proposals of reports under way at once. The second keeps the log busy while the first comes back.
 const FLIGHTS_MAX: usize = 2;
+/// Bytes of the reports of one proposal, unless one alone has more: children make them large, and long to apply.
+const FLIGHT_BYTES_MAX: usize = 2 << 20;
 
 /// Reports and credits of one proposal.
 #[derive(Clone, Debug)]
@@ -114,7 +116,17 @@ impl Inbox {
         if self.flights.len() >= FLIGHTS_MAX || (self.reports.is_empty() && !new_credit) {
             return None;
         }
-        let rest = self.reports.split_off(self.reports.len().min(batch_max));
+        let mut bytes = 0;
+        let fitting = self
+            .reports
+            .iter()
+            .take(batch_max)
+            .enumerate()
+            .take_while(|(at, report)| {
+                bytes += report.outcome.encoded_bytes();
+                *at == 0 || bytes <= FLIGHT_BYTES_MAX
+            });
+        let rest = self.reports.split_off(fitting.count());
         let reports = std::mem::replace(&mut self.reports, rest);
         if new_credit {
             self.credit_flown = self.credit_total;

@@ -1,7 +1,7 @@
 //! How large jobs are in messages to workers. A gRPC library takes messages up to a limit; a larger one ends the whole stream,
 //! with all jobs of its worker.
 
-use muster_core::{Assignment, AttemptOutcome, AttemptReport, JobError, ParentEnd};
+use muster_core::{Assignment, AttemptOutcome, AttemptReport, EventWait, JobError, ParentEnd};
 
 /// What the ids, numbers and times of a job take at most, with the framing of all its fields.
 const FIXED: usize = 320;
@@ -24,7 +24,15 @@ pub fn message_bytes(job: &Assignment) -> usize {
         .map(|step| FRAMING + step.name.len() + step.result.len());
     let parents: usize = job.parents.iter().map(parent_bytes).sum();
     let data = spec.payload.data.len() + job.checkpoint.len() + spec.bytes_away() as usize;
-    FIXED + names + pairs + keys + ordering + data + steps.sum::<usize>() + parents
+    let batch = spec.batch().map_or(0, |_| FRAMING + 36);
+    let event = spec.wait().and_then(event_bytes).unwrap_or_default();
+    FIXED + batch + event + names + pairs + keys + ordering + data + steps.sum::<usize>() + parents
+}
+
+/// Of the event that it waited for, if that came.
+fn event_bytes(wait: &EventWait) -> Option<usize> {
+    let event = wait.event.as_ref()?;
+    Some(3 * FRAMING + wait.name.len() + event.payload.content_type.len() + event.bytes())
 }
 
 /// Of a parent in its workflow: names, result and error, and an id of 36 characters.

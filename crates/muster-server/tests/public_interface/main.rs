@@ -30,7 +30,7 @@ use tonic_types::StatusExt;
 fn succeeded(result: &str) -> Outcome {
     Outcome::Succeeded(v1::Succeeded {
         result: result.to_owned().into(),
-        result_json: None,
+        ..v1::Succeeded::default()
     })
 }
 

@@ -485,6 +485,7 @@ impl World<'_> {
             | Reply::Purged(_)
             | Reply::DefaultsSet(_)
             | Reply::RunNow(_)
+            | Reply::Published(_)
             | Reply::WorkflowRun { .. }
             | Reply::WorkflowCancelled { .. }
             | Reply::WorkflowRetried { .. } => Outcome::Ok(Answer::Done),

@@ -195,6 +195,9 @@ fn row() -> impl Strategy<Value = Row> {
             Row::Workflow(row) => (row.id, row.created_at, row.name) = (JobId(c), a, name),
             Row::WorkflowParent(row) => (row.workflow, row.end.name) = (JobId(c), name),
             Row::Chart(row) => (row.until, row.all.waited, row.left_out) = (a, b, flag),
+            Row::Batch(row) => (row.id, row.created_at, row.name) = (JobId(c), a, name),
+            Row::KeptEvent(row) => (row.until, row.key) = (a, name),
+            Row::EventRule(row) => (row.tenant.0, row.matched) = (a, b),
         }
         row
     })

@@ -87,6 +87,13 @@ impl Core {
         }
         let parents = self.parents_waited_for(number);
         reasons.extend(parents.map(|(count, first)| WaitReason::Parents { count, first }));
+        let until = job.waits_until().unwrap_or_default();
+        reasons.extend(
+            job.spec
+                .awaited()
+                .cloned()
+                .map(|wait| WaitReason::Event { wait, until }),
+        );
         reasons.extend(self.order_wait(number).map(WaitReason::Ordering));
         reasons.extend(self.key_wait(number).map(WaitReason::UniqueKey));
         if workers.accept == 0 {

@@ -28,6 +28,7 @@ impl Core {
     pub(super) fn expected_start(&self, number: u32, workers: &WorkerMatch) -> Option<Timestamp> {
         let job = &self.jobs[number];
         let (due, mut at) = match job.state {
+            _ if job.awaits_event() => return None,
             JobState::Available => (true, self.meta.now),
             JobState::Scheduled | JobState::Retrying => (false, self.due_at(job).max(self.meta.now)),
             _ => return None,

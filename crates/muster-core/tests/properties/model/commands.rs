@@ -319,6 +319,8 @@ impl Model {
             | Command::Tenancy(_)
             | Command::Detach(_)
             | Command::Operate(_)
+            | Command::Batch(_)
+            | Command::Event(_)
             | Command::Workflow(_) => Ok(()),
             Command::SetLevel { level } => {
                 if *level < self.level {
@@ -808,7 +810,7 @@ impl Model {
             return expect(allowed, "the lease to be lost or the report known", &answer);
         };
         let (how, wait) = match &report.outcome {
-            AttemptOutcome::Succeeded { result } => {
+            AttemptOutcome::Succeeded { result } | AttemptOutcome::SucceededWith { result, .. } => {
                 self.jobs[at].result = Some(result.clone());
                 (How::Succeeded, None)
             }

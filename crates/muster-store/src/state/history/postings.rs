@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use muster_core::{GroupId, JobRow, TenantId, Timestamp};
+use muster_core::{BatchJob, GroupId, JobId, JobRow, Origin, TenantId, Timestamp};
 use rocksdb::{DBRawIterator, ReadOptions, WriteBatch};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
@@ -29,12 +29,20 @@ pub(super) enum By<'a> {
     Tag(&'a str),
     Correlation(&'a str),
     Group(GroupId),
+    Batch(JobId),
+    Parent(JobId),
+    Origin(Origin),
 }
 
 impl By<'_> {
+    /// Most jobs come from calls: a list of those would cost each of them something and find next to all.
+    pub fn origin(origin: Origin) -> Option<Self> {
+        (origin != Origin::Api).then_some(Self::Origin(origin))
+    }
+
     /// The hash that stands for it. Rows are looked at, so two with one hash cost time alone.
     pub fn term(self, tenant: TenantId) -> u64 {
-        let (state, group);
+        let (state, group, job);
         let (what, value) = match self {
             Self::Tenant => (0, &[][..]),
             Self::Queue(name) => (1, name.as_bytes()),
@@ -48,6 +56,18 @@ impl By<'_> {
             Self::Group(id) => {
                 group = id.to_le_bytes();
                 (6, &group[..])
+            }
+            Self::Batch(id) => {
+                job = id.0.to_le_bytes();
+                (7, &job[..])
+            }
+            Self::Parent(id) => {
+                job = id.0.to_le_bytes();
+                (8, &job[..])
+            }
+            Self::Origin(origin) => {
+                state = [origin as u8];
+                (9, &state[..])
             }
         };
         let mut hasher = Xxh3::new();
@@ -69,7 +89,15 @@ pub(super) fn terms(row: &JobRow) -> impl Iterator<Item = u64> {
     ];
     let own = spec.tags().map(By::Tag).chain(spec.correlation().map(By::Correlation));
     let group = (row.group != 0).then_some(By::Group(row.group));
-    all.into_iter().chain(own).chain(group).map(|by| by.term(row.tenant))
+    let batches = spec.batch().into_iter().flat_map(BatchJob::batches).map(By::Batch);
+    let source = batches
+        .chain(spec.parent().map(By::Parent))
+        .chain(By::origin(spec.origin));
+    all.into_iter()
+        .chain(own)
+        .chain(group)
+        .chain(source)
+        .map(|by| by.term(row.tenant))
 }
 
 /// A list as it is stored.

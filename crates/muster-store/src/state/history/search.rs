@@ -101,6 +101,9 @@ impl Page<'_> {
         parts.extend(filter.kind.as_deref().map(By::Kind));
         parts.extend(filter.tag.as_deref().map(By::Tag));
         parts.extend(filter.correlation.as_deref().map(By::Correlation));
+        parts.extend(filter.batch.map(By::Batch));
+        parts.extend(filter.parent.map(By::Parent));
+        parts.extend(filter.origin.and_then(By::origin));
         if filter.group != 0 {
             // All of them are dead.
             parts.push(By::Group(filter.group));

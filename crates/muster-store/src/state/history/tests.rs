@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use muster_core::{
-    GroupId, JobFilter, JobId, JobRow, JobState, KEPT_IDS, Keep, MetaRow, Millis, Purge, Release, Removal, Removed,
-    Revived, Row, TenantId, Timestamp,
+    BatchJob, Entrance, GroupId, JobFilter, JobId, JobRow, JobState, KEPT_IDS, Keep, MetaRow, Millis, Origin, Purge,
+    Release, Removal, Removed, Revived, Row, TenantId, Timestamp,
 };
 
 use super::super::StateStore;
@@ -401,6 +401,14 @@ fn a_search_finds_what_a_look_at_all_finds() {
             ("correlation_id".into(), format!("order-{}", number / 9).as_str().into()),
         ];
         spec.kind = format!("kind-{}", number.isqrt() % 5).as_str().into();
+        spec.origin = [Origin::Api, Origin::Parent, Origin::Event][number as usize % 3];
+        let extras = spec.extras.get_or_insert_default();
+        extras.parent = Some(JobId((number % 11).into()));
+        extras.batch = Some(Box::new(BatchJob {
+            batch: JobId((number % 6).into()),
+            within: vec![JobId((10 + number % 2).into())],
+            entrance: Entrance::Outside,
+        }));
         Arc::new(row)
     };
     let jobs: Vec<_> = (0..400).map(make).collect();
@@ -441,6 +449,18 @@ fn a_search_finds_what_a_look_at_all_finds() {
             ..JobFilter::default()
         });
     }
+    for (batch, parent, origin) in [
+        (Some(4), None, None),
+        (Some(11), None, Some(Origin::Event)),
+        (None, Some(7), Some(Origin::Api)),
+    ] {
+        filters.push(JobFilter {
+            batch: batch.map(JobId),
+            parent: parent.map(JobId),
+            origin,
+            ..JobFilter::default()
+        });
+    }
     for filter in filters {
         let fits = |row: &&Arc<JobRow>| {
             row.tenant == TENANT
@@ -456,6 +476,9 @@ fn a_search_finds_what_a_look_at_all_finds() {
                     .correlation
                     .as_ref()
                     .is_none_or(|id| *id == row.spec.metadata[1].1)
+                && filter.batch.is_none_or(|batch| row.spec.is_in_batch(batch))
+                && filter.parent.is_none_or(|parent| row.spec.parent() == Some(parent))
+                && filter.origin.is_none_or(|origin| row.spec.origin == origin)
                 && row.ended_at >= filter.ended_from
                 && (filter.ended_before == 0 || row.ended_at < filter.ended_before)
         };

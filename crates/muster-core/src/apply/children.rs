@@ -1,0 +1,147 @@
+//! A job succeeds and enqueues others: both, or neither.
+
+use bytes::Bytes;
+
+use super::report::Ending;
+use crate::batch::Entrance;
+use crate::core::Core;
+use crate::ids::LeaseId;
+use crate::job::{JobError, JobSpec, JobState, Origin};
+use crate::reply::Refusal;
+
+/// Class of the error of a job that could not succeed, since a child of it was refused.
+pub const CHILD_REFUSED: &str = "ChildRefused";
+
+impl Core {
+    /// Ends the attempt in progress, whose holder reports success. Returns the job's state after it.
+    pub(super) fn succeed_with(
+        &mut self,
+        number: u32,
+        result: Bytes,
+        mut children: Vec<JobSpec>,
+        reported: (LeaseId, u64),
+    ) -> JobState {
+        children.retain_mut(|child| self.adopt(number, child));
+        if let Some((at, refusal)) = self.first_refusal(&children, Some(number)) {
+            return self.end_attempt(number, refused(at, &refusal), Some(reported));
+        }
+        // First, since the children may need its place in the quota, or its unique key.
+        let state = self.end_attempt(number, Ending::Succeeded(result), Some(reported));
+        for child in children {
+            self.enqueue_admitted(child);
+        }
+        state
+    }
+
+    /// Makes a job the child of a running one. False: it is left out, since it would come into the parent's batch, which is cancelled.
+    fn adopt(&self, number: u32, child: &mut JobSpec) -> bool {
+        let parent = &self.jobs[number].spec;
+        child.tenant.clone_from(&parent.tenant);
+        child.origin = Origin::Parent;
+        // Its id was minted for this report, and the lease lets that count once.
+        child.history_searched = self.entry.index;
+        child.extras.get_or_insert_default().parent = Some(parent.id);
+        self.fill_in(child);
+        let batch = child.batch().or(parent.batch()).map(|place| place.batch);
+        let Some(batch) = batch.filter(|batch| parent.is_in_batch(*batch)) else {
+            return true;
+        };
+        child.put_in_batch(batch, Entrance::Inside);
+        let row = self
+            .tenant_id(&parent.tenant)
+            .and_then(|tenant| self.batch(tenant, batch));
+        row.is_some_and(|row| !row.cancelled)
+    }
+}
+
+fn refused(at: usize, refusal: &Refusal) -> Ending {
+    let error = JobError {
+        class: CHILD_REFUSED.into(),
+        message: format!("children[{at}]: {refusal}").into(),
+    };
+    let retryable = match refusal {
+        // No fault of the job, which starts again when its tenant goes on.
+        Refusal::TenantSuspended { .. } => return Ending::Snoozed(0, error),
+        Refusal::QuotaExceeded { excess, .. } => excess.retry_after != 0,
+        Refusal::UniqueConflict { .. } | Refusal::SearchHistoryAgain { .. } => true,
+        _ => false,
+    };
+    Ending::Failed {
+        error,
+        retryable,
+        retry_after: 0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::*;
+    use crate::*;
+
+    fn running(parent: JobSpec) -> Bed {
+        let mut bed = Bed::new();
+        bed.open(1, 9);
+        bed.enqueue(parent);
+        bed
+    }
+
+    #[test]
+    fn children_come_once_and_never_from_a_stale_attempt() {
+        let mut bed = running(job(1));
+        let stale = bed.row(1).lease.unwrap().id;
+        bed.end(1, AttemptOutcome::Preempted);
+        let lease = bed.row(1).lease.unwrap().id;
+        let report = |lease, child| AttemptReport {
+            job: JobId(1),
+            lease,
+            outcome: with_children(vec![job(child)]),
+        };
+        let replies = bed.report(1, vec![report(stale, 2), report(lease, 3), report(lease, 4)], 0);
+        assert_eq!(
+            replies,
+            [
+                ReportReply::LeaseLost,
+                ReportReply::Accepted(JobState::Succeeded),
+                ReportReply::Repeated
+            ]
+        );
+        assert_eq!((bed.started(), bed.core.live().total()), (vec![3], 1));
+        let child = bed.row(3).spec;
+        assert_eq!((child.origin, child.parent()), (Origin::Parent, Some(JobId(1))));
+    }
+
+    #[test]
+    fn a_child_may_have_the_place_and_the_key_of_its_parent() {
+        let poll = |id| unique(id, "feed", Until::Finished, OnConflict::Reject);
+        let mut bed = running(poll(1));
+        bed.jobs_max(1);
+        bed.end(1, with_children(vec![poll(2)]));
+        assert_eq!(bed.started(), [2]);
+    }
+
+    #[test]
+    fn if_one_is_refused_none_comes_and_the_parent_has_not_succeeded() {
+        let mut bed = running(job(1));
+        bed.enqueue(job(2));
+        bed.jobs_max(2);
+        assert_eq!(
+            bed.end(1, with_children(vec![job(3), job(4)])),
+            ReportReply::Accepted(JobState::Retrying)
+        );
+        let error = bed.row(1).error.unwrap();
+        assert!(
+            &*error.class == CHILD_REFUSED && error.message.starts_with("children[1]"),
+            "{error:?}"
+        );
+        bed.tick();
+        let mut lost = job(5);
+        lost.put_in_batch(JobId(9), Entrance::Outside);
+        assert_eq!(
+            bed.end(1, with_children(vec![lost])),
+            ReportReply::Accepted(JobState::Dead)
+        );
+        bed.suspend("default");
+        bed.end(2, with_children(vec![job(6)]));
+        assert_eq!((bed.row(2).failures, bed.core.live().total()), (0, 1));
+    }
+}

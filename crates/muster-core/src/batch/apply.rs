@@ -1,0 +1,273 @@
+//! Opening, sealing, cancelling and ending batches.
+
+use std::sync::Arc;
+
+use super::{BatchChange, BatchChanged, BatchCommand, BatchCounts, BatchRow, Callback, Entrance, Key, NewBatch, Sweep};
+use crate::apply::out_of_range;
+use crate::core::Core;
+use crate::hash::{Effect, digest};
+use crate::ids::{JobId, Millis, Name, TenantId};
+use crate::job::{JobSpec, Origin, Payload};
+use crate::level::SECOND_RELEASE;
+use crate::query::Acceptance;
+use crate::ranges::{BATCH_DEPTH_MAX, BATCHES_MAX, CANCELS_MAX, check_cancel_grace};
+use crate::reply::{Event, Refusal, Reply};
+
+/// Live jobs that one step of a cancel looks at.
+const LOOKS_MAX: usize = 10_000;
+/// Ended batches that are forgotten in one entry.
+const FORGET_MAX: usize = 100;
+
+impl Core {
+    pub(crate) fn batch_command(&mut self, command: BatchCommand) -> Result<Reply, Refusal> {
+        self.needs_level(SECOND_RELEASE)?;
+        match command {
+            BatchCommand::Open(batch) => self.open_batch(batch).map(|()| Reply::Done),
+            BatchCommand::Seal { tenant, id } => self.seal_batch(&tenant, id).map(|()| Reply::Done),
+            BatchCommand::Cancel { tenant, id, grace } => self.cancel_batch(&tenant, id, grace),
+        }
+    }
+
+    fn named_batch(&self, tenant: &Name, id: JobId) -> Result<&BatchRow, Refusal> {
+        self.batch(self.owner(tenant)?, id).ok_or(Refusal::UnknownBatch(id))
+    }
+
+    fn open_batch(&mut self, new: NewBatch) -> Result<(), Refusal> {
+        let (tenant, id, now) = (self.owner(&new.tenant)?, new.id, self.meta.now);
+        check_callbacks(&new)?;
+        let jobs: Vec<u64> = new.callbacks.iter().map(JobSpec::fingerprint).collect();
+        let fingerprint = digest(&(&new.name, new.parent, &new.occasions, jobs));
+        match self.batch(tenant, id) {
+            Some(first) if first.fingerprint == fingerprint => return Ok(()),
+            Some(_) => return Err(Refusal::BatchConflict(id)),
+            None => {}
+        }
+        self.check_not_suspended(self.tenant_number(&new.tenant)?)?;
+        let within = self.batches_around(&new)?;
+        self.make_room_for_batch(tenant)?;
+        let callbacks = new.occasions.iter().zip(new.callbacks);
+        let row = BatchRow {
+            tenant,
+            id,
+            name: new.name,
+            within,
+            callbacks: callbacks
+                .map(|(on, job)| Callback {
+                    on: *on,
+                    job: Arc::new(job),
+                    made: None,
+                })
+                .collect(),
+            fingerprint,
+            counts: BatchCounts::default(),
+            pending_batches: 0,
+            sealed: false,
+            cancelled: false,
+            has_failed: false,
+            sweep: None,
+            created_at: now,
+            added_at: now,
+            ended_at: 0,
+            pace: [(now, 0); 2],
+        };
+        self.batches.index.add(&row);
+        self.batches.rows.insert(row);
+        let (parent, occasions) = (new.parent, new.occasions);
+        if let Some(parent) = parent {
+            self.batches.change((tenant, parent), |row| row.pending_batches += 1);
+        }
+        self.tell_of_batch((tenant, id), BatchChange::Opened { parent, occasions });
+        Ok(())
+    }
+
+    fn batches_around(&self, new: &NewBatch) -> Result<Vec<JobId>, Refusal> {
+        let Some(parent) = new.parent else {
+            return Ok(Vec::new());
+        };
+        let row = self.named_batch(&new.tenant, parent)?;
+        row.check_open()?;
+        if row.within.len() + 1 >= BATCH_DEPTH_MAX {
+            let allowed = format!("one that leaves batches at most {BATCH_DEPTH_MAX} deep");
+            return Err(out_of_range("parent", parent, &allowed));
+        }
+        Ok([&[parent], &row.within[..]].concat())
+    }
+
+    /// A tenant that has as many as it may loses the one that ended first.
+    fn make_room_for_batch(&mut self, tenant: TenantId) -> Result<(), Refusal> {
+        let owned = self.batches.index.tenants.get(&tenant);
+        let Some(owned) = owned.filter(|owned| owned.tree.len() >= BATCHES_MAX) else {
+            return Ok(());
+        };
+        let Some((_, oldest)) = owned.ended.first() else {
+            let allowed = format!("at most {BATCHES_MAX} of a tenant that have not ended; seal or cancel others");
+            return Err(out_of_range("batches", BATCHES_MAX + 1, &allowed));
+        };
+        self.batches.remove((tenant, *oldest));
+        Ok(())
+    }
+
+    fn seal_batch(&mut self, tenant: &Name, id: JobId) -> Result<(), Refusal> {
+        let row = self.named_batch(tenant, id)?;
+        if !row.sealed {
+            let key = (row.tenant, id);
+            self.batches.change(key, |row| row.sealed = true);
+            self.entry.batches.insert(key);
+            self.tell_of_batch(key, BatchChange::Sealed);
+        }
+        Ok(())
+    }
+
+    fn cancel_batch(&mut self, owner: &Name, id: JobId, grace: Option<Millis>) -> Result<Reply, Refusal> {
+        check_cancel_grace(grace)?;
+        for retry in self.retries_of(self.owner(owner)?, id).collect::<Vec<_>>() {
+            self.stop_redrive(owner, retry)?;
+        }
+        let row = self.named_batch(owner, id)?;
+        let (tenant, count) = (row.tenant, row.counts.pending);
+        let from = Acceptance {
+            at: row.created_at,
+            sequence: 0,
+        };
+        let is_to_close = |row: &&BatchRow| row.ended_at == 0 && !row.cancelled;
+        let mut closing = if is_to_close(&row) { vec![id] } else { Vec::new() };
+        while let Some(id) = closing.pop() {
+            closing.extend(
+                self.batches(tenant, Some(id), None)
+                    .filter(is_to_close)
+                    .map(|row| row.id),
+            );
+            self.batches
+                .change((tenant, id), |row| (row.sealed, row.cancelled) = (true, true));
+            self.entry.batches.insert((tenant, id));
+            self.tell_of_batch((tenant, id), BatchChange::Cancelled);
+        }
+        // Also when it was cancelled before: this time there may be a grace.
+        if count > 0 {
+            self.batches
+                .change((tenant, id), |row| row.sweep = Some(Sweep { from, grace }));
+            self.sweep((tenant, id));
+        }
+        Ok(Reply::Left { count })
+    }
+
+    /// Goes on with one of the cancels that are under way. They take turns.
+    pub(crate) fn sweep_next_batch(&mut self) {
+        let sweeping = &self.batches.index.sweeping;
+        let turn = self.entry.index.checked_rem(sweeping.len() as u64);
+        if let Some(key) = turn.and_then(|turn| sweeping.iter().nth(turn as usize)) {
+            self.sweep(*key);
+        }
+    }
+
+    /// Cancels the next jobs of a batch, the oldest first: those would start next.
+    fn sweep(&mut self, key: Key) {
+        let Some(row) = self.batches.rows.get(&key) else { return };
+        let Some(Sweep { from, grace }) = row.sweep else { return };
+        let tenant = (row.tenant.0 - 1) as u32;
+        let live = self.tenants[tenant as usize].jobs.range(from..);
+        let (mut own, mut rest) = (Vec::new(), None);
+        for (looked, (from, number)) in live.take_while(|(accepted, _)| accepted.at <= row.added_at).enumerate() {
+            if looked == LOOKS_MAX || own.len() == CANCELS_MAX {
+                rest = Some(Sweep { from: *from, grace });
+                break;
+            }
+            if self.jobs[*number].spec.is_in_batch(row.id) {
+                own.push(*number);
+            }
+        }
+        self.batches.change(key, |row| row.sweep = rest);
+        for number in own {
+            self.cancel_live(tenant, number, grace);
+        }
+    }
+
+    /// Ends the batches that this entry has finished, and those around them, and enqueues the callbacks that are due.
+    pub(crate) fn settle_batches(&mut self) {
+        let now = self.meta.now;
+        while let Some(key) = self.entry.batches.pop_first() {
+            if let Some(row) = self.batches.rows.get(&key).filter(|row| row.is_to_end()) {
+                let (parent, counts) = (row.parent(), row.counts);
+                self.batches
+                    .change(key, |row| (row.ended_at, row.sweep) = (now.max(1), None));
+                self.tell_of_batch(key, BatchChange::Ended(counts));
+                if let Some(parent) = parent {
+                    self.batches.change((key.0, parent), |row| row.pending_batches -= 1);
+                    self.entry.batches.insert((key.0, parent));
+                }
+            }
+            while let Some(due) = self.batches.rows.get(&key).and_then(BatchRow::due_callback) {
+                self.call_back(key, due);
+            }
+        }
+        for _ in 0..FORGET_MAX {
+            let Some((_, key)) = self.batches.index.leaving.first().filter(|(at, _)| *at <= now) else {
+                break;
+            };
+            self.batches.remove(*key);
+        }
+    }
+
+    /// Whatever quotas say: it was promised when the batch was opened.
+    fn call_back(&mut self, key: Key, due: usize) {
+        let Some(row) = self.batches.rows.get(&key) else { return };
+        let Callback { on, job, .. } = &row.callbacks[due];
+        let (on, counts) = (*on, row.counts);
+        let mut spec = self.job_from(job, Origin::Callback, digest(&(key, on)));
+        spec.add_metadata(
+            [
+                ("muster-batch", row.id.to_string()),
+                ("muster-batch-jobs", counts.jobs().to_string()),
+                ("muster-batch-succeeded", counts.succeeded.to_string()),
+                ("muster-batch-failed", counts.failed().to_string()),
+            ]
+            .map(|(key, value)| (key.into(), value.into())),
+        );
+        let parent = row.parent().and_then(|parent| self.batch(row.tenant, parent));
+        if let Some(parent) = parent.filter(|parent| !parent.cancelled) {
+            spec.put_in_batch(parent.id, Entrance::Inside);
+        }
+        let id = spec.id;
+        self.batches.change(key, |row| {
+            let callback = &mut row.callbacks[due];
+            callback.made = Some(id);
+            Arc::make_mut(&mut callback.job).payload = Payload::default();
+        });
+        self.accept_promised(spec);
+        self.tell_of_batch(key, BatchChange::CalledBack(on, id));
+    }
+
+    pub(super) fn tell_of_batch(&mut self, key: Key, change: BatchChange) {
+        let stands = |row: &BatchRow| (row.fingerprint, row.counts, row.sealed, row.cancelled, row.ended_at);
+        self.effects.note(
+            Effect::BatchChanged,
+            digest(&key),
+            digest(&self.batches.rows.get(&key).map(stands)),
+        );
+        let (tenant, batch) = key;
+        self.entry
+            .events
+            .push(Event::BatchChanged(Box::new(BatchChanged { tenant, batch, change })));
+    }
+}
+
+fn check_callbacks(new: &NewBatch) -> Result<(), Refusal> {
+    if new.occasions.len() != new.callbacks.len() || !new.occasions.is_sorted_by(|a, b| a < b) {
+        return Err(out_of_range(
+            "callbacks",
+            new.callbacks.len(),
+            "one for each occasion, in order",
+        ));
+    }
+    for (on, job) in new.occasions.iter().zip(&new.callbacks) {
+        job.check_template().map_err(|fault| fault.within(on.as_str()))?;
+        if job.tenant != new.tenant || job.unique().is_some() {
+            return Err(out_of_range(
+                on.as_str(),
+                &job.kind,
+                "a job of the same tenant, without a unique key",
+            ));
+        }
+    }
+    Ok(())
+}

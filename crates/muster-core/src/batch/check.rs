@@ -1,0 +1,40 @@
+//! Recounts what batches wait for.
+
+use std::collections::BTreeMap;
+
+use super::{Index, Key};
+use crate::check::{holds, same};
+use crate::core::Core;
+
+impl Core {
+    /// A batch waits for the jobs and batches that live within it, and none is left with something due.
+    pub(crate) fn check_batches(&self) -> Result<(), String> {
+        let mut pending: BTreeMap<Key, (u64, u32)> = BTreeMap::new();
+        for (_, job) in self.jobs.iter() {
+            let Some(place) = job.spec.batch() else { continue };
+            let tenant = self.owner(&job.spec.tenant).map_err(|refusal| refusal.to_string())?;
+            for id in place.batches() {
+                pending.entry((tenant, id)).or_default().0 += 1;
+            }
+        }
+        let mut index = Index::default();
+        for row in self.batches.rows.iter() {
+            index.add(row);
+            if let Some(parent) = row.parent().filter(|_| row.ended_at == 0) {
+                pending.entry((row.tenant, parent)).or_default().1 += 1;
+            }
+        }
+        same("the index of batches", &self.batches.index, &index)?;
+        for row in self.batches.rows.iter() {
+            let (id, counted) = (row.id, pending.remove(&(row.tenant, row.id)).unwrap_or_default());
+            same(
+                "what a batch waits for",
+                (row.counts.pending, row.pending_batches),
+                counted,
+            )?;
+            same("the end of a batch", row.ended_at != 0, row.sealed && counted == (0, 0))?;
+            holds(row.due_callback().is_none(), || format!("batch {id} did not call back"))?;
+        }
+        same("what lives in batches that are gone", pending, BTreeMap::new())
+    }
+}

@@ -1,0 +1,112 @@
+//! Jobs that come into batches, and end there.
+
+use super::{BatchChange, BatchJob, BatchRow, Entrance};
+use crate::core::Core;
+use crate::ids::{JobId, TenantId};
+use crate::job::{JobSpec, JobState};
+use crate::reply::Refusal;
+
+impl JobSpec {
+    /// Whether it is of this batch, or of one within it.
+    pub fn is_in_batch(&self, id: JobId) -> bool {
+        self.batch().is_some_and(|place| place.batches().any(|own| own == id))
+    }
+}
+
+impl BatchRow {
+    /// Whether something may come in from outside.
+    pub(super) fn check_open(&self) -> Result<(), Refusal> {
+        match (self.cancelled, self.sealed) {
+            (true, _) => Err(Refusal::BatchCancelled(self.id)),
+            (false, true) => Err(Refusal::BatchSealed(self.id)),
+            (false, false) => Ok(()),
+        }
+    }
+}
+
+impl Core {
+    /// Whether a new job may come into the batch that it names.
+    pub(crate) fn check_entrance(&self, tenant: TenantId, spec: &JobSpec) -> Result<(), Refusal> {
+        let Some(place) = spec.batch() else { return Ok(()) };
+        if matches!(place.entrance, Entrance::Revives(_)) {
+            // If its place is gone, it runs without one.
+            return Ok(());
+        }
+        let row = self
+            .batch(tenant, place.batch)
+            .ok_or(Refusal::UnknownBatch(place.batch))?;
+        if let Entrance::Attempt(lease) = place.entrance {
+            let job = spec.parent().unwrap_or(spec.id);
+            let parent = self.live_number(job).map(|number| &self.jobs[number]);
+            let own = parent.filter(|parent| parent.spec.tenant == spec.tenant && parent.spec.is_in_batch(row.id));
+            if own
+                .and_then(|parent| parent.run.as_ref())
+                .is_none_or(|run| run.lease != lease)
+            {
+                return Err(Refusal::LeaseLost { job, lease });
+            }
+        }
+        if place.entrance == Entrance::Outside || row.cancelled || row.ended_at != 0 {
+            return row.check_open();
+        }
+        Ok(())
+    }
+
+    /// Counts a job that is being accepted.
+    pub(crate) fn join_batch(&mut self, tenant: TenantId, spec: &mut JobSpec) {
+        let Some(extras) = &mut spec.extras else { return };
+        let Some(place) = &mut extras.batch else { return };
+        let entrance = std::mem::take(&mut place.entrance);
+        if let Entrance::Revives(state) = entrance {
+            if !self.has_place(tenant, place, state) {
+                extras.batch = None;
+                return;
+            }
+            for id in place.batches() {
+                self.resume_batch(tenant, id);
+            }
+        }
+        let (rows, now) = (&mut self.batches.rows, self.meta.now);
+        rows.change(&(tenant, place.batch), |row| {
+            place.within.clone_from(&row.within);
+            row.count_in(entrance, now);
+        });
+        for id in &place.within {
+            rows.change(&(tenant, *id), |row| row.count_in(entrance, now));
+        }
+    }
+
+    /// Whether all batches of an ended job still count it. One may be forgotten, and its id be another one's by now.
+    fn has_place(&self, tenant: TenantId, place: &BatchJob, state: JobState) -> bool {
+        place.batches().enumerate().all(|(depth, id)| {
+            self.batch(tenant, id).is_some_and(|row| {
+                let mut counts = row.counts;
+                state.is_revivable() && !row.cancelled && row.within == place.within[depth..] && *counts.of(state) > 0
+            })
+        })
+    }
+
+    fn resume_batch(&mut self, tenant: TenantId, id: JobId) {
+        let Some(row) = self.batch(tenant, id).filter(|row| row.ended_at != 0) else {
+            return;
+        };
+        if let Some(parent) = row.parent() {
+            self.batches.change((tenant, parent), |row| row.pending_batches += 1);
+        }
+        self.batches.change((tenant, id), |row| row.ended_at = 0);
+        self.tell_of_batch((tenant, id), BatchChange::Resumed);
+    }
+
+    /// Counts a job that has ended. What comes of that is done at the end of the entry.
+    pub(crate) fn leave_batch(&mut self, tenant: TenantId, spec: &JobSpec, state: JobState) {
+        let Some(place) = spec.batch() else { return };
+        for id in place.batches() {
+            self.batches.rows.change(&(tenant, id), |row| {
+                row.count_out(state, self.meta.now);
+                if row.is_to_end() || row.due_callback().is_some() {
+                    self.entry.batches.insert((tenant, id));
+                }
+            });
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! Batches: any number of jobs that are counted together, and jobs that follow when they have ended.
+//!
+//! A batch is one row of counters. It has no list of its jobs, which name it themselves, so a job costs the same in a batch of any size. Whether
+//! a batch ends or calls back is decided at the end of the log entry: the children of its last job are in by then.
+
+mod apply;
+mod check;
+mod command;
+mod jobs;
+mod row;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+pub use command::{BatchChange, BatchChanged, BatchCommand, NewBatch};
+pub use row::{BatchCounts, BatchJob, BatchRow, Callback, Entrance, Occasion, Sweep};
+
+use crate::core::Core;
+use crate::ids::{JobId, Millis, TenantId, Timestamp};
+use crate::rows::Rows;
+
+/// How long a batch is kept that succeeded, and one that ended otherwise: as long as their jobs are by default.
+const KEPT_SUCCEEDED: Millis = 24 * 3_600_000;
+const KEPT_OTHERS: Millis = 14 * KEPT_SUCCEEDED;
+/// Memory of a batch without its callbacks.
+const BATCH_MEMORY: u64 = 640;
+
+type Key = (TenantId, JobId);
+
+/// All batches.
+#[derive(Debug, Default)]
+pub(crate) struct Batches {
+    pub(crate) rows: Rows<BatchRow>,
+    index: Index,
+}
+
+/// What follows from the rows.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Index {
+    tenants: BTreeMap<TenantId, Owned>,
+    /// Ended ones, by when they are forgotten.
+    leaving: BTreeSet<(Timestamp, Key)>,
+    /// Those whose cancel has not reached all jobs.
+    sweeping: BTreeSet<Key>,
+    memory: u64,
+}
+
+/// The batches of one tenant.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Owned {
+    /// All, by the one that they lie within.
+    tree: BTreeSet<(Option<JobId>, JobId)>,
+    /// Oldest end first.
+    ended: BTreeSet<(Timestamp, JobId)>,
+    memory: u64,
+}
+
+impl Index {
+    fn add(&mut self, row: &BatchRow) {
+        let (key, owned) = ((row.tenant, row.id), self.tenants.entry(row.tenant).or_default());
+        owned.tree.insert((row.parent(), row.id));
+        owned.memory += memory(row);
+        self.memory += memory(row);
+        if row.ended_at != 0 {
+            owned.ended.insert((row.ended_at, row.id));
+            self.leaving.insert((leaves_at(row), key));
+        }
+        if row.sweep.is_some() {
+            self.sweeping.insert(key);
+        }
+    }
+
+    fn remove(&mut self, row: &BatchRow) {
+        let (key, owned) = ((row.tenant, row.id), self.tenants.entry(row.tenant).or_default());
+        owned.tree.remove(&(row.parent(), row.id));
+        owned.ended.remove(&(row.ended_at, row.id));
+        owned.memory -= memory(row);
+        if owned.tree.is_empty() {
+            self.tenants.remove(&row.tenant);
+        }
+        self.memory -= memory(row);
+        self.leaving.remove(&(leaves_at(row), key));
+        self.sweeping.remove(&key);
+    }
+}
+
+fn memory(row: &BatchRow) -> u64 {
+    BATCH_MEMORY + row.callbacks.iter().map(|callback| callback.job.memory()).sum::<u64>()
+}
+
+fn leaves_at(row: &BatchRow) -> Timestamp {
+    let kept = if row.has_succeeded() {
+        KEPT_SUCCEEDED
+    } else {
+        KEPT_OTHERS
+    };
+    row.ended_at.saturating_add(kept)
+}
+
+impl Batches {
+    pub(crate) fn restore(&mut self, row: BatchRow) -> Result<(), String> {
+        self.index.add(&row);
+        self.rows.restore(row)
+    }
+
+    pub(crate) fn memory(&self) -> u64 {
+        self.index.memory
+    }
+
+    pub(crate) fn memory_of(&self, tenant: TenantId) -> u64 {
+        self.index.tenants.get(&tenant).map_or(0, |owned| owned.memory)
+    }
+
+    /// Whether a cancel waits for the next tick.
+    pub(crate) fn are_swept(&self) -> bool {
+        !self.index.sweeping.is_empty()
+    }
+
+    /// A tenant is removed, and has no jobs any more.
+    pub(crate) fn forget_of(&mut self, tenant: TenantId) {
+        while let Some((_, id)) = self.index.tenants.get(&tenant).and_then(|owned| owned.tree.first()) {
+            self.remove((tenant, *id));
+        }
+    }
+
+    /// Changes a row in what the index may follow from.
+    fn change(&mut self, key: Key, change: impl FnOnce(&mut BatchRow)) {
+        self.rows.change(&key, |row| {
+            self.index.remove(row);
+            change(row);
+            self.index.add(row);
+        });
+    }
+
+    fn remove(&mut self, key: Key) {
+        if let Some(row) = self.rows.remove(&key) {
+            self.index.remove(&row);
+        }
+    }
+}
+
+impl Core {
+    /// A batch that goes on, or ended lately.
+    pub fn batch(&self, tenant: TenantId, id: JobId) -> Option<&BatchRow> {
+        self.batches.rows.get(&(tenant, id))
+    }
+
+    /// The batches directly within one, or the outermost ones: the last ones first, from the one before `before`.
+    pub fn batches(
+        &self,
+        tenant: TenantId,
+        parent: Option<JobId>,
+        before: Option<JobId>,
+    ) -> impl Iterator<Item = &BatchRow> {
+        let first = Bound::Included((parent, JobId(0)));
+        let end = before.map_or(Bound::Included((parent, JobId(u128::MAX))), |id| {
+            Bound::Excluded((parent, id))
+        });
+        let owned = self.batches.index.tenants.get(&tenant).into_iter();
+        let ids = owned.flat_map(move |owned| owned.tree.range((first, end)).rev());
+        ids.filter_map(move |(_, id)| self.batch(tenant, *id))
+    }
+}

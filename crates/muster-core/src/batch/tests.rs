@@ -1,0 +1,317 @@
+//! Batches: what they count, when they end, and that each callback comes once.
+
+use crate::Occasion::{Complete, Failure, Success};
+use crate::ranges::{BATCH_DEPTH_MAX, BATCHES_MAX};
+use crate::testing::*;
+use crate::*;
+
+const OUTER: JobId = JobId(1 << 100);
+const INNER: JobId = JobId(2 << 100);
+const ALL: [Occasion; 3] = [Failure, Complete, Success];
+
+fn described(id: JobId, parent: Option<JobId>, occasions: &[Occasion]) -> NewBatch {
+    NewBatch {
+        tenant: "default".into(),
+        id,
+        name: "import".into(),
+        parent,
+        occasions: occasions.to_vec(),
+        callbacks: vec![job(0); occasions.len()],
+    }
+}
+
+fn open(id: JobId, parent: Option<JobId>, occasions: &[Occasion]) -> Command {
+    BatchCommand::Open(described(id, parent, occasions)).into()
+}
+
+fn seal(id: JobId) -> Command {
+    let tenant = "default".into();
+    BatchCommand::Seal { tenant, id }.into()
+}
+
+fn cancel(id: JobId) -> Command {
+    let (tenant, grace) = ("default".into(), None);
+    BatchCommand::Cancel { tenant, id, grace }.into()
+}
+
+fn of(batch: JobId, id: u128) -> JobSpec {
+    let mut spec = job(id);
+    spec.put_in_batch(batch, Entrance::Outside);
+    spec
+}
+
+fn add(spec: JobSpec) -> Command {
+    Command::Enqueue(spec.into())
+}
+
+fn revive(dead: &JobRow, id: JobId) -> Command {
+    Command::Redrive {
+        from: dead.spec.id,
+        spec: dead.revived(id, 1, u64::MAX).into(),
+        by: 0,
+    }
+}
+
+/// With the jobs 1 to `jobs` running in a sealed batch that has all callbacks.
+fn running(jobs: u128) -> Bed {
+    let mut bed = Bed::new();
+    bed.open(1, 99);
+    bed.one(open(OUTER, None, &ALL));
+    bed.all((1..=jobs).map(|id| add(of(OUTER, id))).chain([seal(OUTER)]).collect());
+    bed
+}
+
+fn row(bed: &Bed, id: JobId) -> &BatchRow {
+    bed.core.batch(TenantId(1), id).expect("it is known")
+}
+
+/// The callbacks of the last entry.
+fn called(bed: &Bed) -> Vec<Occasion> {
+    let called = bed.events.iter().filter_map(|event| match event {
+        Event::BatchChanged(changed) => match changed.change {
+            BatchChange::CalledBack(on, _) => Some(on),
+            _ => None,
+        },
+        _ => None,
+    });
+    called.collect()
+}
+
+#[test]
+fn it_does_not_end_before_it_is_sealed() {
+    let mut bed = Bed::new();
+    bed.open(1, 9);
+    bed.all(vec![open(OUTER, None, &ALL), add(of(OUTER, 1))]);
+    bed.end(1, succeeded());
+    assert_eq!((called(&bed), row(&bed, OUTER).ended_at), (vec![], 0));
+    bed.one(seal(OUTER));
+    assert_eq!(called(&bed), [Complete, Success]);
+    let made = &bed.made()[1];
+    assert_eq!(
+        (made.origin, made.pair("muster-batch-succeeded")),
+        (Origin::Callback, Some("1"))
+    );
+    assert_eq!(made.payload, job(0).payload);
+
+    let replies = bed.all(vec![open(OUTER, None, &ALL), add(of(OUTER, 1)), seal(OUTER)]);
+    assert!(matches!(
+        replies[..],
+        [
+            Reply::Done,
+            Reply::Enqueued(Enqueued { existed: true, .. }),
+            Reply::Done
+        ]
+    ));
+    assert_eq!(bed.events, [], "repeats change nothing");
+    assert_eq!(bed.one(add(of(OUTER, 2))), Reply::Refused(Refusal::BatchSealed(OUTER)));
+    assert_eq!(bed.one(add(of(INNER, 2))), Reply::Refused(Refusal::UnknownBatch(INNER)));
+    assert_eq!(
+        bed.one(open(OUTER, None, &[])),
+        Reply::Refused(Refusal::BatchConflict(OUTER))
+    );
+}
+
+#[test]
+fn each_callback_comes_once_also_through_retries() {
+    let mut bed = running(2);
+    bed.end(1, failed(false, 0));
+    let first = bed.ended(1);
+    assert_eq!(called(&bed), [Failure]);
+    bed.end(2, failed(false, 0));
+    let second = bed.ended(2);
+    assert_eq!(called(&bed), [Complete]);
+
+    bed.one(revive(&first, JobId(9)));
+    assert_eq!(bed.row(9).spec.batch(), None, "under an id of its own it runs outside");
+    for (dead, due) in [(first, vec![]), (second, vec![Success])] {
+        let id = dead.spec.id.revived();
+        bed.all(vec![revive(&dead, id), revive(&dead, id)]);
+        assert_eq!(row(&bed, OUTER).ended_at, 0);
+        bed.end(id.0, succeeded());
+        assert_eq!(called(&bed), due);
+    }
+    let counts = row(&bed, OUTER).counts;
+    assert_eq!((counts.jobs(), counts.succeeded, counts.retried), (2, 2, 2));
+}
+
+#[test]
+fn its_own_jobs_add_to_it_while_they_hold_their_leases() {
+    let mut bed = running(1);
+    let stale = bed.row(1).lease.unwrap().id;
+    let by = |id, lease| {
+        let mut spec = job(id);
+        spec.put_in_batch(OUTER, Entrance::Attempt(lease));
+        spec.extras.get_or_insert_default().parent = Some(JobId(1));
+        spec
+    };
+    bed.enqueue(by(2, stale));
+    bed.end(2, succeeded());
+    bed.end(1, AttemptOutcome::Preempted);
+    assert!(matches!(
+        bed.one(add(by(3, stale))),
+        Reply::Refused(Refusal::LeaseLost { .. })
+    ));
+    bed.end(1, with_children(vec![job(4)]));
+    assert_eq!(called(&bed), [], "the child of its last job keeps it going");
+    bed.end(4, succeeded());
+    assert_eq!(
+        (called(&bed), row(&bed, OUTER).counts.succeeded),
+        (vec![Complete, Success], 3)
+    );
+}
+
+#[test]
+fn an_outer_one_waits_for_the_inner_one_and_its_callback() {
+    let mut bed = Bed::new();
+    bed.open(1, 9);
+    bed.all(vec![
+        open(OUTER, None, &ALL),
+        open(INNER, Some(OUTER), &[Success]),
+        seal(OUTER),
+    ]);
+    assert_eq!(called(&bed), []);
+    bed.all(vec![add(of(INNER, 1)), seal(INNER)]);
+    bed.end(1, failed(false, 0));
+    assert_eq!(called(&bed), [Failure, Complete]);
+    let again = JobId(1).revived();
+    bed.one(revive(&bed.ended(1), again));
+    bed.end(again.0, succeeded());
+    assert_eq!((called(&bed), row(&bed, OUTER).ended_at), (vec![Success], 0));
+    bed.end(bed.made()[0].id.0, succeeded());
+    assert_eq!((called(&bed), row(&bed, OUTER).counts.succeeded), (vec![Success], 2));
+    let listed = |parent| {
+        bed.core
+            .batches(TenantId(1), parent, None)
+            .map(|row| row.id)
+            .collect::<Vec<_>>()
+    };
+    assert_eq!((listed(None), listed(Some(OUTER))), (vec![OUTER], vec![INNER]));
+}
+
+#[test]
+fn a_cancel_takes_a_thousand_jobs_an_entry_and_no_others() {
+    let mut bed = Bed::new();
+    bed.open(1, 1);
+    let opened = [
+        open(OUTER, None, &ALL),
+        open(INNER, Some(OUTER), &[]),
+        add(of(OUTER, 1)),
+        add(job(2)),
+    ];
+    bed.all(
+        opened
+            .into_iter()
+            .chain((3..1_203).map(|id| add(of(INNER, id))))
+            .collect(),
+    );
+    assert_eq!(bed.one(cancel(OUTER)), Reply::Left { count: 1_201 });
+    assert_eq!(row(&bed, OUTER).counts.cancelled, 999);
+    assert_eq!(bed.tick(), 0);
+    assert_eq!(
+        (row(&bed, OUTER).counts.pending, bed.state(2)),
+        (1, Some(JobState::Available))
+    );
+    assert_eq!(
+        bed.one(add(of(INNER, 5_000))),
+        Reply::Refused(Refusal::BatchCancelled(INNER))
+    );
+    assert!(bed.row(1).cancel_asked);
+    bed.end(1, with_children(vec![job(5_001)]));
+    assert_eq!((called(&bed), bed.state(5_001)), (vec![Complete], None));
+}
+
+#[test]
+fn neither_quota_nor_suspension_keeps_a_callback_away() {
+    let mut bed = running(1);
+    bed.jobs_max(1);
+    bed.suspend("default");
+    assert!(matches!(
+        bed.one(open(INNER, None, &[])),
+        Reply::Refused(Refusal::TenantSuspended { .. })
+    ));
+    bed.end(1, succeeded());
+    assert_eq!((bed.made().len(), bed.started()), (2, vec![]));
+}
+
+#[test]
+fn it_belongs_to_its_tenant_and_goes_with_it() {
+    let mut bed = Bed::new();
+    bed.set_tenant("shop", TenantSettings::default());
+    let own = |spec| JobSpec {
+        tenant: "shop".into(),
+        ..spec
+    };
+    let batch = NewBatch {
+        tenant: "shop".into(),
+        callbacks: vec![own(job(0))],
+        ..described(OUTER, None, &[Complete])
+    };
+    bed.one(BatchCommand::Open(batch).into());
+    bed.enqueue(own(of(OUTER, 1)));
+    for command in [
+        add(of(OUTER, 2)),
+        seal(OUTER),
+        cancel(OUTER),
+        open(INNER, Some(OUTER), &[]),
+    ] {
+        assert_eq!(bed.one(command), Reply::Refused(Refusal::UnknownBatch(OUTER)));
+    }
+    bed.one(
+        BatchCommand::Seal {
+            tenant: "shop".into(),
+            id: OUTER,
+        }
+        .into(),
+    );
+    bed.suspend("shop");
+    bed.purge("shop");
+    assert_eq!(bed.core.memory(), 0);
+}
+
+#[test]
+fn a_job_of_a_forgotten_one_is_revived_without_it() {
+    let mut bed = running(1);
+    bed.end(1, failed(false, 0));
+    let dead = bed.ended(1);
+    bed.now += super::KEPT_OTHERS - 1;
+    bed.all(vec![]);
+    assert_eq!(row(&bed, OUTER).counts.dead, 1);
+    bed.now += 1;
+    bed.all(vec![]);
+    assert_eq!(bed.one(open(OUTER, None, &[])), Reply::Done, "its id is free");
+    bed.one(revive(&dead, JobId(1).revived()));
+    assert_eq!(bed.row(JobId(1).revived().0).spec.batch(), None);
+}
+
+#[test]
+fn depth_and_number_are_bounded() {
+    let mut bed = Bed::new();
+    let is_refused = |reply: &Reply| matches!(reply, Reply::Refused(Refusal::OutOfRange { .. }));
+    let nested = (0..=BATCH_DEPTH_MAX as u128).map(|id| open(JobId(id), id.checked_sub(1).map(JobId), &[]));
+    assert_eq!(
+        bed.all(nested.collect()).iter().position(is_refused),
+        Some(BATCH_DEPTH_MAX)
+    );
+
+    let mut bed = Bed::new();
+    let many = (0..=BATCHES_MAX as u128).map(|id| open(JobId(id), None, &[]));
+    assert_eq!(
+        bed.all(many.chain([seal(JobId(7))]).collect())
+            .iter()
+            .position(is_refused),
+        Some(BATCHES_MAX)
+    );
+    assert_eq!(bed.one(open(OUTER, None, &[])), Reply::Done);
+    assert_eq!(bed.core.batch(TenantId(1), JobId(7)), None, "the ended one made room");
+}
+
+#[test]
+fn its_end_is_estimated_by_its_recent_pace() {
+    let mut bed = running(5);
+    assert_eq!(row(&bed, OUTER).expected_end(bed.now + 1), None);
+    for (id, took, left) in [(1, 300_000, 1_200_000), (2, 40_000, 120_000)] {
+        bed.now += took;
+        bed.end(id, succeeded());
+        assert_eq!(row(&bed, OUTER).expected_end(bed.now), Some(bed.now + left));
+    }
+}

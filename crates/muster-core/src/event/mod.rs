@@ -1,0 +1,86 @@
+//! Events of the tenants' applications: rules make jobs of them, and jobs wait for them.
+//!
+//! All that an event brings about is done by its one command, so the rules and the waiting jobs of one event are bounded.
+
+mod command;
+mod row;
+mod rules;
+#[cfg(test)]
+mod tests;
+mod waits;
+
+use std::sync::Arc;
+
+pub use command::{EventCommand, NewEvent, Published};
+pub use row::{EventWait, KeptEventRow, ReceivedEvent};
+pub(crate) use rules::EventRules;
+pub use rules::{EventRule, EventRuleRow};
+pub(crate) use waits::Waits;
+
+use crate::apply::{Decision, out_of_range};
+use crate::core::Core;
+use crate::hash::{Effect, text};
+use crate::level::SECOND_RELEASE;
+use crate::ranges::{EVENT_BYTES_MAX, EVENT_KEPT_MAX};
+use crate::reply::{Event, Refusal, Reply};
+
+impl Core {
+    pub(crate) fn event_command(&mut self, command: EventCommand) -> Result<Reply, Refusal> {
+        self.needs_level(SECOND_RELEASE)?;
+        match command {
+            EventCommand::Publish(event) => self.publish(event).map(Reply::Published),
+            EventCommand::SetRule(rule) => self.set_event_rule(rule),
+            EventCommand::DeleteRule { tenant, name } => self.delete_event_rule(&tenant, name),
+        }
+    }
+
+    /// `None`: it was published before.
+    fn publish(&mut self, event: NewEvent) -> Result<Option<Arc<Published>>, Refusal> {
+        let (owner, fingerprint) = match self.decide(&event.call, None) {
+            Ok(Decision::Accept(owner, fingerprint)) => (owner, fingerprint),
+            Ok(Decision::Existed(_)) => return Ok(None),
+            Err(Refusal::Conflict { .. }) => return Err(Refusal::EventConflict(event.id)),
+            Err(other) => return Err(other),
+        };
+        let tenant = self.tenants[owner as usize].row.id;
+        let (rules, jobs) = self.jobs_of_event(tenant, &event);
+        check_size(
+            &event,
+            jobs.len() + self.waits.count(tenant, &event.call.kind, &event.key),
+        )?;
+        if let Some((_, refusal)) = self.first_refusal(&jobs, None) {
+            return Err(refusal);
+        }
+        let mut made = Vec::with_capacity(jobs.len());
+        for (rule, job) in rules.into_iter().zip(jobs) {
+            self.count_match(tenant, &rule);
+            made.extend(self.enqueue_admitted(job).map(|job| (rule, job)));
+        }
+        let woken = self.end_waits(tenant, &event);
+        let what = fingerprint ^ text(&event.key) ^ event.keep_for;
+        self.effects.note(Effect::EventPublished, text(&event.id), what);
+        let itself = event.call.id;
+        self.remember_merged(owner, event.call, fingerprint, itself);
+        let published = Arc::new(Published {
+            tenant,
+            id: event.id,
+            jobs: made,
+            woken,
+        });
+        self.entry.events.push(Event::Published(Arc::clone(&published)));
+        Ok(Some(published))
+    }
+}
+
+/// `jobs`: how many get it. They share its payload in memory, but each has a copy in its row.
+fn check_size(event: &NewEvent, jobs: usize) -> Result<(), Refusal> {
+    if event.keep_for > EVENT_KEPT_MAX {
+        return Err(out_of_range("keep_for", format!("{} ms", event.keep_for), "0 to 24 h"));
+    }
+    let bytes = event.call.payload.data.len();
+    if bytes.saturating_mul(jobs) > EVENT_BYTES_MAX {
+        let allowed = format!("at most {} bytes, since {jobs} jobs get it", EVENT_BYTES_MAX / jobs);
+        return Err(out_of_range("payload.data", format!("{bytes} bytes long"), &allowed));
+    }
+    Ok(())
+}

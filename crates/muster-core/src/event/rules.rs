@@ -1,0 +1,218 @@
+//! Rules that make jobs of events.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::NewEvent;
+use crate::apply::out_of_range;
+use crate::check::same;
+use crate::core::Core;
+use crate::hash::{Effect, digest, text};
+use crate::ids::{Name, TenantId, Timestamp};
+use crate::job::{JobSpec, Origin};
+use crate::ranges::{EVENT_RULES_MAX, RULES_OF_EVENT_MAX};
+use crate::reply::{Refusal, Reply};
+use crate::rows::Rows;
+use crate::unique::Unique;
+
+/// Memory of a rule, about. It has no payload.
+const RULE_MEMORY: u64 = 2_048;
+
+/// Which events bring which job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EventRule {
+    /// Once in its tenant, which is that of the job.
+    pub name: Name,
+    /// Name of the events.
+    pub event: Name,
+    /// Pairs that their metadata must all have. A trailing `*` of a value matches any ending.
+    pub filter: Vec<(Name, Name)>,
+    /// The job, without id and payload.
+    pub job: JobSpec,
+}
+
+impl EventRule {
+    fn fits(&self, metadata: &[(Name, Name)]) -> bool {
+        self.filter.iter().all(|(wanted, pattern)| {
+            let found = metadata.iter().find(|(key, _)| key == wanted);
+            found.is_some_and(|(_, value)| {
+                pattern
+                    .strip_suffix('*')
+                    .map_or(value == pattern, |stem| value.starts_with(stem))
+            })
+        })
+    }
+}
+
+/// A rule as it is stored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EventRuleRow {
+    /// Owner.
+    pub tenant: TenantId,
+    /// As it was set.
+    pub rule: Arc<EventRule>,
+    /// Events that it fitted.
+    pub matched: u64,
+    /// When the last of them came; 0: never.
+    pub matched_at: Timestamp,
+}
+
+/// Of each tenant the names of events, each with that of a rule.
+type Index = BTreeMap<TenantId, BTreeSet<(Name, Name)>>;
+
+/// All rules.
+#[derive(Debug)]
+pub(crate) struct EventRules {
+    pub(crate) rows: Rows<EventRuleRow>,
+    index: Index,
+    /// Keys of the metadata that tell a job its event, the id of that, and its rule. One copy for all jobs.
+    keys: [Name; 3],
+}
+
+impl Default for EventRules {
+    fn default() -> Self {
+        Self {
+            rows: Rows::default(),
+            index: Index::new(),
+            keys: ["muster-event", "muster-event-id", "muster-rule"].map(Name::from),
+        }
+    }
+}
+
+fn enter(index: &mut Index, row: &EventRuleRow) {
+    index
+        .entry(row.tenant)
+        .or_default()
+        .insert((row.rule.event.clone(), row.rule.name.clone()));
+}
+
+impl EventRules {
+    pub(crate) fn restore(&mut self, row: EventRuleRow) -> Result<(), String> {
+        enter(&mut self.index, &row);
+        self.rows.restore(row)
+    }
+
+    pub(crate) fn memory(&self) -> u64 {
+        self.rows.len() as u64 * RULE_MEMORY
+    }
+
+    pub(crate) fn memory_of(&self, tenant: TenantId) -> u64 {
+        self.count_of(tenant) as u64 * RULE_MEMORY
+    }
+
+    /// A tenant is removed.
+    pub(crate) fn forget_of(&mut self, tenant: TenantId) {
+        for (_, name) in self.index.remove(&tenant).unwrap_or_default() {
+            self.rows.remove(&(tenant, name));
+        }
+    }
+
+    pub(crate) fn check(&self) -> Result<(), String> {
+        let mut index = Index::new();
+        self.rows.iter().for_each(|row| enter(&mut index, row));
+        same("the index of event rules", &self.index, &index)
+    }
+
+    fn count_of(&self, tenant: TenantId) -> usize {
+        self.index.get(&tenant).map_or(0, BTreeSet::len)
+    }
+
+    /// By name.
+    fn of_event(&self, tenant: TenantId, event: &Name) -> impl Iterator<Item = &EventRule> {
+        let own = self.index.get(&tenant).into_iter();
+        let from = own.flat_map(|own| own.range((event.clone(), Name::default())..));
+        from.take_while(move |(of, _)| of == event)
+            .filter_map(move |(_, name)| Some(&*self.rows.get(&(tenant, name.clone()))?.rule))
+    }
+
+    fn remove(&mut self, tenant: TenantId, name: &Name) -> Option<EventRuleRow> {
+        let row = self.rows.remove(&(tenant, name.clone()))?;
+        let own = self.index.get_mut(&tenant)?;
+        own.remove(&(row.rule.event.clone(), name.clone()));
+        if own.is_empty() {
+            self.index.remove(&tenant);
+        }
+        Some(row)
+    }
+}
+
+impl Core {
+    /// Rules of a tenant by name, behind `after`.
+    pub fn event_rules(&self, tenant: TenantId, after: Name) -> impl Iterator<Item = &EventRuleRow> {
+        let rows = self.event_rules.rows.after(Some((tenant, after)));
+        rows.take_while(move |row| row.tenant == tenant)
+    }
+
+    pub(super) fn set_event_rule(&mut self, rule: EventRule) -> Result<Reply, Refusal> {
+        let tenant = self.owner(&rule.job.tenant)?;
+        rule.job.check_template().map_err(|fault| fault.within("rule.job"))?;
+        rule.job.unique().map_or(Ok(()), Unique::check)?;
+        let rules = &mut self.event_rules;
+        if rules.count_of(tenant) >= EVENT_RULES_MAX && !rules.rows.contains(&(tenant, rule.name.clone())) {
+            let allowed = format!("at most {EVENT_RULES_MAX} rules of a tenant");
+            return Err(out_of_range("rule.name", &rule.name, &allowed));
+        }
+        if rules
+            .of_event(tenant, &rule.event)
+            .filter(|other| other.name != rule.name)
+            .count()
+            >= RULES_OF_EVENT_MAX
+        {
+            let allowed = format!("at most {RULES_OF_EVENT_MAX} rules for one event");
+            return Err(out_of_range("rule.event", &rule.event, &allowed));
+        }
+        self.effects.note(Effect::EventRuleSet, tenant.0, digest(&rule));
+        let (matched, matched_at) = rules
+            .remove(tenant, &rule.name)
+            .map_or((0, 0), |row| (row.matched, row.matched_at));
+        let row = EventRuleRow {
+            tenant,
+            rule: Arc::new(rule),
+            matched,
+            matched_at,
+        };
+        enter(&mut rules.index, &row);
+        rules.rows.insert(row);
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn delete_event_rule(&mut self, tenant: &Name, name: Name) -> Result<Reply, Refusal> {
+        let tenant = self.owner(tenant)?;
+        if self.event_rules.remove(tenant, &name).is_none() {
+            return Err(Refusal::UnknownEventRule(name));
+        }
+        self.effects.note(Effect::EventRuleSet, tenant.0, text(&name));
+        Ok(Reply::Done)
+    }
+
+    /// The rules that an event fits, and the job that each would make of it.
+    pub(super) fn jobs_of_event(&self, tenant: TenantId, event: &NewEvent) -> (Vec<Name>, Vec<JobSpec>) {
+        let (call, rules) = (&event.call, &self.event_rules);
+        let fitting = rules
+            .of_event(tenant, &call.kind)
+            .filter(|rule| rule.fits(&call.metadata));
+        let made = fitting.zip(self.entry.accepted..).map(|(rule, nth)| {
+            let mut spec = self.job_from(&rule.job, Origin::Event, call.seed << 24 | nth);
+            spec.payload.clone_from(&call.payload);
+            let told = rules
+                .keys
+                .iter()
+                .cloned()
+                .zip([&rule.event, &event.id, &rule.name].map(Name::clone));
+            spec.metadata.extend_from_slice(&call.metadata);
+            spec.add_metadata(told);
+            self.fill_in(&mut spec);
+            (rule.name.clone(), spec)
+        });
+        made.unzip()
+    }
+
+    pub(super) fn count_match(&mut self, tenant: TenantId, rule: &Name) {
+        let now = self.meta.now;
+        self.event_rules.rows.change(&(tenant, rule.clone()), |row| {
+            (row.matched, row.matched_at) = (row.matched + 1, now);
+        });
+    }
+}

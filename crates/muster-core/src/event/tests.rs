@@ -1,0 +1,304 @@
+//! Events: which jobs they make, which they let go on, and that they do so once.
+
+use crate::ranges::{RULES_OF_EVENT_MAX, WAITERS_MAX};
+use crate::testing::*;
+use crate::*;
+
+fn set(name: &str, filter: &[(&str, &str)], job: JobSpec) -> Command {
+    let filter = filter
+        .iter()
+        .map(|(key, value)| ((*key).into(), (*value).into()))
+        .collect();
+    EventCommand::SetRule(EventRule {
+        name: name.into(),
+        event: "paid".into(),
+        filter,
+        job,
+    })
+    .into()
+}
+
+/// Kept for a second.
+fn paid(bed: &Bed, id: &str, key: &str) -> NewEvent {
+    let mut call = job(u128::from(bed.index + 1) << 64);
+    (call.kind, call.payload.data) = ("paid".into(), "42".into());
+    call.metadata = vec![
+        ("muster-rule".into(), "forged".into()),
+        ("region".into(), "eu-1".into()),
+    ];
+    NewEvent::new(id.into(), key.into(), 1_000, call)
+}
+
+fn publish(bed: &mut Bed, id: &str, key: &str) -> Reply {
+    bed.one(EventCommand::Publish(paid(bed, id, key)).into())
+}
+
+fn waiting(id: u128, change: impl FnOnce(&mut EventWait)) -> JobSpec {
+    let mut wait = EventWait {
+        name: "paid".into(),
+        key: "order-7".into(),
+        ..EventWait::default()
+    };
+    change(&mut wait);
+    let mut spec = job(id);
+    spec.extras.get_or_insert_default().wait = Some(wait.into());
+    spec
+}
+
+/// The id of the event that a job got.
+fn got(bed: &Bed, job: u128) -> Option<Name> {
+    Some(bed.row(job).spec.wait()?.event.as_ref()?.id.clone())
+}
+
+#[test]
+fn the_rules_that_fit_make_their_jobs_once() {
+    let mut bed = Bed::new();
+    bed.all(vec![
+        set("all", &[], job(0)),
+        set("eu", &[("region", "eu-*")], job(0)),
+        set("exact", &[("region", "eu")], job(0)),
+        set("vip", &[("region", "*"), ("vip", "*")], job(0)),
+    ]);
+    publish(&mut bed, "a", "");
+    let made = bed.made();
+    let rules: Vec<_> = made.iter().map(|job| job.pair("muster-rule").unwrap()).collect();
+    assert_eq!(rules, ["all", "eu"]);
+    assert_eq!((made[0].origin, &made[0].payload.data[..]), (Origin::Event, &b"42"[..]));
+    assert_eq!(
+        (made[0].pair("region"), made[0].pair("muster-event-id")),
+        (Some("eu-1"), Some("a"))
+    );
+
+    assert_eq!(publish(&mut bed, "a", ""), Reply::Published(None));
+    let mut other = paid(&bed, "a", "");
+    other.call.payload.data = "43".into();
+    assert_eq!(
+        bed.one(EventCommand::Publish(other).into()),
+        Reply::Refused(Refusal::EventConflict("a".into()))
+    );
+    assert_eq!(bed.core.live().total(), 2);
+
+    bed.one(
+        EventCommand::DeleteRule {
+            tenant: "default".into(),
+            name: "all".into(),
+        }
+        .into(),
+    );
+    publish(&mut bed, "b", "");
+    let matched: Vec<_> = bed
+        .core
+        .event_rules(TenantId(1), "".into())
+        .map(|row| row.matched)
+        .collect();
+    assert_eq!((matched, bed.made().len()), (vec![2, 0, 0], 1));
+}
+
+#[test]
+fn a_refused_event_does_nothing_and_may_come_again() {
+    let mut bed = Bed::new();
+    bed.all(vec![set("one", &[], job(0)), set("two", &[], job(0))]);
+    bed.enqueue(waiting(1, |_| {}));
+    bed.jobs_max(2);
+    assert!(matches!(
+        publish(&mut bed, "a", "order-7"),
+        Reply::Refused(Refusal::QuotaExceeded { .. })
+    ));
+    assert_eq!(bed.events, []);
+    bed.jobs_max(3);
+    publish(&mut bed, "a", "order-7");
+    assert_eq!(bed.core.live().available, 3);
+}
+
+#[test]
+fn an_id_that_the_core_has_forgotten_must_be_searched_for() {
+    let mut bed = Bed::new();
+    let mut event = paid(&bed, "a", "");
+    event.call.history_searched = 0;
+    let command = Command::from(EventCommand::Publish(event));
+    bed.one(command.clone());
+    assert!(matches!(bed.events[0], Event::CallMerged(_)), "it goes to the history");
+    bed.now += KEPT_KEYS - 1;
+    bed.one(Command::Tick);
+    assert!(matches!(
+        bed.one(command),
+        Reply::Refused(Refusal::SearchHistoryAgain { .. })
+    ));
+}
+
+#[test]
+fn jobs_of_rules_get_defaults_and_may_be_debounced() {
+    let mut bed = Bed::new();
+    let defaults = SetDefaults {
+        tenant: "default".into(),
+        level: LimitLevel::Kind,
+        name: "mail".into(),
+        clear: OptionSet::NONE,
+        set: JobDefaults {
+            max_attempts: Some(2),
+            ..JobDefaults::default()
+        },
+    };
+    bed.all(vec![
+        set("index", &[], unique(0, "all", Until::Finished, OnConflict::Debounce)),
+        Command::SetDefaults(defaults.into()),
+    ]);
+    publish(&mut bed, "a", "");
+    let id = bed.made()[0].id;
+    publish(&mut bed, "b", "");
+    let spec = bed.row(id.0).spec;
+    assert_eq!(
+        (
+            bed.core.live().total(),
+            spec.options.max_attempts,
+            spec.pair("muster-event-id")
+        ),
+        (1, 2, Some("b"))
+    );
+}
+
+#[test]
+fn a_job_waits_for_its_name_and_key() {
+    let mut bed = Bed::new();
+    bed.open(1, 9);
+    let mut spec = waiting(1, |_| {});
+    spec.options.expires_in = 10;
+    bed.enqueue(spec);
+    assert_eq!(
+        bed.core.next_due(),
+        None,
+        "the time in which it must start has not begun"
+    );
+    publish(&mut bed, "a", "order-8");
+    let reasons = bed.core.explain(TenantId(1), JobId(1)).unwrap().reasons;
+    assert!(
+        matches!(reasons[..], [WaitReason::Event { until: 0, .. }]),
+        "{reasons:?}"
+    );
+    bed.now += 500;
+    publish(&mut bed, "b", "order-7");
+    assert_eq!(bed.started(), [1]);
+    publish(&mut bed, "c", "order-7");
+    assert_eq!(got(&bed, 1).as_deref(), Some("b"));
+}
+
+#[test]
+fn an_event_that_came_just_before_the_job_counts() {
+    let mut bed = Bed::new();
+    publish(&mut bed, "a", "order-7");
+    publish(&mut bed, "b", "order-7");
+    bed.now += 999;
+    bed.enqueue(waiting(1, |_| {}));
+    bed.enqueue(waiting(2, |wait| wait.only_new = true));
+    bed.now += 1;
+    bed.enqueue(waiting(3, |_| {}));
+    assert_eq!([1, 2, 3].map(|job| got(&bed, job)), [Some("b".into()), None, None]);
+    assert_eq!(bed.state(1), Some(JobState::Available));
+    bed.tick();
+    assert_eq!(bed.core.waits.memory(), 0);
+}
+
+#[test]
+fn at_its_timeout_a_job_expires_or_runs() {
+    let mut bed = Bed::new();
+    bed.open(1, 9);
+    bed.enqueue(waiting(1, |wait| wait.timeout = 500));
+    bed.enqueue(waiting(2, |wait| (wait.timeout, wait.run_on_timeout) = (500, true)));
+    assert_eq!(bed.tick(), 500);
+    let ended = bed.ended(1);
+    assert_eq!(
+        (ended.state, &*ended.error.unwrap().class, bed.started()),
+        (JobState::Expired, "event", vec![2])
+    );
+    publish(&mut bed, "late", "order-7");
+    assert_eq!(got(&bed, 2), None);
+}
+
+#[test]
+fn a_job_waits_for_its_parent_its_delay_and_its_event_in_any_order() {
+    let id = JobId(1 << 100);
+    let (parent, child) = (id.member(0).0, id.member(1).0);
+    for comes_at in 0..3 {
+        let mut jobs = vec![job(parent), waiting(child, |wait| wait.timeout = 50)];
+        jobs[1].start = Start::After(100);
+        for (position, spec) in (0..).zip(&mut jobs) {
+            let parents = vec![Parent::default(); position as usize];
+            spec.extras.get_or_insert_default().member = Some(
+                WorkflowJob {
+                    workflow: id,
+                    position,
+                    name: "job".into(),
+                    parents,
+                }
+                .into(),
+            );
+        }
+        let mut bed = Bed::new();
+        bed.open(1, 9);
+        bed.one(
+            WorkflowCommand::Run {
+                tenant: "default".into(),
+                id,
+                name: "".into(),
+                jobs,
+            }
+            .into(),
+        );
+        let mut steps: Vec<&dyn Fn(&mut Bed)> = Vec::new();
+        let ends = |bed: &mut Bed| assert_ne!(bed.end(parent, succeeded()), ReportReply::LeaseLost);
+        steps.push(&ends);
+        steps.push(&|bed| assert_eq!(bed.tick(), 100));
+        steps.insert(comes_at, &|bed| drop(publish(bed, "a", "order-7")));
+        for step in steps {
+            assert_ne!(bed.state(child), Some(JobState::Running));
+            step(&mut bed);
+        }
+        assert_eq!((bed.started(), got(&bed, child)), (vec![child], Some("a".into())));
+    }
+}
+
+#[test]
+fn what_one_event_brings_about_is_bounded() {
+    let mut bed = Bed::new();
+    let is_refused = |reply: &Reply| matches!(reply, Reply::Refused(Refusal::OutOfRange { .. }));
+    let rules = (0..=RULES_OF_EVENT_MAX).map(|number| set(&number.to_string(), &[], job(0)));
+    assert_eq!(
+        bed.all(rules.collect()).iter().position(is_refused),
+        Some(RULES_OF_EVENT_MAX)
+    );
+    let mut large = paid(&bed, "a", "");
+    large.call.payload.data = vec![0; 1 << 20].into();
+    assert!(is_refused(&bed.one(EventCommand::Publish(large).into())));
+    let jobs: Vec<_> = (0..=WAITERS_MAX as u128).map(|id| waiting(id, |_| {})).collect();
+    assert_eq!(bed.core.first_refusal(&jobs, None).unwrap().0, WAITERS_MAX);
+}
+
+#[test]
+fn events_and_rules_belong_to_their_tenant_and_go_with_it() {
+    let mut bed = Bed::new();
+    bed.set_tenant("shop", TenantSettings::default());
+    bed.one(set(
+        "all",
+        &[],
+        JobSpec {
+            tenant: "shop".into(),
+            ..job(0)
+        },
+    ));
+    bed.enqueue(waiting(1, |_| {}));
+    publish(&mut bed, "a", "");
+    let of_shop = |bed: &mut Bed, id| {
+        let mut event = paid(bed, id, "order-7");
+        event.call.tenant = "shop".into();
+        bed.one(EventCommand::Publish(event).into())
+    };
+    of_shop(&mut bed, "a");
+    assert_eq!((bed.core.live().total(), bed.made().len(), got(&bed, 1)), (2, 1, None));
+    bed.suspend("shop");
+    assert!(matches!(
+        of_shop(&mut bed, "b"),
+        Reply::Refused(Refusal::TenantSuspended { .. })
+    ));
+    bed.purge("shop");
+    assert_eq!(bed.core.memory_of(TenantId(3)), 0);
+}

@@ -1,0 +1,285 @@
+//! Jobs that wait for events, and events that are kept for jobs to come.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::{KeptEventRow, NewEvent, ReceivedEvent};
+use crate::apply::out_of_range;
+use crate::check::{holds, same};
+use crate::core::Core;
+use crate::ids::{JobId, Name, TenantId, Timestamp};
+use crate::job::{JobError, JobSpec, JobState};
+use crate::live::Job;
+use crate::ranges::WAITERS_MAX;
+use crate::reply::Refusal;
+use crate::rows::{Rows, Stored};
+
+/// Memory of a kept event besides its own bytes.
+const KEPT_MEMORY: usize = 512;
+
+/// Tenant, name and key.
+type Topic = (TenantId, Name, Name);
+
+/// Who waits for what, and what is kept.
+#[derive(Debug, Default)]
+pub(crate) struct Waits {
+    pub(crate) kept: Rows<KeptEventRow>,
+    index: KeptIndex,
+    /// Sequence and number of each job. It follows from the live jobs.
+    jobs: BTreeMap<Topic, BTreeSet<(u64, u32)>>,
+}
+
+/// What follows from the kept events.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct KeptIndex {
+    ends: BTreeSet<(Timestamp, Topic)>,
+    memory: u64,
+    memory_of: BTreeMap<TenantId, u64>,
+}
+
+impl KeptIndex {
+    fn add(&mut self, row: &KeptEventRow) {
+        self.ends.insert((row.until, Stored::key(row)));
+        self.memory += memory(row);
+        *self.memory_of.entry(row.tenant).or_default() += memory(row);
+    }
+
+    fn remove(&mut self, row: &KeptEventRow) {
+        self.ends.remove(&(row.until, Stored::key(row)));
+        self.memory -= memory(row);
+        let own = self.memory_of.entry(row.tenant).or_default();
+        *own -= memory(row);
+        if *own == 0 {
+            self.memory_of.remove(&row.tenant);
+        }
+    }
+}
+
+fn memory(row: &KeptEventRow) -> u64 {
+    (KEPT_MEMORY + row.key.len() + row.event.payload.data.len()) as u64
+}
+
+fn topic(tenant: TenantId, spec: &JobSpec) -> Option<Topic> {
+    spec.awaited().map(|wait| (tenant, wait.name.clone(), wait.key.clone()))
+}
+
+impl Waits {
+    pub(crate) fn restore(&mut self, row: KeptEventRow) -> Result<(), String> {
+        self.index.add(&row);
+        self.kept.restore(row)
+    }
+
+    pub(crate) fn memory(&self) -> u64 {
+        self.index.memory
+    }
+
+    pub(crate) fn memory_of(&self, tenant: TenantId) -> u64 {
+        self.index.memory_of.get(&tenant).copied().unwrap_or_default()
+    }
+
+    /// When the next kept event is to be forgotten. Rounded up to a second, so that many share a tick.
+    pub(crate) fn first_end(&self) -> Option<Timestamp> {
+        self.index
+            .ends
+            .first()
+            .map(|(until, _)| until.div_ceil(1_000).saturating_mul(1_000))
+    }
+
+    /// Forgets up to `most` events whose time is over.
+    pub(crate) fn forget_due(&mut self, now: Timestamp, most: usize) {
+        for _ in 0..most {
+            let Some((_, topic)) = self.index.ends.first().filter(|(until, _)| *until <= now).cloned() else {
+                return;
+            };
+            self.forget(&topic);
+        }
+    }
+
+    /// Forgets up to `most` events of a tenant that is purged. Returns whether it has more.
+    pub(crate) fn forget_of(&mut self, tenant: TenantId, most: usize) -> bool {
+        let rows = self.kept.after(Some((tenant, Name::default(), Name::default())));
+        let own: Vec<Topic> = rows
+            .take_while(|row| row.tenant == tenant)
+            .take(most)
+            .map(Stored::key)
+            .collect();
+        for topic in &own {
+            self.forget(topic);
+        }
+        self.memory_of(tenant) > 0
+    }
+
+    fn forget(&mut self, topic: &Topic) {
+        if let Some(row) = self.kept.remove(topic) {
+            self.index.remove(&row);
+        }
+    }
+
+    /// A job is there that may wait.
+    pub(crate) fn add(&mut self, tenant: TenantId, job: &Job, number: u32) {
+        if let Some(topic) = topic(tenant, &job.spec) {
+            self.jobs.entry(topic).or_default().insert((job.sequence, number));
+        }
+    }
+
+    /// It goes, or is about to stop waiting.
+    pub(crate) fn remove(&mut self, tenant: TenantId, job: &Job, number: u32) {
+        if let Some(topic) = topic(tenant, &job.spec)
+            && let Some(jobs) = self.jobs.get_mut(&topic)
+        {
+            jobs.remove(&(job.sequence, number));
+            if jobs.is_empty() {
+                self.jobs.remove(&topic);
+            }
+        }
+    }
+
+    pub(super) fn count(&self, tenant: TenantId, name: &Name, key: &Name) -> usize {
+        self.jobs
+            .get(&(tenant, name.clone(), key.clone()))
+            .map_or(0, BTreeSet::len)
+    }
+
+    /// Whether there is room for a new job among those that wait for the same. `earlier`: so many of its call come before it.
+    pub(crate) fn check_room(&self, tenant: TenantId, spec: &JobSpec, earlier: usize) -> Result<(), Refusal> {
+        match spec.awaited() {
+            Some(wait) if self.count(tenant, &wait.name, &wait.key) + earlier >= WAITERS_MAX => {
+                let allowed = format!("one for which fewer than {WAITERS_MAX} jobs wait");
+                Err(out_of_range(
+                    "wait_for",
+                    format!("{} with the key {:?}", wait.name, wait.key),
+                    &allowed,
+                ))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The event of a new job, if that came before it.
+    pub(crate) fn kept_for(&self, tenant: TenantId, spec: &JobSpec, now: Timestamp) -> Option<&Arc<ReceivedEvent>> {
+        let row = self.kept.get(&topic(tenant, spec)?)?;
+        (row.until > now && !spec.wait()?.only_new).then_some(&row.event)
+    }
+
+    /// Gives it to a job that is being accepted.
+    pub(crate) fn give_kept(&self, tenant: TenantId, spec: &mut JobSpec, now: Timestamp) {
+        if let Some(event) = self.kept_for(tenant, spec, now) {
+            stop_waiting(spec, Some(Arc::clone(event)));
+        }
+    }
+}
+
+fn stop_waiting(spec: &mut JobSpec, event: Option<Arc<ReceivedEvent>>) {
+    if let Some(wait) = spec.extras.as_mut().and_then(|extras| extras.wait.as_mut()) {
+        (wait.over, wait.event) = (true, event);
+    }
+}
+
+impl Job {
+    /// Its event has not come.
+    pub(crate) fn awaits_event(&self) -> bool {
+        self.spec.awaited().is_some()
+    }
+
+    /// When it stops waiting for that. Not known as long as it waits for parents.
+    pub(crate) fn waits_until(&self) -> Option<Timestamp> {
+        let wait = self.spec.awaited().filter(|wait| wait.timeout != 0)?;
+        self.available_at.checked_add(wait.timeout)
+    }
+}
+
+impl Core {
+    /// Gives an event to the jobs that wait for it, and keeps it for later ones. Returns those jobs.
+    pub(super) fn end_waits(&mut self, tenant: TenantId, new: &NewEvent) -> Vec<JobId> {
+        let topic = (tenant, new.call.kind.clone(), new.key.clone());
+        // Nobody is to get an older one from now on.
+        self.waits.forget(&topic);
+        let jobs = self.waits.jobs.remove(&topic).unwrap_or_default();
+        if jobs.is_empty() && new.keep_for == 0 {
+            return Vec::new();
+        }
+        let event = Arc::new(ReceivedEvent {
+            id: new.id.clone(),
+            payload: new.call.payload.clone(),
+        });
+        let mut woken = Vec::with_capacity(jobs.len());
+        for (_, number) in jobs {
+            woken.push(self.jobs[number].spec.id);
+            self.end_event_wait(number, Some(Arc::clone(&event)));
+        }
+        if new.keep_for != 0 {
+            let (until, (_, name, key)) = (self.meta.now.saturating_add(new.keep_for), topic);
+            let row = KeptEventRow {
+                tenant,
+                name,
+                key,
+                event,
+                until,
+            };
+            self.waits.index.add(&row);
+            self.waits.kept.insert(row);
+        }
+        woken
+    }
+
+    /// A job has waited as long as it wants to.
+    pub(crate) fn event_timed_out(&mut self, number: u32) {
+        let job = &self.jobs[number];
+        let Some(wait) = job.spec.awaited() else { return };
+        if wait.run_on_timeout {
+            let tenant = self.tenants[self.dispatch.lanes()[job.lane].tenant as usize].row.id;
+            self.waits.remove(tenant, job, number);
+            return self.end_event_wait(number, None);
+        }
+        let error = JobError {
+            class: "event".into(),
+            message: format!("no event {} within {} ms", wait.name, wait.timeout).into(),
+        };
+        self.set_error(number, error);
+        self.end_job(number, JobState::Expired, Bytes::new(), None);
+    }
+
+    /// The job goes on, unless it waits for something else too.
+    fn end_event_wait(&mut self, number: u32, event: Option<Arc<ReceivedEvent>>) {
+        let (job, now) = (&self.jobs[number], self.meta.now);
+        let (tenant, before) = (self.dispatch.lanes()[job.lane].tenant, job.spec.bytes());
+        let is_due = job.state == JobState::Blocked && !job.awaits_parents();
+        let state = if is_due && !job.awaits_key() {
+            self.order_state(number)
+        } else {
+            job.state
+        };
+        self.move_job(number, state, |job| {
+            let spec = Arc::make_mut(&mut job.spec);
+            stop_waiting(spec, event);
+            if is_due {
+                // Its turn, and the time in which it must start, count from here.
+                (job.available_at, spec.available_at) = (now, now);
+            }
+        });
+        let more = self.jobs[number].spec.bytes() - before;
+        self.job_bytes += more;
+        self.tenants[tenant as usize].bytes += more;
+    }
+
+    /// The jobs that wait are found by what they wait for, and none of them may start.
+    pub(crate) fn check_waits(&self) -> Result<(), String> {
+        let mut again = Waits::default();
+        for (number, job) in self.jobs.iter().filter(|(_, job)| job.awaits_event()) {
+            again.add(
+                self.tenants[self.dispatch.lanes()[job.lane].tenant as usize].row.id,
+                job,
+                number,
+            );
+            let waits = matches!(job.state, JobState::Scheduled | JobState::Blocked);
+            holds(waits, || {
+                format!("job {} is {:?} without its event", job.spec.id, job.state)
+            })?;
+        }
+        self.waits.kept.iter().for_each(|row| again.index.add(row));
+        same("jobs that wait for events", &self.waits.jobs, &again.jobs)?;
+        same("the index of kept events", &self.waits.index, &again.index)
+    }
+}
