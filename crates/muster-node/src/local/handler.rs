@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use muster_core::{AttemptOutcome, JobError, JobSpec, KindVersions, Name, WorkerClass};
+use muster_core::{AttemptOutcome, JobError, JobSpec, KindVersions, Name, ParentEnd, WorkerClass};
 use tokio_util::sync::CancellationToken;
 
 /// One attempt as its handler sees it.
@@ -25,6 +25,8 @@ pub struct JobContext {
     pub deadline: Option<SystemTime>,
     /// Cancelled when a client asked to cancel the job: the handler should return soon. It is dropped 10 s later.
     pub cancelled: CancellationToken,
+    /// Of a job of a workflow: how the jobs ended that it waited for.
+    pub parents: Vec<ParentEnd>,
 }
 
 /// How a handler ends without success.

@@ -2,11 +2,17 @@
 
 use std::fmt::Write;
 
-use muster_core::{Encoding, Name};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use muster_core::{Encoding, EventWait, Name, ParentEnd};
 use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use serde_json::{Value, json};
 
 use super::handler::JobContext;
+
+/// Bytes of the header that tells of parents, and of that for an event. Many servers take 8 KiB for all headers together.
+const PARENTS_MAX: usize = 3 << 10;
+const EVENT_MAX: usize = 2 << 10;
 
 pub(super) fn headers(job: &JobContext) -> HeaderMap {
     let mut headers = HeaderMap::new();
@@ -30,6 +36,17 @@ pub(super) fn headers(job: &JobContext) -> HeaderMap {
         add("muster-ordering-key", &ordering.key);
         add("muster-sequence", &job.sequence.to_string());
     }
+    if let Some(place) = spec.batch() {
+        add("muster-batch", &place.batch.to_string());
+    }
+    if let Some(member) = spec.member() {
+        add("muster-workflow", &member.workflow.to_string());
+        add("muster-parent-count", &job.parents.len().to_string());
+        add("muster-parents", &parents(&job.parents));
+    }
+    if let Some(event) = spec.wait().and_then(event) {
+        add("muster-event", &event);
+    }
     if !spec.metadata.is_empty() {
         add("muster-metadata", &printable(&pairs(&spec.metadata)));
     }
@@ -47,6 +64,42 @@ pub(super) fn headers(job: &JobContext) -> HeaderMap {
         add(CONTENT_ENCODING.as_str(), "zstd");
     }
     headers
+}
+
+/// As many parents as fit, and of those as many results.
+fn parents(ends: &[ParentEnd]) -> String {
+    let mut room = PARENTS_MAX - 1;
+    let named = ends.iter().map_while(|end| {
+        let state = format!("{:?}", end.state).to_lowercase();
+        let told = json!({ "name": &*end.name, "job_id": end.job.to_string(), "state": state, "left_out": true });
+        room = room.checked_sub(printable(&told).len() + 1)?;
+        Some(told)
+    });
+    let mut named: Vec<Value> = named.collect();
+    for (told, end) in named.iter_mut().zip(ends).filter(|(_, end)| !end.left_out) {
+        add_data(told, "result", &end.result, &mut room);
+    }
+    printable(&named.into())
+}
+
+/// The event that the job waited for, if it came.
+fn event(wait: &EventWait) -> Option<String> {
+    let event = wait.event.as_ref()?;
+    let mut told = json!({ "name": &*wait.name, "id": &*event.id, "left_out": true });
+    let mut room = EVENT_MAX.saturating_sub(printable(&told).len());
+    add_data(&mut told, "payload", &event.payload.data, &mut room);
+    Some(printable(&told))
+}
+
+/// Adds bytes as base64, if there is room for them.
+fn add_data(told: &mut Value, field: &str, data: &[u8], room: &mut usize) {
+    // Quotes, a comma, a colon, and the letter that `false` has more.
+    const AROUND: usize = 7;
+    if let Some(left) = room.checked_sub(AROUND + field.len() + data.len().div_ceil(3) * 4) {
+        *room = left;
+        told[field] = BASE64_STANDARD.encode(data).into();
+        told["left_out"] = false.into();
+    }
 }
 
 fn pairs(pairs: &[(Name, Name)]) -> Value {
@@ -86,5 +139,28 @@ mod tests {
         let read: BTreeMap<String, String> = serde_json::from_str(&text).unwrap();
         let read: Vec<_> = read.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
         assert_eq!(read, given);
+    }
+
+    #[test]
+    fn parents_never_outgrow_their_header() {
+        let end = |bytes: usize| ParentEnd {
+            name: "fetch".into(),
+            job: muster_core::JobId(7),
+            kind: "http".into(),
+            state: muster_core::JobState::Succeeded,
+            result: vec![b'a'; bytes].into(),
+            left_out: false,
+            error: None,
+        };
+        let told: Value = serde_json::from_str(&parents(&[end(60_000), end(3)])).unwrap();
+        assert_eq!((&told[0]["left_out"], &told[0]["result"]), (&json!(true), &Value::Null));
+        assert_eq!(
+            (&told[1]["left_out"], &told[1]["result"]),
+            (&json!(false), &json!("YWFh"))
+        );
+        for (count, bytes) in [(10_000, 0), (25, 1), (20, 30), (3, 700), (1, 2_217)] {
+            let length = parents(&vec![end(bytes); count]).len();
+            assert!(length <= PARENTS_MAX, "{length} for {count} of {bytes}");
+        }
     }
 }

@@ -357,6 +357,7 @@ fn start(handler: &Arc<dyn Handler>, job: &Assignment, worker: ActorRef<WorkerMs
         sequence: job.sequence,
         deadline: deadline(job),
         cancelled: cancel.clone(),
+        parents: job.parents.clone(),
     };
     let lease = job.lease;
     let handler = Arc::clone(handler);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use muster_core::{JobRow, JobState};
+use muster_core::{Command, JobId, JobRow, JobState, LEVEL_MAX, Parent, WorkflowCommand, WorkflowJob};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -370,10 +370,10 @@ async fn an_answer_that_is_too_large_is_a_success_without_a_result() {
 async fn a_cancel_ends_the_call() {
     let server = Server::start(|_, _| None).await;
     let (node, stand) = start(worker(format!("http://{}/", server.address))).await;
-    let watch = node.watch_job(muster_core::JobId(1));
+    let watch = node.watch_job(JobId(1));
     let id = stand.enqueue(spec(1, "call"));
     eventually("the call", || !server.requests.lock().is_empty()).await;
-    stand.apply(muster_core::Command::Cancel {
+    stand.apply(Command::Cancel {
         tenant: muster_core::DEFAULT_TENANT.into(),
         job: id,
     });
@@ -417,4 +417,40 @@ fn options_are_read_and_checked() {
         worker.timeout = Duration::ZERO;
     });
     assert!(toml::from_str::<crate::NodeOptions>("nonsense = 1").is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_call_tells_what_the_parents_of_its_job_returned() {
+    let server = Server::start(|_, _| Some(answer("200 OK", "", "fine"))).await;
+    let (node, stand) = start(worker(format!("http://{}/jobs", server.address))).await;
+    let id = JobId(1 << 100);
+    let member = |position: u32| {
+        let mut job = spec(id.member(position).0, "call");
+        let parents = vec![Parent::default(); position as usize];
+        job.extras.get_or_insert_default().member = Some(
+            WorkflowJob {
+                workflow: id,
+                position,
+                name: "fetch".into(),
+                parents,
+            }
+            .into(),
+        );
+        job
+    };
+    stand.apply(Command::SetLevel { level: LEVEL_MAX });
+    stand.apply(
+        WorkflowCommand::Run {
+            tenant: "default".into(),
+            id,
+            name: "".into(),
+            jobs: vec![member(0), member(1)],
+        }
+        .into(),
+    );
+    eventually("both are called", || server.requests.lock().len() == 2).await;
+    let second = server.requests.lock()[1].clone();
+    let parents: serde_json::Value = serde_json::from_str(second.header("muster-parents").unwrap()).unwrap();
+    assert_eq!([&parents[0]["name"], &parents[0]["result"]], ["fetch", "ZmluZQ=="]);
+    node.shutdown().await;
 }
