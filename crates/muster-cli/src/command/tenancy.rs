@@ -86,13 +86,44 @@ pub(super) async fn export(run: &Run, name: &str, file: &Path, payloads: bool) -
     let failed = |error| Failure::new(format!("export tenant {name:?}"), error);
     let tenant = client.get_tenant(name).await.map_err(failed)?;
     let mut lines = Lines::open("export a tenant", Some(file))?;
-    let mut write = |sort: &str, value: Value| lines.write(&json!({ sort: value }).to_string());
+    let mut write = |sort: &str, value: Value| lines.write(&line(sort, value.into()));
     write("tenant", json::tenant(&tenant))?;
     for queue in client.queues().await.map_err(failed)? {
         write("queue", json::queue(&queue))?;
     }
     for limit in client.limits(false).await.map_err(failed)? {
         write("limit", limits::info_json(&limit))?;
+    }
+    for (name, days) in client.calendars().await.map_err(failed)? {
+        write("calendar", json!({ "name": name, "days": days }))?;
+    }
+    for rule in client.event_rules().await.map_err(failed)? {
+        write("event_rule", json!(rule))?;
+    }
+    for workflow in client.workflows(usize::MAX).await.map_err(failed)? {
+        write("workflow", json!(workflow))?;
+    }
+    let mut around = vec![None];
+    while let Some(within) = around.pop() {
+        for batch in unless_gone(client.batches(within, usize::MAX).await)
+            .map_err(failed)?
+            .unwrap_or_default()
+        {
+            around.extend(batch.id.parse().ok().map(Some));
+            write("batch", json!(batch))?;
+        }
+    }
+    for listed in client.schedules().await.map_err(failed)? {
+        let Some(schedule) = unless_gone(client.schedule(&listed.name).await).map_err(failed)? else {
+            continue;
+        };
+        let told = Json::from(json!(schedule));
+        let told = if payloads {
+            told.with("payload", json::bytes(&schedule.payload))
+        } else {
+            told
+        };
+        lines.write(&line("schedule", told))?;
     }
     let mut search = JobSearch::default();
     search.page_size = PAGE;
@@ -102,10 +133,7 @@ pub(super) async fn export(run: &Run, name: &str, file: &Path, payloads: bool) -
         let found = futures::stream::iter(page.jobs).map(|job| whole(&client, job, payloads));
         let found: Vec<Option<JobInfo>> = found.buffered(AT_ONCE).try_collect().await.map_err(failed)?;
         for job in found.into_iter().flatten() {
-            lines.write(
-                &serde_json::to_string(&Json::from(json!({})).with("job", json::job(&job, payloads)))
-                    .unwrap_or_default(),
-            )?;
+            lines.write(&line("job", json::job(&job, payloads)))?;
             jobs += 1;
         }
         search.page = page.next;
@@ -125,8 +153,17 @@ async fn whole(client: &Client, job: JobInfo, payload: bool) -> Result<Option<Jo
         return Ok(Some(job));
     }
     let Ok(id) = job.id.parse() else { return Ok(Some(job)) };
-    match client.get(id).await {
-        Ok(job) => Ok(Some(job)),
+    unless_gone(client.get(id).await)
+}
+
+fn line(sort: &str, value: Json) -> String {
+    serde_json::to_string(&Json::from(json!({})).with(sort, value)).unwrap_or_default()
+}
+
+/// What was listed may be gone when it is asked for.
+fn unless_gone<T>(found: Result<T, Error>) -> Result<Option<T>, Error> {
+    match found {
+        Ok(found) => Ok(Some(found)),
         Err(error)
             if error
                 .reason()
