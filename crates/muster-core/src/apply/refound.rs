@@ -35,6 +35,7 @@ impl Core {
             self.end_session(session, End::Closed);
         }
         self.found_members(members);
+        self.follow_workflows();
         self.enqueue_followers();
         self.settle_batches();
         self.stop_history();

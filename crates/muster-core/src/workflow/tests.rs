@@ -454,3 +454,16 @@ fn random_graphs_come_to_what_their_edges_say() {
         assert_ne!(flow(&bed).ended_at, 0);
     }
 }
+
+#[test]
+fn a_restored_cluster_decides_about_the_children_of_what_it_ends() {
+    let mut bed = Bed::new();
+    bed.open(1, 9);
+    bed.one(run(graph(&[&[], &[(0, Need::Ended)]])));
+    bed.one(Command::Cancel {
+        tenant: "default".into(),
+        job: JobId(at(0)),
+    });
+    bed.core.refound(1_000, 8, &[]);
+    assert_eq!((bed.state(at(0)), bed.state(at(1))), (None, Some(JobState::Available)));
+}
