@@ -62,10 +62,9 @@ impl<R: Stored> Rows<R> {
         self.rows.range((from, Bound::Unbounded)).map(|(_, held)| &held.row)
     }
 
-    /// Those between two keys, both left out.
+    /// Those from one key on, up to another one, which is left out.
     pub(crate) fn between(&self, from: R::Key, to: R::Key) -> impl DoubleEndedIterator<Item = &R> {
-        let range = (Bound::Excluded(from), Bound::Excluded(to));
-        self.rows.range(range).map(|(_, held)| &held.row)
+        self.rows.range(from..to).map(|(_, held)| &held.row)
     }
 
     /// Adds a row, or replaces the one with its key.

@@ -467,3 +467,10 @@ fn a_restored_cluster_decides_about_the_children_of_what_it_ends() {
     bed.core.refound(1_000, 8, &[]);
     assert_eq!((bed.state(at(0)), bed.state(at(1))), (None, Some(JobState::Available)));
 }
+
+#[test]
+fn a_list_may_go_on_from_any_id() {
+    let mut bed = Bed::new();
+    bed.one(run(graph(&[&[]])));
+    assert_eq!(bed.core.workflows(TenantId(1), Some(JobId(0))).count(), 0);
+}
