@@ -412,3 +412,23 @@ fn jitter_follows_from_schedule_and_instant() {
     bed.one(found(&bed, &[]));
     assert_eq!(bed.core.next_schedule(), Some(row.due(1_010_000)));
 }
+
+#[test]
+fn a_tick_that_meets_the_holder_of_its_unique_key_holds_up_no_later_one() {
+    let only = |id| unique(id, "report", crate::Until::Finished, crate::OnConflict::ReturnExisting);
+    let mut bed = bed(Overlap::Skip);
+    bed.one(set(
+        "s",
+        &ScheduleSpec {
+            job: only(0),
+            ..spec(Overlap::Skip)
+        },
+        false,
+    ));
+    bed.enqueue(only(1));
+    let met = tick(&mut bed);
+    bed.end(1, succeeded());
+    tick(&mut bed);
+    assert_eq!(bed.started().len(), 1);
+    assert_eq!(outcomes(&bed)[0], (met, TickOutcome::Overlapped));
+}

@@ -177,12 +177,18 @@ impl Core {
         };
         let (spec, overlaps) = (self.job_of(row, run), row.spec.overlap == Overlap::Allow);
         let enqueued = self.enqueue(spec)?;
-        if !overlaps {
+        // Else the holder of its unique key stands for it, whose end the schedule would never hear of.
+        let is_made = enqueued.job == run.job;
+        if is_made && !overlaps {
             self.schedules.step(id, |_, ticks| ticks.live.push(run));
         }
         let (instant, now) = (run.instant, self.time_of_day());
-        let fired = TickOutcome::Fired(run.job);
-        self.record_tick(id, record((instant, instant), 1, now, run.cause, fired));
+        let outcome = if is_made {
+            TickOutcome::Fired(run.job)
+        } else {
+            TickOutcome::Overlapped
+        };
+        self.record_tick(id, record((instant, instant), 1, now, run.cause, outcome));
         Ok(enqueued)
     }
 
