@@ -39,13 +39,11 @@ impl FileIndex {
     }
 }
 
-/// Merges what is in the files of a folder, once all of them are read.
+/// Merges what is in the files of a folder, once all of them are read: it gets that from its parents.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct MergeFolder {
     /// The folder, and which part of it if it has many files.
     pub folder: String,
-    /// In the order of the files' names.
-    pub files: Vec<FileIndex>,
 }
 
 impl Job for MergeFolder {

@@ -1,4 +1,4 @@
-//! The load: producers, the coordinator that merges folders, the steady trickle of pulses.
+//! The load: a workflow for each group of files, and the steady trickle of pulses.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use futures::{StreamExt, TryStreamExt};
-use muster_client::{Client, Enqueue, Error, Job, JobHandle, JobId};
+use muster_client::{Client, Enqueue, Error, Job, JobId, Need, Workflow};
 use tokio_util::sync::CancellationToken;
 
 use crate::corpus::Group;
@@ -17,9 +17,9 @@ use crate::patience::Patience;
 use crate::record::Record;
 use crate::tenants::PULSES;
 
-/// Files of a tenant that are enqueued and waited for at once. All enqueues of a tenant are sent first; the waits then
+/// Workflows of a tenant that are sent, and jobs that are waited for, at once. All workflows are sent first; the waits then
 /// follow in the order in which the jobs were accepted.
-const ENQUEUES_AT_ONCE: usize = 64;
+const WORKFLOWS_AT_ONCE: usize = 16;
 const WAITS_AT_ONCE: usize = 128;
 const PULSE_EVERY: Duration = Duration::from_millis(10);
 const PULSES_AT_ONCE: usize = 1_000;
@@ -47,89 +47,81 @@ impl Load {
         self.patience.left(self.client.tenant() == PULSES)
     }
 
-    /// Enqueues until the cluster acknowledges, always with the same id.
-    async fn enqueue<J: Job + Clone>(&self, job: &J) -> Result<JobHandle<J>> {
-        let id = JobId::new();
+    /// Makes a call until the cluster answers. It names the same id each time.
+    async fn until_answered<T, F: Future<Output = Result<T, Error>>>(&self, call: impl Fn() -> F) -> Result<T, Error> {
         loop {
-            match self.client.enqueue_with(job.clone(), Enqueue::new().id(id)).await {
-                Ok(handle) => {
-                    self.record.acknowledged(id, self.client.tenant());
-                    return Ok(handle);
-                }
-                Err(Error::Unknown(_)) if !self.left().is_zero() => self.record.repeated(),
+            match call().await {
+                Err(Error::Unknown(_)) if !self.left().is_zero() => {}
                 Err(Error::NotDone(reason))
-                    if reason.code == muster_client::Code::Unavailable && !self.left().is_zero() =>
-                {
-                    self.record.repeated();
-                }
-                Err(error) => return Err(error).with_context(|| format!("enqueueing a job of kind {}", J::KIND)),
+                    if reason.code == muster_client::Code::Unavailable && !self.left().is_zero() => {}
+                answer => return answer,
             }
+            self.record.repeated();
         }
     }
 
-    async fn wait<J: Job>(&self, handle: &JobHandle<J>) -> Result<J::Output> {
+    async fn wait<J: Job>(&self, id: JobId) -> Result<J::Output> {
         loop {
-            match handle.wait(self.left()).await {
+            match self.client.wait_output::<J>(id, self.left()).await {
                 // Others have moved meanwhile.
                 Err(Error::StillLive { .. }) if !self.left().is_zero() => {}
                 Err(error @ Error::StillLive { .. }) => return Err(error).context(self.patience.why_over()),
-                ended => return ended.with_context(|| format!("waiting for job {} of kind {}", handle.id(), J::KIND)),
+                ended => return ended.with_context(|| format!("waiting for job {id} of kind {}", J::KIND)),
             }
         }
     }
 
-    /// Indexes the groups' files and merges each group as soon as all of its files are in.
-    pub async fn index(&self, groups: Vec<Group>) -> Result<Results> {
-        let files: Vec<(usize, usize, PathBuf)> = groups
+    /// Runs a group as a workflow: a job for each file, and one that the cluster starts with their results. Returns those, and that one.
+    async fn run_group(&self, group: &Group) -> Result<(Vec<JobId>, JobId)> {
+        let mut workflow = Workflow::new("index");
+        for (at, path) in group.files.iter().enumerate() {
+            let path = path.to_str().context("a path is not UTF-8")?.to_owned();
+            workflow = workflow.job(&format!("file-{at}"), &IndexFile { path }, Enqueue::new())?;
+        }
+        let folder = group.name.clone();
+        workflow = workflow.job("merge", &MergeFolder { folder }, Enqueue::new())?;
+        for at in 0..group.files.len() {
+            workflow = workflow.after(format!("file-{at}"), Need::Succeeded);
+        }
+        let run = self.until_answered(|| self.client.run_workflow(workflow.clone())).await;
+        let id = run
+            .with_context(|| format!("running the workflow of {}", group.name))?
+            .id;
+        let members = self.until_answered(|| self.client.workflow(id)).await?.members;
+        let mut jobs = members
             .iter()
-            .enumerate()
-            .flat_map(|(group, folder)| {
-                folder
-                    .files
-                    .iter()
-                    .cloned()
-                    .enumerate()
-                    .map(move |(at, file)| (group, at, file))
-            })
-            .collect();
-        let accepted: Vec<_> = futures::stream::iter(files)
-            .map(|(group, at, path)| async move {
-                let text = path.to_str().context("a path is not UTF-8")?.to_owned();
-                let handle = self.enqueue(&IndexFile { path: text }).await?;
-                anyhow::Ok((group, at, path, handle))
-            })
-            .buffered(ENQUEUES_AT_ONCE)
+            .map(|member| member.job.parse())
+            .collect::<Result<Vec<JobId>, _>>()?;
+        for job in &jobs {
+            self.record.acknowledged(*job, self.client.tenant());
+        }
+        let merge = jobs.pop().context("a workflow without jobs")?;
+        Ok((jobs, merge))
+    }
+
+    /// Has the groups' files indexed and merged, and collects all results.
+    pub async fn index(&self, groups: Vec<Group>) -> Result<Results> {
+        let accepted: Vec<_> = futures::stream::iter(groups)
+            .map(|group| async move { anyhow::Ok((self.run_group(&group).await?, group.files)) })
+            .buffered(WORKFLOWS_AT_ONCE)
             .try_collect()
             .await?;
-
-        let mut ended = futures::stream::iter(accepted)
-            .map(|(group, at, path, handle)| async move {
-                let index = self.wait(&handle).await?;
-                self.results.fetch_add(1, Ordering::Relaxed);
-                anyhow::Ok((group, at, path, index))
-            })
-            .buffer_unordered(WAITS_AT_ONCE);
-        let mut open: Vec<BTreeMap<usize, (PathBuf, FileIndex)>> = groups.iter().map(|_| BTreeMap::new()).collect();
-        let mut merges = tokio::task::JoinSet::new();
-        let mut results = Results::default();
-        while let Some(file) = ended.next().await {
-            let (group, at, path, index) = file?;
-            results.files.insert(path.clone(), index.clone());
-            open[group].insert(at, (path, index));
-            if open[group].len() == groups[group].files.len() {
-                let (paths, indexes): (Vec<_>, Vec<_>) = std::mem::take(&mut open[group]).into_values().unzip();
-                let folder = groups[group].name.clone();
-                let load = self.clone();
-                merges.spawn(async move {
-                    let handle = load.enqueue(&MergeFolder { folder, files: indexes }).await?;
-                    anyhow::Ok((paths, load.wait(&handle).await?))
-                });
-            }
+        let (mut files, mut merges) = (Vec::new(), Vec::new());
+        for ((jobs, merge), paths) in accepted {
+            files.extend(paths.iter().cloned().zip(jobs));
+            merges.push((paths, merge));
         }
-        while let Some(merge) = merges.join_next().await {
-            results.folders.push(merge.context("a merge panicked")??);
-        }
-        Ok(results)
+        let files = futures::stream::iter(files).map(|(path, job)| async move {
+            let index = self.wait::<IndexFile>(job).await?;
+            self.results.fetch_add(1, Ordering::Relaxed);
+            anyhow::Ok((path, index))
+        });
+        let folders = futures::stream::iter(merges)
+            .map(|(paths, job)| async move { anyhow::Ok((paths, self.wait::<MergeFolder>(job).await?)) });
+        Ok(Results {
+            files: files.buffer_unordered(WAITS_AT_ONCE).try_collect().await?,
+            folders: folders.buffer_unordered(WAITS_AT_ONCE).try_collect().await?,
+        })
     }
 
     /// Enqueues a pulse every 10 ms until `stop`, then waits for all of them. Returns how many gave a wrong answer.
@@ -145,8 +137,11 @@ impl Load {
             .take_until(stop.cancelled_owned())
             .map(|number| async move {
                 let pulse = Pulse { number };
-                let handle = self.enqueue(&pulse).await?;
-                anyhow::Ok(u64::from(self.wait(&handle).await? != pulse.answer()))
+                let id = JobId::new();
+                let enqueued = self.until_answered(|| self.client.enqueue_with(pulse.clone(), Enqueue::new().id(id)));
+                enqueued.await.context("enqueueing a pulse")?;
+                self.record.acknowledged(id, self.client.tenant());
+                anyhow::Ok(u64::from(self.wait::<Pulse>(id).await? != pulse.answer()))
             })
             .buffer_unordered(PULSES_AT_ONCE)
             .try_fold(0, |wrong, one| async move { Ok(wrong + one) })

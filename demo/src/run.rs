@@ -107,7 +107,7 @@ async fn drive(
         })
     };
     stage(format!(
-        "tenants {LIBRARY} (weight {}) and {DOCS} (weight {}, at most {} starts/s, {} at once) enqueue their files",
+        "tenants {LIBRARY} (weight {}) and {DOCS} (weight {}, at most {} starts/s, {} at once) run a workflow for each group",
         tenants::LIBRARY_WEIGHT,
         tenants::DOCS_WEIGHT,
         args.limit,
@@ -248,7 +248,7 @@ async fn count(client: &Client, events: &Events) -> Result<Counted> {
         let totals = &tenant.totals;
         counted.succeeded += totals.succeeded;
         counted.ended_otherwise += totals.dead + totals.cancelled + totals.expired;
-        counted.live += tenant.scheduled + tenant.available + tenant.running + tenant.retrying;
+        counted.live += tenant.live();
     }
     let mut succeeded = std::collections::HashSet::new();
     for tenant in [LIBRARY, DOCS, PULSES] {

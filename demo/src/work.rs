@@ -4,7 +4,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use muster_client::{Client, JobError, Worker, WorkerStats};
+use muster_client::{Client, JobError, ParentResult, Worker, WorkerStats};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -58,9 +58,7 @@ fn worker(client: &Client, record: &Record, think: Duration) -> muster_client::W
         .tenant(PULSES)
         .session_ttl(SESSION_TTL)
         .handler(move |job: IndexFile, context| recorded(files.clone(), &context, index(job, think)))
-        .handler(move |job: MergeFolder, context| {
-            recorded(merges.clone(), &context, async move { Ok(FolderIndex::of(&job.files)) })
-        })
+        .handler(move |_: MergeFolder, context| recorded(merges.clone(), &context, std::future::ready(merge(&context))))
         .handler(move |job: Pulse, context| recorded(pulses.clone(), &context, async move { Ok(job.answer()) }))
 }
 
@@ -86,4 +84,10 @@ async fn index(job: IndexFile, think: Duration) -> Result<FileIndex, JobError> {
     let index = index.await??;
     tokio::time::sleep(think).await;
     Ok(index)
+}
+
+/// Parents come in the order in which the workflow has them: that of the files' names.
+fn merge(context: &muster_client::Context) -> Result<FolderIndex, JobError> {
+    let files = context.parents().iter().map(ParentResult::output::<IndexFile>);
+    Ok(FolderIndex::of(&files.collect::<Result<Vec<_>, _>>()?))
 }
