@@ -199,7 +199,8 @@ impl Services {
         let door = Door::new(&self.guard, &self.json, local);
         let calls = self.routes.clone().layer(door);
         // The pages are no secret, and ask for a key themselves.
-        server(age_max).add_routes(calls.merge(muster_dashboard::router()).into())
+        let pages = muster_dashboard::router().merge(identity::logins(&self.guard, &self.json));
+        server(age_max).add_routes(calls.merge(pages).into())
     }
 }
 

@@ -1,5 +1,6 @@
 //! Identity providers, as OpenID Connect describes them: their keys, the tokens that they sign, and logins of people.
 
+mod browser;
 mod discovery;
 mod keys;
 mod login;
@@ -7,6 +8,7 @@ mod provider;
 mod token;
 mod web;
 
+pub use browser::{Departure, LoginError, Tokens, Voucher};
 pub use login::{Login, Session};
 pub use provider::{Issuer, Provider};
 pub use token::{Refusal, Token};

@@ -17,8 +17,6 @@ const PAUSE: u64 = 5;
 const SLOWER: Duration = Duration::from_secs(5);
 /// A token that is good for less is replaced before it is used.
 const MARGIN: Duration = Duration::from_mins(1);
-/// What a token is to say, and that it can be replaced: as much of it as the provider offers.
-const SCOPES: [&str; 4] = ["profile", "email", "groups", "offline_access"];
 
 /// A login that waits for the code to be typed.
 pub struct Login {
@@ -53,10 +51,18 @@ pub struct Session {
 
 #[derive(Deserialize)]
 #[expect(clippy::struct_field_names, reason = "as the answer has them")]
-struct Given {
+pub(crate) struct Given {
     id_token: Option<String>,
     access_token: String,
     refresh_token: Option<String>,
+}
+
+impl Given {
+    /// The token for the cluster, and the one by which the next is had.
+    pub(crate) fn tokens(self) -> (String, Option<String>) {
+        // The access token of some providers is for themselves alone, and no text that others could read.
+        (self.id_token.unwrap_or(self.access_token), self.refresh_token)
+    }
 }
 
 impl Login {
@@ -69,10 +75,7 @@ impl Login {
         };
         let codes = web.endpoint(found.device_authorization_endpoint.as_deref().ok_or_else(lacks)?)?;
         let tokens = token_endpoint(&web, &found)?;
-        let offered = SCOPES
-            .iter()
-            .filter(|scope| found.scopes_supported.iter().any(|offered| offered == *scope));
-        let scope = offered.fold("openid".to_owned(), |scopes, scope| scopes + " " + scope);
+        let scope = found.scope();
         let form = [("client_id", client_id), ("scope", &*scope)];
         let code = match web.post(&codes, &form).await? {
             Answer::Given(code) => code,
@@ -170,28 +173,32 @@ impl Session {
         };
         let web = Web::new(&self.issuer, self.ca.as_deref())?;
         let found = discover(&web, &self.issuer).await?;
-        let revocations = found
-            .revocation_endpoint
-            .as_deref()
-            .ok_or("the identity provider ends no logins on demand")?;
-        let form = [
-            ("token", &**known),
-            ("token_type_hint", "refresh_token"),
-            ("client_id", &*self.client_id),
-        ];
-        web.tell(&web.endpoint(revocations)?, &form).await
+        revoke(&web, &found, &self.client_id, known).await
     }
 
     fn take(&mut self, given: Given) {
-        // The access token of some providers is for themselves alone, and no text that others could read.
-        self.token = given.id_token.unwrap_or(given.access_token);
+        let (token, refresh_token) = given.tokens();
+        self.token = token;
         self.expires_at = expiry(&self.token).unwrap_or(UNIX_EPOCH);
         // Without a new one the old one goes on to count.
-        self.refresh_token = given.refresh_token.or(self.refresh_token.take());
+        self.refresh_token = refresh_token.or(self.refresh_token.take());
     }
 }
 
-fn token_endpoint(web: &Web, found: &Discovery) -> Result<Url, String> {
+pub(crate) async fn revoke(web: &Web, found: &Discovery, client_id: &str, refresh_token: &str) -> Result<(), String> {
+    let revocations = found
+        .revocation_endpoint
+        .as_deref()
+        .ok_or("the identity provider ends no logins on demand")?;
+    let form = [
+        ("token", refresh_token),
+        ("token_type_hint", "refresh_token"),
+        ("client_id", client_id),
+    ];
+    web.tell(&web.endpoint(revocations)?, &form).await
+}
+
+pub(crate) fn token_endpoint(web: &Web, found: &Discovery) -> Result<Url, String> {
     web.endpoint(
         found
             .token_endpoint

@@ -5,13 +5,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 
-use crate::discovery::discover;
+use crate::discovery::{Discovery, discover};
 use crate::keys::{Key, KeySet};
 use crate::token::{Refusal, Token};
 use crate::web::Web;
@@ -44,6 +44,8 @@ pub struct Provider(Arc<Inner>);
 struct Inner {
     issuer: Issuer,
     web: Web,
+    /// What it said of itself at the last look.
+    described: ArcSwapOption<Discovery>,
     known: ArcSwap<Known>,
     looks: Mutex<Looks>,
     wanted: Notify,
@@ -75,6 +77,7 @@ impl Provider {
         Ok(Self(Arc::new(Inner {
             web: Web::new(&issuer.address, ca)?,
             issuer,
+            described: ArcSwapOption::empty(),
             known: ArcSwap::default(),
             looks: Mutex::new(Looks {
                 last: Vec::new(),
@@ -116,7 +119,8 @@ impl Provider {
 
     async fn fetch(&self) -> Result<(), String> {
         let inner = &*self.0;
-        let found = discover(&inner.web, &inner.issuer.address).await?;
+        let found = Arc::new(discover(&inner.web, &inner.issuer.address).await?);
+        inner.described.store(Some(Arc::clone(&found)));
         let sent: KeySet = inner.web.get(inner.web.endpoint(&found.jwks_uri)?).await?;
         if inner.known.load().sent.as_ref() == Some(&sent) {
             return Ok(());
@@ -137,6 +141,16 @@ impl Provider {
             tokens: Mutex::default(),
         }));
         Ok(())
+    }
+
+    /// The way to it, and where it has what.
+    pub(crate) async fn described(&self) -> Result<(&Web, Arc<Discovery>), String> {
+        let inner = &*self.0;
+        let found = match inner.described.load_full() {
+            Some(found) => found,
+            None => Arc::new(discover(&inner.web, &inner.issuer.address).await?),
+        };
+        Ok((&inner.web, found))
     }
 
     /// What a token says, if it is good.

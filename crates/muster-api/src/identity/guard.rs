@@ -40,7 +40,7 @@ pub(crate) struct Guard {
     notes: Notes,
     pub(super) failures: Failures,
     uses: Uses,
-    vouched: Vouched,
+    pub(super) vouched: Vouched,
     /// [`Core::keys_revision`], as it changes.
     revision: watch::Sender<u64>,
 }

@@ -1,6 +1,7 @@
 //! Who calls, and what they may do: keys are checked here, before anything of a call is read.
 
 mod access;
+mod browser;
 mod door;
 mod failures;
 mod guard;
@@ -16,6 +17,7 @@ mod vouched;
 #[cfg(test)]
 pub(crate) use access::right;
 pub(crate) use access::{Access, right_name};
+pub(crate) use browser::logins;
 pub(crate) use door::Door;
 pub(crate) use guard::Guard;
 pub(crate) use key::{Key, id as key_id, id_text};

@@ -58,6 +58,12 @@ impl Vouched {
         Some((options.issuer.clone(), options.client_id().to_owned()))
     }
 
+    /// The identity provider, and what `muster` is called there.
+    pub(super) fn provider(&self) -> Option<(&Provider, &str)> {
+        let (provider, options) = self.provider.as_ref()?;
+        Some((provider, options.client_id()))
+    }
+
     /// By a token. `None`: nobody vouches with tokens, or this is something else.
     pub(super) fn by_token(&self, text: &str) -> Option<Result<Standing, Error>> {
         let (provider, options) = self.provider.as_ref().filter(|_| is_token(text))?;

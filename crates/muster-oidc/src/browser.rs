@@ -1,0 +1,124 @@
+//! Logins of people in a browser: the authorization code flow with PKCE (RFC 7636).
+//!
+//! The page keeps all that belongs to a login, so any node can take any step of it. It may call no host but its node, which is why the node
+//! carries the code to the provider.
+
+use std::time::{Duration, SystemTime};
+
+use serde::Deserialize;
+use url::Url;
+
+use crate::login::{Given, revoke, token_endpoint};
+use crate::provider::Provider;
+use crate::token::expiry;
+use crate::web::Answer;
+
+/// What a page says when a login begins.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Departure {
+    /// Where the provider sends the browser afterwards. The provider knows which addresses are allowed.
+    redirect_uri: String,
+    /// By which the page recognises its own login.
+    state: String,
+    /// SHA-256 of what it will show with the code.
+    challenge: String,
+}
+
+/// What a page shows to get a token.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub enum Voucher {
+    /// After a login.
+    Code {
+        /// From the provider.
+        code: String,
+        /// Of which the challenge was made.
+        verifier: String,
+        /// As at the departure.
+        redirect_uri: String,
+    },
+    /// Before its token expires.
+    RefreshToken(String),
+}
+
+/// What it gets.
+pub struct Tokens {
+    /// For the cluster.
+    pub token: String,
+    /// For the next one.
+    pub refresh_token: Option<String>,
+    /// How long the token is good: the clock of a browser may be wrong.
+    pub good_for: Duration,
+}
+
+/// Why a step of a login failed.
+#[derive(Debug, thiserror::Error)]
+pub enum LoginError {
+    /// The login is over.
+    #[error("the identity provider refuses the login: {0}")]
+    Refused(String),
+    /// Another try may help.
+    #[error("the identity provider cannot be used: {0}")]
+    Unusable(String),
+}
+
+impl From<String> for LoginError {
+    fn from(why: String) -> Self {
+        Self::Unusable(why)
+    }
+}
+
+impl Provider {
+    /// The provider's page on which somebody logs in.
+    pub async fn login_page(&self, client_id: &str, departure: &Departure) -> Result<Url, LoginError> {
+        let (web, found) = self.described().await?;
+        let page = found.authorization_endpoint.as_deref();
+        let mut page = web.endpoint(page.ok_or_else(|| "it names no page for logins".to_owned())?)?;
+        page.query_pairs_mut().extend_pairs([
+            ("response_type", "code"),
+            ("client_id", client_id),
+            ("scope", &found.scope()),
+            ("redirect_uri", &departure.redirect_uri),
+            ("state", &departure.state),
+            ("code_challenge", &departure.challenge),
+            ("code_challenge_method", "S256"),
+        ]);
+        Ok(page)
+    }
+
+    /// Gets a token. Whether it is good is checked at each call that shows it.
+    pub async fn redeem(&self, client_id: &str, voucher: &Voucher) -> Result<Tokens, LoginError> {
+        let (web, found) = self.described().await?;
+        let mut form = vec![("client_id", client_id)];
+        match voucher {
+            Voucher::Code {
+                code,
+                verifier,
+                redirect_uri,
+            } => form.extend([
+                ("grant_type", "authorization_code"),
+                ("code", code),
+                ("code_verifier", verifier),
+                ("redirect_uri", redirect_uri),
+            ]),
+            Voucher::RefreshToken(token) => form.extend([("grant_type", "refresh_token"), ("refresh_token", token)]),
+        }
+        let (token, refresh_token) = match web.post::<Given>(&token_endpoint(web, &found)?, &form).await? {
+            Answer::Given(given) => given.tokens(),
+            Answer::Refused(why) => return Err(LoginError::Refused(why.to_string())),
+        };
+        let good_for = expiry(&token).and_then(|end| end.duration_since(SystemTime::now()).ok());
+        Ok(Tokens {
+            token,
+            refresh_token,
+            good_for: good_for.unwrap_or_default(),
+        })
+    }
+
+    /// Tells the provider that no further tokens are to come of a login.
+    pub async fn end_login(&self, client_id: &str, refresh_token: &str) -> Result<(), LoginError> {
+        let (web, found) = self.described().await?;
+        Ok(revoke(web, &found, client_id, refresh_token).await?)
+    }
+}
