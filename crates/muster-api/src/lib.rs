@@ -67,6 +67,7 @@ mod stats;
 mod step;
 mod tenancy;
 mod tenant;
+mod tenant_list;
 mod tenants;
 mod together;
 mod upgrade;

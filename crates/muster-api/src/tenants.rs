@@ -1,4 +1,4 @@
-//! Tenants: create, update, list.
+//! Tenants: create, update, look up.
 
 use muster_core::{Command, Name, Reply, Right};
 use muster_proto::v1;
@@ -51,23 +51,6 @@ impl Api {
         let tenant = view.ok_or(Error::TenantNotFound(name))?;
         Ok(v1::GetTenantResponse {
             tenant: Some(convert::tenant(&tenant, self.raft().clock())),
-            freshness: read.freshness(),
-        })
-    }
-
-    pub(crate) async fn list_tenants(
-        &self,
-        caller: Caller,
-        request: v1::ListTenantsRequest,
-    ) -> Result<v1::ListTenantsResponse, Error> {
-        let read = self.begin_read(request.consistency, caller.deadline).await?;
-        let mut tenants = self.raft().read(muster_core::Core::tenants);
-        tenants.retain(|view| caller.access.may(Right::Read, view.id));
-        // Here, where no command waits for it: there may be a hundred thousand.
-        tenants.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-        let now = self.raft().clock();
-        Ok(v1::ListTenantsResponse {
-            tenants: tenants.iter().map(|view| convert::tenant(view, now)).collect(),
             freshness: read.freshness(),
         })
     }

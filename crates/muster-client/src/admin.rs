@@ -230,10 +230,11 @@ impl Client {
     pub(crate) async fn read_tenants(&self, consistency: Consistency) -> Result<Answer<Vec<TenantInfo>>> {
         let message = v1::ListTenantsRequest {
             consistency: consistency.to_proto(),
+            ..Default::default()
         };
         let response = self
             .read(consistency, |channel, envelope| {
-                let request = envelope.wrap(message);
+                let request = envelope.wrap(message.clone());
                 async move {
                     TenantServiceClient::new(channel)
                         .max_decoding_message_size(MESSAGE_MAX)
