@@ -161,6 +161,10 @@ impl Api {
         self.0.options.call_timeout_max
     }
 
+    pub(crate) fn is_dashboard_read_only(&self) -> bool {
+        self.0.options.dashboard_read_only
+    }
+
     /// Runs an ordinary call that brings no jobs: admitted, counted, timed, and recorded in the audit log if it needs a right for that. `verb`: as in [`crate::CALLS`].
     pub(crate) async fn call<Q: Message, A>(
         &self,

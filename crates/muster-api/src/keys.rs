@@ -125,6 +125,7 @@ impl Api {
             name: caller.access.name().map(ToString::to_string).unwrap_or_default(),
             tenant: caller.tenant.to_string(),
             rights: caller.access.rights().into_iter().map(Into::into).collect(),
+            dashboard_read_only: self.is_dashboard_read_only(),
         })
     }
 

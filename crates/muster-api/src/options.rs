@@ -23,6 +23,8 @@ pub struct ApiOptions {
     pub streams_max: usize,
     /// Connections of clients and workers to this node. Default 16,384; fewer if the process may not have so many open.
     pub connections_max: usize,
+    /// Browsers may look and change nothing on this node. Default false.
+    pub dashboard_read_only: bool,
     /// Bytes of new jobs that are under way on this node, from the end of their arrival to their answer, and as many of calls that
     /// arrive. Default 128 MiB; follows from the memory that the process may take, so it is no key of the file.
     #[serde(skip)]
@@ -49,6 +51,7 @@ impl Default for ApiOptions {
             waits_max: 20_000,
             streams_max: 10_000,
             connections_max: 16_384,
+            dashboard_read_only: false,
             job_bytes_max: 128 << 20,
             key_required: false,
             identity: IdentityOptions::default(),

@@ -27,6 +27,10 @@ pub(super) async fn one(calls: &Calls, call: &Call, answer: Answer) -> Result<An
     parts
         .headers
         .insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    // A proxy may keep the answer to a GET, and would give it to a caller of another tenant.
+    parts
+        .headers
+        .insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     Ok(Answer::from_parts(parts, Body::from(text)))
 }
 

@@ -3,7 +3,7 @@
 use axum::body::Body;
 use bytes::{BufMut, Bytes, BytesMut};
 use muster_core::{DEFAULT_TENANT, Name};
-use prost_reflect::MessageDescriptor;
+use prost_reflect::{Kind, MessageDescriptor};
 use serde_json::{Map, Value};
 use tonic::Status;
 use tonic::codegen::http::header::{self, HeaderMap, HeaderValue};
@@ -82,6 +82,15 @@ fn typed_by_hand(kind: &str, headers: &HeaderMap) -> bool {
     ["", "application/x-www-form-urlencoded"].contains(&kind) && !browser.iter().any(|name| headers.contains_key(*name))
 }
 
+/// Browsers name the origin of their page in every POST, and no page can leave that out.
+pub(super) fn refuse_browsers(headers: &HeaderMap) -> Result<(), Error> {
+    if !headers.contains_key(header::ORIGIN) {
+        return Ok(());
+    }
+    let allowed = "a program or the command line, since this node has dashboard_read_only = true";
+    Err(Violation::new(Reason::NotPermitted, "origin", "a browser", allowed).into())
+}
+
 fn refused(field: &str, value: &str, allowed: &str) -> Error {
     let value = crate::validate::shown(value);
     Violation::new(Reason::RequestUnreadable, field, value, allowed).into()
@@ -149,6 +158,11 @@ fn query(kind: &MessageDescriptor, query: &str) -> Result<String, Error> {
                 Value::Array(items) => items.push(value.into()),
                 other => *other = value.into(),
             },
+            // JSON takes a text for every other plain type.
+            Some(field) if field.kind() == Kind::Bool => {
+                let truth = value.parse().map_err(|_| refused(&name, &value, "true or false"))?;
+                fields.insert(name.into_owned(), Value::Bool(truth));
+            }
             Some(_) => drop(fields.insert(name.into_owned(), value.into())),
             // Parts of the Connect protocol.
             None if ["connect", "encoding"].contains(&&*name) => {}

@@ -37,6 +37,8 @@ pub(super) struct Call {
     pub(super) streams: bool,
     /// It changes nothing, so it may be a GET.
     pub(super) reads: bool,
+    /// What its caller needs.
+    pub(super) right: Right,
 }
 
 impl Calls {
@@ -71,6 +73,8 @@ impl Calls {
 
     /// A message of gRPC from its JSON.
     pub(super) fn read(&self, kind: &MessageDescriptor, text: &str) -> Result<Vec<u8>, Error> {
+        // Editors of Windows begin files so, and `curl -d @file` sends them as they are.
+        let text = text.trim_start_matches('\u{feff}');
         let text = if text.trim().is_empty() { "{}" } else { text };
         let whole: &RawValue = serde_json::from_str(text).map_err(|error| Error::Unreadable(error.to_string()))?;
         let moved = payload::walk(&self.holders, Way::In, kind, whole)?;
@@ -118,6 +122,7 @@ impl Call {
                 right,
                 Right::Find | Right::Read | Right::ReadKeys | Right::ReadCluster | Right::Audit
             ),
+            right,
         }
     }
 }

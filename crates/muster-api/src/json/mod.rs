@@ -48,6 +48,8 @@ struct Door {
     arriving: Gate,
     /// How long a request may take to arrive.
     patience: Duration,
+    /// Browsers may change nothing.
+    read_only: bool,
 }
 
 impl JsonLayer {
@@ -62,6 +64,7 @@ impl JsonLayer {
                 Duration::from_millis(100),
             ),
             patience: options.call_timeout_max,
+            read_only: options.dashboard_read_only,
         })))
     }
 
@@ -124,7 +127,7 @@ where
             return answered(self.door.calls.openapi());
         }
         let Some(call) = self.door.calls.get(request.uri().path()).cloned() else {
-            return Either::Left(self.inner.call(request));
+            return answered(refusal::nowhere(&self.door.calls, request.uri().path()));
         };
         let (door, inner) = (Arc::clone(&self.door), self.inner.clone());
         Either::Right(Box::pin(async move {
@@ -144,6 +147,9 @@ impl Door {
         S: Service<Request<Body>, Response = Answer, Error = Infallible>,
     {
         let form = Form::of(&call, request.method(), request.headers())?;
+        if self.read_only && !call.reads {
+            ask::refuse_browsers(request.headers())?;
+        }
         let (parts, text, room) = self.arrive(&call, form, request).await?;
         let message = self.calls.read(&call.input, &text)?;
         drop((text, room));

@@ -11,6 +11,7 @@ use tonic::codegen::http::header::{self, HeaderValue};
 
 use super::Answer;
 use super::calls::{Call, Calls, path};
+use crate::tenant::TENANT_KEY;
 
 const ABOUT: &str = "Every call is a POST of its request as JSON to its path; calls that change nothing can be a GET with the fields of \
                      the request in the address. The tenant is in the header `muster-tenant`. Calls with many answers send a line for each, or \
@@ -47,7 +48,12 @@ pub(super) fn document(calls: &Calls) -> Value {
         "openapi": "3.1.0",
         "info": { "title": "Muster", "version": env!("CARGO_PKG_VERSION"), "description": ABOUT },
         "paths": paths,
-        "components": { "schemas": made },
+        // The empty one: clusters on loopback need no key.
+        "security": [{ "key": [] }, {}],
+        "components": {
+            "schemas": made,
+            "securitySchemes": { "key": { "type": "http", "scheme": "bearer", "description": "An API key, or a token of the identity provider." } },
+        },
     })
 }
 
@@ -59,6 +65,8 @@ fn operation(call: &Call, text: &str, schemas: &mut Schemas) -> Value {
     };
     json!({
         "description": text,
+        "x-muster-right": call.right.as_str_name(),
+        "parameters": [{ "name": TENANT_KEY, "in": "header", "schema": { "type": "string" } }],
         "requestBody": { "required": true, "content": { "application/json": { "schema": schemas.message(&call.input) } } },
         "responses": {
             "200": { "description": "Done.", "content": { kind: { "schema": schemas.message(&call.output) } } },

@@ -13,6 +13,8 @@ use tonic_types::StatusExt;
 
 use super::Answer;
 use super::calls::Calls;
+use crate::errors::Error;
+use crate::validate::shown;
 
 /// The code's name, and the HTTP status that goes with it.
 fn code(code: Code) -> (&'static str, u16) {
@@ -48,6 +50,14 @@ pub(super) fn answer(calls: &Calls, status: &Status) -> Answer {
         let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
         headers.insert(header::RETRY_AFTER, HeaderValue::from(seconds));
     }
+    answer
+}
+
+/// For an address at which there is nothing. gRPC says so with the status 200, which `curl` would take for success.
+pub(super) fn nowhere(calls: &Calls, path: &str) -> Answer {
+    let why = format!("{} is no call over HTTP; {} lists them", shown(path), super::OPENAPI);
+    let mut answer = answer(calls, &Error::Unsupported(why).into());
+    *answer.status_mut() = StatusCode::NOT_FOUND;
     answer
 }
 

@@ -75,6 +75,14 @@ service! {{
         Ok(tonic::Response::new(v1::EnqueueManyResponse { results }))
     }
 
+    async fn list_jobs(&self, request: tonic::Request<v1::ListJobsRequest>) -> Result<tonic::Response<v1::ListJobsResponse>, Status> {
+        let request = request.into_inner();
+        Ok(tonic::Response::new(v1::ListJobsResponse {
+            next_page_token: format!("{} {}", request.not_redriven, request.page_size),
+            ..Default::default()
+        }))
+    }
+
     async fn get_job(&self, request: tonic::Request<v1::GetJobRequest>) -> Result<tonic::Response<v1::GetJobResponse>, Status> {
         let id = request.into_inner().id;
         let payload = |data: &str, kind: &str| v1::Payload {
@@ -101,7 +109,6 @@ service! {{
     enqueue EnqueueRequest EnqueueResponse;
     explain_job ExplainJobRequest ExplainJobResponse;
     list_unroutable ListUnroutableRequest ListUnroutableResponse;
-    list_jobs ListJobsRequest ListJobsResponse;
     set_priority SetPriorityRequest SetPriorityResponse;
     cancel_jobs CancelJobsRequest CancelJobsResponse;
     set_cancel_grace SetCancelGraceRequest SetCancelGraceResponse;
@@ -114,7 +121,11 @@ service! {{
 }
 
 async fn ask(request: Request<Body>) -> (StatusCode, String) {
-    let layer = JsonLayer::new(&ApiOptions::default()).expect("descriptors");
+    ask_with(&ApiOptions::default(), request).await
+}
+
+async fn ask_with(options: &ApiOptions, request: Request<Body>) -> (StatusCode, String) {
+    let layer = JsonLayer::new(options).expect("descriptors");
     let services = Routes::new(JobServiceServer::new(Echo)).into_axum_router().layer(layer);
     let answer = services.oneshot(request).await.expect("an answer");
     let status = answer.status();
@@ -303,6 +314,53 @@ async fn the_description_is_complete() {
         }
     }
     assert!(references > schemas.len());
+    let enqueue = &document["paths"]["/muster.v1.JobService/Enqueue"]["post"];
+    assert_eq!(enqueue["x-muster-right"], "RIGHT_ENQUEUE");
+    assert_eq!(enqueue["parameters"][0]["name"], "muster-tenant");
     let text = &schemas["JobSpec"]["properties"]["maxAttempts"]["description"];
     assert_eq!(*text, json!("Failures and timeouts allowed, 1–1,000; 0 means 20."));
+}
+
+#[tokio::test]
+async fn an_address_has_fields_of_every_plain_type() {
+    let text = done(get("/muster.v1.JobService/ListJobs?notRedriven=true&page_size=7")).await;
+    assert_eq!(text, r#"{"nextPageToken":"true 7"}"#);
+    let message = refused(get("/muster.v1.JobService/ListJobs?notRedriven=yes")).await.3;
+    assert!(message.contains("true or false"), "{message}");
+}
+
+#[tokio::test]
+async fn a_request_may_come_from_a_file_of_windows() {
+    done(post("GetJob", "\u{feff}{\r\n\"id\": \"text\"}\r\n")).await;
+}
+
+#[tokio::test]
+async fn a_mistyped_call_is_no_success() {
+    for request in [post("Enque", "{}"), post("EnqueueStream", "{}"), get("/nowhere")] {
+        let (status, _, reason, _) = refused(request).await;
+        assert_eq!((status, &*reason), (404, "CALL_UNSUPPORTED"));
+    }
+}
+
+#[tokio::test]
+async fn read_only_holds_for_changes_by_browsers_alone() {
+    let of_browser = |call| {
+        let mut request = post(call, "{}");
+        let origin = "http://localhost:7001".parse().expect("a header");
+        request.headers_mut().insert("origin", origin);
+        request
+    };
+    done(of_browser("EnqueueMany")).await;
+    let options = ApiOptions {
+        dashboard_read_only: true,
+        ..ApiOptions::default()
+    };
+    let (status, text) = ask_with(&options, of_browser("EnqueueMany")).await;
+    assert!(
+        status == StatusCode::FORBIDDEN && text.contains("dashboard_read_only"),
+        "{text}"
+    );
+    for request in [of_browser("ListJobs"), post("EnqueueMany", "{}")] {
+        assert_eq!(ask_with(&options, request).await.0, StatusCode::OK);
+    }
 }
