@@ -162,6 +162,8 @@ async fn the_workers_of_the_manual_run() {
     for language in ["ruby", "php", "bash"] {
         let (_, rest) = page.split_once(&format!("```{language}\n")).unwrap();
         let program = rest.split("\n```").next().unwrap();
+        // A kind for each: the last poll of the worker before may still be open, and would take a job with it.
+        let program = program.replace("count-words", language);
         let address = cluster.addresses()[0].trim_start_matches("http://").to_owned();
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), program.replace("127.0.0.1:7001", &address)).unwrap();
@@ -177,7 +179,7 @@ async fn the_workers_of_the_manual_run() {
         let jobs = [r#"{"text":"one \"two\" three\nfour"}"#, "{}"];
         let jobs = jobs.map(|payload| RawJob {
             content_type: "application/json".to_owned(),
-            ..RawJob::new("count-words", payload)
+            ..RawJob::new(language, payload)
         });
         let mut ends = Vec::new();
         for job in jobs {
