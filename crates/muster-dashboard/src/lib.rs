@@ -17,15 +17,23 @@ use file::File;
 
 /// Addresses of the pages. All lead to the one document, which draws the page that its address names. They have one segment each, so
 /// that relative addresses mean the same on every page, also below a path of a proxy.
-const PAGES: [&str; 15] = [
+const PAGES: &[&str] = &[
     "/",
+    "/find",
     "/jobs",
     "/job",
     "/dead",
     "/queues",
+    "/queue",
     "/kinds",
+    "/kind",
     "/schedules",
     "/schedule",
+    "/workflows",
+    "/workflow",
+    "/batches",
+    "/batch",
+    "/events",
     "/tenants",
     "/limits",
     "/limit",

@@ -51,7 +51,7 @@ const serve = (node) => {
   const KINDS = { js: 'text/javascript', css: 'text/css', svg: 'image/svg+xml' };
   const server = createServer(async (asked, answer) => {
     const path = new URL(asked.url ?? '/', 'http://localhost').pathname;
-    if (path.startsWith('/muster.v1.')) {
+    if (asked.method === 'POST') {
       const { method, headers } = asked;
       const call = request(new URL(asked.url, node), { method, headers }, (given) => {
         answer.writeHead(given.statusCode, given.headers);
@@ -63,7 +63,8 @@ const serve = (node) => {
       return;
     }
     const [, name, end] = path.match(/^\/assets\/(\w+\.(\w+))$/) ?? [];
-    if (!name) await build();
+    // esbuild has printed what is wrong; the next change may mend it.
+    if (!name) await build().catch(() => undefined);
     answer.setHeader('content-type', name ? KINDS[end] : 'text/html; charset=utf-8');
     answer.end(readFileSync(BUILT + (name ?? 'index.html')));
   });

@@ -3,10 +3,12 @@
 import { signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { type CallError, call, exact } from './api';
-import { count, counted, number, priority } from './format';
+import { exact, newId, readFresh, UNKNOWN, write } from './api';
+import { capital, count, counted, number, priority } from './format';
 import { changed } from './live';
-import { address, go } from './route';
+import { Act, May } from './parts';
+import type { CallError } from './refusal';
+import { address, go, route } from './route';
 import type { Count, DeadGroup, Job } from './types';
 
 /** What is asked now. */
@@ -25,6 +27,9 @@ const tell = (text: string, bad = false): void => {
   }
 };
 
+/** Says why something could not be fetched. */
+export const complain = (error: unknown): void => tell((error as Error).message, true);
+
 export const Notice = () =>
   notice.value && !question.value ? (
     <div class={`notice ${notice.value.bad ? 'bad' : ''}`} role={notice.value.bad ? 'alert' : 'status'}>
@@ -38,8 +43,7 @@ export const Notice = () =>
 const why = (error: unknown): string => {
   const { code, message } = error as CallError;
   if (error instanceof SyntaxError) return `The payload is no JSON: ${message}`;
-  const unknown = code === 'deadline_exceeded' || code === 'unreachable' || code === 'unknown';
-  return unknown ? `It is not known whether this was done: ${message}` : `Not done: ${message}`;
+  return UNKNOWN.includes(code) ? `It is not known whether this was done: ${message}` : `Not done: ${message}`;
 };
 
 /** Does it, tells how it went, and has the page look again. Answers whether it was done. */
@@ -58,7 +62,7 @@ export const act = async (work: () => Promise<string>): Promise<boolean> => {
 /** A change of one call. */
 export const change = (name: string, request: object, done: string): Promise<boolean> =>
   act(async () => {
-    await call(name, request);
+    await write(name, request);
     return done;
   });
 
@@ -71,7 +75,7 @@ export interface Field {
   options?: string[];
   /** Several lines. */
   long?: boolean;
-  /** A whole number from this one on, or nothing. */
+  /** A number from this one on, or nothing. It is whole if this is. */
   least?: number;
 }
 
@@ -97,8 +101,10 @@ export const Dialog = () => {
   useEffect(() => {
     if (asked) dialog.current?.showModal();
   }, [asked]);
-  if (!asked) return null;
   const close = () => (question.value = undefined);
+  // A question is about the page, and the tenant, on which it was asked.
+  useEffect(() => route.subscribe(close), []);
+  if (!asked) return null;
   const submit = async (event: SubmitEvent) => {
     event.preventDefault();
     const values = Object.fromEntries(new FormData(event.currentTarget as HTMLFormElement)) as Record<string, string>;
@@ -128,7 +134,7 @@ export const Dialog = () => {
                 {field.value}
               </textarea>
             ) : field.least !== undefined ? (
-              <input name={field.name} type="number" min={field.least} autoComplete="off" />
+              <input name={field.name} type="number" min={field.least} step={field.least % 1 || 1} defaultValue={field.value} autoComplete="off" />
             ) : (
               <input name={field.name} defaultValue={field.value} autoComplete="off" />
             )}
@@ -194,7 +200,7 @@ export const cancelJobs = (jobs: Job[]): void =>
         let told = 0;
         for (const ids of parts(jobs)) {
           const request = { ids, grace: given(grace) && `${given(grace)}s` };
-          const answer = await call<{ cancelled?: number; running?: number }>('JobService/CancelJobs', request);
+          const answer = await write<{ cancelled?: number; running?: number }>('JobService/CancelJobs', request);
           done += answer.cancelled ?? 0;
           told += answer.running ?? 0;
         }
@@ -207,7 +213,7 @@ const redrive = (jobs: Pick<Job, 'id'>[]): Promise<boolean> =>
     let revived = 0;
     let before = 0;
     await each(jobs, async ({ id }) => {
-      const { job } = await call<{ job?: { existed?: boolean } }>('JobService/RedriveJob', { id });
+      const { job } = await write<{ job?: { existed?: boolean } }>('JobService/RedriveJob', { id });
       if (job?.existed) before += 1;
       else revived += 1;
     });
@@ -225,6 +231,38 @@ export const redriveJobs = (jobs: Pick<Job, 'id'>[]): Promise<boolean> | void =>
         run: () => redrive(jobs),
       });
 
+/** A call that takes ids, and says how many it `did` and why it left others. */
+const touch = (name: string, jobs: Job[], did: 'changed' | 'deleted', said: string, then?: string): Promise<boolean> =>
+  act(async () => {
+    let done = 0;
+    let why: string | undefined;
+    for (const ids of parts(jobs)) {
+      const answer = await write<{ changed?: number; deleted?: number; refused?: { error?: { message?: string } }[] }>(name, { ids });
+      done += answer[did] ?? 0;
+      why ??= answer.refused?.[0]?.error?.message;
+    }
+    if (why && !done) throw new Error(why);
+    if (then) go(then);
+    return `${counted(done, 'job')} ${said}${why ? `; ${count(jobs.length - done)} not, such as this one: ${why}` : ''}.`;
+  });
+
+export const runJobsNow = (jobs: Job[]): void =>
+  ask({
+    title: `Run ${counted(jobs.length, 'job')} now?`,
+    text: 'The rest of a delay or a backoff is skipped. Limits, order and pauses hold.',
+    button: `Run ${counted(jobs.length, 'job')}`,
+    run: () => touch('JobService/RunJobsNow', jobs, 'changed', 'may start now'),
+  });
+
+/** `then`: where to go when they are gone. */
+export const deleteJobs = (jobs: Job[], then?: string): void =>
+  ask({
+    title: `Delete ${counted(jobs.length, 'job')}?`,
+    text: 'Payload, result and logs leave the history. This cannot be undone.',
+    button: `Delete ${counted(jobs.length, 'job')}`,
+    run: () => touch('JobService/DeleteJobs', jobs, 'deleted', 'deleted', then),
+  });
+
 /** Revives the jobs of a group, many of them as fast as wanted. */
 export const redriveGroup = (group: DeadGroup): Promise<boolean> | void =>
   number(group.jobs) === 1 && group.lastJobId
@@ -241,7 +279,7 @@ export const redriveGroup = (group: DeadGroup): Promise<boolean> | void =>
         run: ({ limit, rate, changes }) =>
           act(async () => {
             const request = { jobs: { group: group.id }, limit: given(limit), rate: given(rate) && { count: given(rate) }, mergeJson: given(changes) };
-            await call('DeadJobService/StartRedrive', request);
+            await write('DeadJobService/StartRedrive', request);
             go(address('dead'));
             return 'The redrive has begun.';
           }),
@@ -254,13 +292,12 @@ export const discardGroup = async (group: DeadGroup): Promise<void> => {
   let pageToken: string | undefined = '';
   try {
     do {
-      const part: { jobs?: Count; nextPageToken?: string } = await call('HistoryService/CountHistory', { jobs, pageToken });
+      const part: { jobs?: Count; nextPageToken?: string } = await readFresh('HistoryService/CountHistory', { jobs, pageToken });
       found += number(part.jobs);
       pageToken = part.nextPageToken;
     } while (pageToken);
   } catch (error) {
-    tell((error as Error).message, true);
-    return;
+    return complain(error);
   }
   ask({
     title: `Delete ${counted(found, 'dead job')} of ${group.kind}?`,
@@ -270,7 +307,7 @@ export const discardGroup = async (group: DeadGroup): Promise<void> => {
   });
 };
 
-const PRIORITIES = ['critical', 'high', 'normal', 'low', 'bulk'];
+export const PRIORITIES = ['critical', 'high', 'normal', 'low', 'bulk'];
 
 export const prioritise = (jobs: Job[], now = 'normal'): void =>
   ask({
@@ -282,7 +319,7 @@ export const prioritise = (jobs: Job[], now = 'normal'): void =>
       act(async () => {
         let changed = 0;
         for (const ids of parts(jobs)) {
-          const answer = await call<{ changed?: number }>('JobService/SetPriority', {
+          const answer = await write<{ changed?: number }>('JobService/SetPriority', {
             ids,
             priority: `PRIORITY_${priority?.toUpperCase()}`,
           });
@@ -295,12 +332,12 @@ export const prioritise = (jobs: Job[], now = 'normal'): void =>
 type Pausable = 'queue' | 'kind' | 'schedule';
 
 const pausing = (what: Pausable, does: 'Pause' | 'Resume', name: string, note?: string): [string, object] => {
-  const noun = `${what.charAt(0).toUpperCase()}${what.slice(1)}`;
+  const noun = capital(what);
   return [`${noun}Service/${does}${noun}`, { [what === 'schedule' ? 'name' : what]: name, note }];
 };
 
 /** Pauses it, and keeps why. */
-export const pause = (what: Pausable, name: string): void =>
+const pause = (what: Pausable, name: string): void =>
   ask({
     title: `Pause the ${what} ${name}?`,
     text:
@@ -313,6 +350,13 @@ export const pause = (what: Pausable, name: string): void =>
   });
 
 export const resume = (what: Pausable, name: string): Promise<boolean> => change(...pausing(what, 'Resume', name), `The ${what} ${name} goes on.`);
+
+/** The button that pauses it, or the one that resumes it. */
+export const Pause = ({ what, of }: { what: Pausable; of: { name: string; paused?: boolean } }) => (
+  <May right="OPERATE">
+    <Act run={() => (of.paused ? resume : pause)(what, of.name)}>{of.paused ? 'Resume' : 'Pause'}</Act>
+  </May>
+);
 
 export const resumeTenant = (name: string): Promise<boolean> => change('TenantService/ResumeTenant', { name }, `The tenant ${name} goes on.`);
 
@@ -346,12 +390,15 @@ const like = (job: Job) => ({
   backoff: job.backoff,
   attemptTimeout: job.attemptTimeout,
   expiresIn: job.expiresIn,
+  heartbeatTimeout: job.heartbeatTimeout,
 });
 
 /** A new job, if wanted like another one. */
 export const enqueue = (model?: Job): void => {
   const bytes = model?.payload?.data;
   const json = model?.payload?.json;
+  // However often the button is pressed while the answers get lost, there is one job.
+  const id = newId();
   ask({
     title: model ? 'Enqueue one like it' : 'Enqueue a job',
     text: model && 'A new job with the options of this one, but for its keys.',
@@ -365,8 +412,8 @@ export const enqueue = (model?: Job): void => {
     run: ({ kind, queue, priority, payload }) =>
       act(async () => {
         const given = payload?.trim() ? { json: JSON.parse(payload, exact) } : undefined;
-        const job = { ...(model && like(model)), kind, queue, priority: `PRIORITY_${priority?.toUpperCase()}`, payload: bytes ? model?.payload : given };
-        const answer = await call<{ job: { id: string } }>('JobService/Enqueue', { job });
+        const job = { ...(model && like(model)), id, kind, queue, priority: `PRIORITY_${priority?.toUpperCase()}`, payload: bytes ? model?.payload : given };
+        const answer = await write<{ job: { id: string } }>('JobService/Enqueue', { job });
         go(address('job', { id: answer.job.id }));
         return 'The job is accepted.';
       }),

@@ -3,16 +3,10 @@
 import { signal } from '@preact/signals';
 import { millis } from './format';
 import { leads } from './health';
+import { CallError, post, type Refusal } from './refusal';
 import { param, refine, tenant } from './route';
-import type { Caller, Freshness, Status } from './types';
-
-const KEY = 'muster-key';
-
-/** The API key, if the cluster wants one. It is gone with the tab. */
-export const key = signal(sessionStorage.getItem(KEY) ?? '');
-
-/** A call was refused for want of a key that holds. */
-export const locked = signal(false);
+import { refused, token } from './session';
+import type { Caller, Freshness, Status, Tenant } from './types';
 
 /** How the answering node stands. */
 export const status = signal<Status | undefined>(undefined);
@@ -20,48 +14,19 @@ export const status = signal<Status | undefined>(undefined);
 /** How old the last answer was, in milliseconds, when it was not of now. */
 export const staleness = signal<number | undefined>(undefined);
 
-export const useKey = (value: string): void => {
-  sessionStorage.setItem(KEY, value);
-  key.value = value;
-  locked.value = false;
-};
+/** How long the node may take for an answer, and how much longer the way there and back. */
+const [PATIENCE, WAY] = [10_000, 5000];
 
-/** Why a call was not done, or that nobody knows whether it was. */
-export class CallError extends Error {
-  constructor(
-    readonly code: string,
-    message: string,
-    readonly reason = '',
-  ) {
-    super(message);
-  }
-}
-
-interface Refusal {
-  code?: string;
-  message?: string;
-  details?: { debug?: { reason?: string } }[];
-}
-
-/** How long an answer may take. */
-const PATIENCE = 10_000;
-
-const ask = async (call: string, request: object, signal?: AbortSignal, owner = tenant.value): Promise<Response> => {
-  const headers: Record<string, string> = { 'content-type': 'application/json' };
+const ask = async (name: string, request: object, signal: AbortSignal, owner = tenant.value, more: Record<string, string> = {}): Promise<Response> => {
+  const headers = { ...more };
   // Unless one is chosen, the only tenant of the key counts.
-  if (owner !== 'default') headers['muster-tenant'] = owner;
-  if (key.value) headers.authorization = `Bearer ${key.value}`;
-  if (!signal) headers['connect-timeout-ms'] = String(PATIENCE);
-  const sent = { method: 'POST', headers, body: JSON.stringify(request), signal };
-  const answer = await fetch(`muster.v1.${call}`, sent).catch((error: Error) => {
-    if (error.name === 'AbortError') throw error;
-    throw new CallError('unreachable', 'This node does not answer.');
+  if (owner !== 'default') headers['muster-tenant'] = encodeURIComponent(owner);
+  const shown = await token();
+  if (shown) headers.authorization = `Bearer ${shown}`;
+  return post(`muster.v1.${name}`, request, signal, headers).catch((error: CallError) => {
+    if (error.code === 'unauthenticated') refused(shown, error);
+    throw error;
   });
-  if (answer.ok) return answer;
-  if (answer.status === 401) locked.value = true;
-  const refusal = (await answer.json().catch(() => ({}))) as Refusal;
-  const reason = refusal.details?.find((detail) => detail.debug?.reason)?.debug?.reason;
-  throw new CallError(refusal.code ?? 'unknown', refusal.message ?? `HTTP status ${answer.status}`, reason);
 };
 
 /** Keeps the digits of numbers that JavaScript would round, where the browser can. */
@@ -71,52 +36,80 @@ export const exact = (_: string, value: unknown, context?: { source?: string }):
   return typeof value === 'number' && source && rawJSON && String(value) !== source ? rawJSON(source) : value;
 };
 
-/** One call for one answer. It may change something. */
-export const call = async <T = object>(name: string, request: object = {}, owner?: string): Promise<T> =>
-  JSON.parse(await (await ask(name, request, undefined, owner)).text(), exact) as T;
+/** One call for one answer. */
+export const call = async <T = object>(name: string, request: object = {}, owner?: string, headers = {}): Promise<T> => {
+  const answer = await ask(name, request, AbortSignal.timeout(PATIENCE + WAY), owner, { 'connect-timeout-ms': String(PATIENCE), ...headers });
+  return JSON.parse(await answer.text(), exact) as T;
+};
+
+/** A UUID of version 7. */
+export const newId = (): string => {
+  const random = [...crypto.getRandomValues(new Uint8Array(18))].map((byte) => (byte & 15).toString(16)).join('');
+  return (Date.now().toString(16).padStart(12, '0') + random).replace(/(.{8})(.{4})(.{3})(.{3})/, '$1-$2-7$3-8$4-');
+};
+
+const WITHOUT_LEADER = ['unavailable', 'deadline_exceeded'];
+
+/** After these, nobody knows whether a change was done. */
+export const UNKNOWN = ['deadline_exceeded', 'unreachable', 'unknown'];
+
+/** A change. It is sent again for as long as an election may take, under one id, so that it is done once. */
+export const write = async <T = object>(name: string, request: object): Promise<T> => {
+  const [owner, headers, end] = [tenant.value, { 'muster-request-id': newId() }, performance.now() + PATIENCE + WAY];
+  let doubt: CallError | undefined;
+  for (;;) {
+    try {
+      return await call<T>(name, request, owner, headers);
+    } catch (thrown) {
+      const error = thrown as CallError;
+      if (UNKNOWN.includes(error.code)) doubt = error;
+      else if (error.reason !== 'NOT_DONE') throw error;
+      // That the last try was not done says nothing of an earlier one.
+      if (performance.now() > end) throw doubt ?? error;
+      await new Promise((resolve) => setTimeout(resolve, 500));
+    }
+  }
+};
 
 /** Asks how the node stands, which it says at once, whatever the others do. */
-export const look = async (): Promise<void> => {
+export const look = async (): Promise<true> => {
   status.value = await call<Status>('ClusterService/GetStatus');
+  return true;
 };
 
 /** Who asks, once the node has said it. */
 export const caller = signal<Caller | undefined>(undefined);
 
-/** The node was asked for it, whatever came of that. */
-export const asked = signal(false);
-
-export const learnCaller = async (): Promise<void> => {
-  try {
-    const told = await call<Caller>('KeyService/GetCaller');
-    caller.value = told;
-    // The only tenant of a key need not be named.
-    if (told.tenant && told.tenant !== tenant.value && !param('tenant')) refine({ tenant: told.tenant });
-  } catch (error) {
-    // A node that does not answer takes no rights away.
-    if (DENIED.includes((error as CallError).code)) caller.value = undefined;
-    throw error;
-  } finally {
-    asked.value = true;
-  }
+export const learnCaller = async (): Promise<true> => {
+  const told = await call<Caller>('KeyService/GetCaller');
+  caller.value = told;
+  if (param('tenant')) return true;
+  // A key may be good for other tenants alone.
+  const first = async () => (await call<{ tenants?: Tenant[] }>('TenantService/ListTenants', { pageSize: 1, consistency: 'CONSISTENCY_STALE' })).tenants?.[0]?.name;
+  const own = told.rights ? told.tenant : await first();
+  if (own && own !== tenant.value) refine({ tenant: own });
+  return true;
 };
 
-const DENIED = ['unauthenticated', 'permission_denied', 'not_found'];
+const LOOKING = ['FIND', 'READ', 'READ_CLUSTER', 'AUDIT'];
 
 /** Whether the caller has a right, such as `OPERATE`, in the tenant that is shown. */
-export const may = (right: string): boolean => caller.value?.rights?.includes(`RIGHT_${right}`) ?? false;
+export const may = (right: string): boolean =>
+  (LOOKING.includes(right) || !caller.value?.dashboardReadOnly) && (caller.value?.rights?.includes(`RIGHT_${right}`) ?? false);
 
-let looked: Promise<void> | undefined;
+const isLeaderless = (): boolean => Boolean(status.value && !leads(status.value));
 
-const WITHOUT_LEADER = ['unavailable', 'deadline_exceeded'];
+/** A read that needs a leader. Without one it is not sent: it would hold one of the browser's six connections until its deadline. */
+export const readFresh = async <T>(name: string, request: object = {}): Promise<T> => {
+  if (isLeaderless()) throw new CallError('unavailable', 'this is shown only while there is a leader');
+  return call<T>(name, request);
+};
 
 /** A read that also works without a leader, with what this node knows. */
 export const read = async <T>(name: string, request: object = {}, owner?: string): Promise<T> => {
   type Answer = T & { freshness?: Freshness };
   const stale = () => call<Answer>(name, { ...request, consistency: 'CONSISTENCY_STALE' }, owner);
-  looked ??= look().catch(() => undefined);
-  await looked;
-  const answer = status.value && !leads(status.value)
+  const answer = isLeaderless()
     ? await stale()
     : await call<Answer>(name, request, owner).catch((error: CallError) => {
         if (WITHOUT_LEADER.includes(error.code)) return stale();

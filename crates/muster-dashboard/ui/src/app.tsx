@@ -3,26 +3,31 @@
 import { render } from 'preact';
 import { useEffect } from 'preact/hooks';
 import { ask, Dialog, Notice } from './actions';
-import { caller, learnCaller, locked, look, may, staleness, status, useKey } from './api';
-import { deadJobs } from './dead';
+import { caller, learnCaller, look, may, staleness, status } from './api';
+import { deadJobs, findDead } from './dead';
 import { count, span } from './format';
 import { faults, leads } from './health';
 import { useLive } from './live';
-import { Pill, To } from './parts';
+import { Pill, Problem, To } from './parts';
 import { AuditPage } from './pages/audit';
 import { BackupsPage } from './pages/backups';
 import { ClusterPage } from './pages/cluster';
 import { DeadPage } from './pages/dead';
+import { FindPage } from './pages/find';
 import { JobPage } from './pages/job';
 import { JobsPage } from './pages/jobs';
-import { KindsPage } from './pages/kinds';
+import { KindPage, KindsPage } from './pages/kinds';
 import { LimitPage, LimitsPage } from './pages/limits';
+import { LoginPage } from './pages/login';
 import { Overview } from './pages/overview';
-import { QueuesPage } from './pages/queues';
+import { QueuePage, QueuesPage } from './pages/queues';
 import { SchedulePage, SchedulesPage } from './pages/schedules';
 import { TenantsPage } from './pages/tenants';
 import { WorkersPage } from './pages/workers';
-import { address, go, listen, refine, route, tenant } from './route';
+import { WorkflowPage, WorkflowsPage } from './pages/workflows';
+import { address, go, listen, param, route, tenant } from './route';
+import { arrive, locked, logOut, proof, visit } from './session';
+import { findTenants } from './shares';
 
 interface Page {
   title: string;
@@ -35,11 +40,14 @@ interface Page {
 
 const PAGES: Record<string, Page> = {
   '': { title: 'Overview', show: Overview },
+  find: { title: 'Find', show: FindPage },
   jobs: { title: 'Jobs', show: JobsPage, right: 'READ' },
   job: { title: 'Job', show: JobPage, within: 'jobs' },
   dead: { title: 'Dead jobs', show: DeadPage, right: 'READ' },
   queues: { title: 'Queues', show: QueuesPage, right: 'READ' },
+  queue: { title: 'Queue', show: QueuePage, within: 'queues' },
   kinds: { title: 'Kinds', show: KindsPage, right: 'READ' },
+  kind: { title: 'Kind', show: KindPage, within: 'kinds' },
   tenants: { title: 'Tenants', show: TenantsPage, right: 'READ' },
   limits: { title: 'Limits', show: LimitsPage, right: 'READ' },
   limit: { title: 'Limit', show: LimitPage, within: 'limits' },
@@ -48,11 +56,14 @@ const PAGES: Record<string, Page> = {
   backups: { title: 'Backups', show: BackupsPage, right: 'READ_CLUSTER' },
   schedules: { title: 'Schedules', show: SchedulesPage, right: 'READ' },
   schedule: { title: 'Schedule', show: SchedulePage, within: 'schedules' },
+  workflows: { title: 'Workflows', show: WorkflowsPage, right: 'READ' },
+  workflow: { title: 'Workflow', show: WorkflowPage, within: 'workflows' },
   audit: { title: 'Audit log', show: AuditPage, right: 'AUDIT' },
 };
 
 const MENU: [string, string[]][] = [
-  ['', ['', 'jobs', 'dead', 'queues', 'kinds', 'schedules']],
+  ['', ['', 'jobs', 'dead', 'queues', 'kinds']],
+  ['Make work', ['schedules', 'workflows']],
   ['Share', ['tenants', 'limits']],
   ['Run', ['workers', 'cluster', 'backups', 'audit']],
 ];
@@ -73,14 +84,25 @@ const Health = ({ silent }: { silent: boolean }) => {
   );
 };
 
+/** Tenants that are suggested; any other can be typed. */
+const SUGGESTED = 12;
+
+const TenantLinks = () => {
+  const { tenants = [] } = useLive('suggested', () => findTenants({ pageSize: SUGGESTED }), { held: true }).value ?? {};
+  return <span class="links">{tenants.map(({ name }) => <a key={name} class="button" href={inTenant(name)}>{name}</a>)}</span>;
+};
+
+/** The job or queue that is shown is not there in another tenant, but their list is. */
+const inTenant = (name: string): string => address(PAGES[route.value.page]?.within ?? route.value.page, { tenant: name, text: param('text') });
+
 const chooseTenant = () =>
   ask({
     title: 'Whose jobs?',
-    text: <>The page <To page="tenants">Tenants</To> lists all.</>,
+    text: <TenantLinks />,
     button: 'Show them',
-    fields: [{ name: 'tenant', label: 'Tenant', value: tenant.value }],
-    run: async ({ tenant: name }) => {
-      refine({ tenant: name?.trim() || 'default' });
+    fields: [{ name: 'name', label: 'Or by its name' }],
+    run: async ({ name }) => {
+      go(inTenant(name?.trim() || tenant.value));
       return true;
     },
   });
@@ -90,8 +112,7 @@ const find = (event: SubmitEvent) => {
   const form = event.currentTarget as HTMLFormElement;
   const text = String(new FormData(form).get('find')).trim();
   if (!text) return;
-  // What is no id is taken for a kind.
-  go(/^[0-9a-f-]{32,36}$/i.test(text) ? address('job', { id: text }) : address('jobs', { kind: text }));
+  go(address('find', { text }));
   form.reset();
   (document.activeElement as HTMLElement).blur();
 };
@@ -100,30 +121,37 @@ const Header = ({ silent }: { silent: boolean }) => (
   <header>
     <To page="" class="name">Muster</To>
     <form class="find" role="search" onSubmit={find}>
-      <input name="find" type="search" placeholder="Find a job by id, or jobs of a kind" aria-label="Find a job by id, or jobs of a kind" autoComplete="off" />
+      <input name="find" type="search" placeholder="Find by id, tag, error or name" aria-label="Find by id, tag, error or name" maxLength={256} autoComplete="off" />
       <kbd>/</kbd>
     </form>
     <div class="right">
+      {caller.value?.dashboardReadOnly && <Pill tone="calm">read-only</Pill>}
       <Health silent={silent} />
       <button type="button" class="quiet" onClick={chooseTenant}>tenant <b>{tenant.value}</b></button>
-      {caller.value?.name && <small class="wide" title="the name of your key">{caller.value.name}</small>}
+      {caller.value?.name && <small class="wide">{caller.value.name}</small>}
+      {proof.value && <button type="button" class="quiet" onClick={logOut}>Log out</button>}
       <button type="button" class="quiet wide" aria-label="Keys" onClick={showKeys}><kbd>?</kbd></button>
     </div>
   </header>
 );
 
-const Menu = ({ here }: { here: string }) => {
-  const dead = deadJobs.value;
+const DeadCount = () => {
+  useLive('dead', findDead, { pause: 10_000 });
+  const jobs = deadJobs.value.get(tenant.value);
+  return jobs ? <span class="bad">{count(jobs)}</span> : null;
+};
+
+const Menu = ({ here, ready }: { here: string; ready: boolean }) => {
   const open = (page: string) => !PAGES[page]?.right || !caller.value || may(PAGES[page].right);
   return (
     <nav aria-label="Pages">
       {MENU.map(([group, pages]) => [group, pages.filter(open)] as const).map(([group, pages]) => (
         <div key={group}>
-          {group && pages.length > 0 && <h6>{group}</h6>}
+          {group && pages.length > 0 && <p>{group}</p>}
           {pages.map((page) => (
             <To key={page} page={page} class={page === here ? 'here' : ''} aria-current={page === here ? 'page' : undefined}>
               {PAGES[page]?.title}
-              {page === 'dead' && dead ? <span class="bad">{count(dead)}</span> : null}
+              {page === 'dead' && ready && <DeadCount />}
             </To>
           ))}
         </div>
@@ -132,21 +160,17 @@ const Menu = ({ here }: { here: string }) => {
   );
 };
 
-const KeyForm = () => (
-  <form
-    class="aside warn"
-    onSubmit={(event) => {
-      event.preventDefault();
-      useKey(String(new FormData(event.currentTarget as HTMLFormElement).get('key')).trim());
-    }}
-  >
-    <label>
-      <b>This cluster wants an API key.</b> It is kept in this tab only.
-      <input name="key" type="password" autoComplete="off" required />
-    </label>
-    <button type="submit" class="first">Use it</button>
-  </form>
-);
+/** The same page at the other nodes, for when this one is gone. */
+const Others = () => {
+  const others = status.value?.members?.filter((member) => member.nodeId !== status.value?.nodeId) ?? [];
+  if (!others.length) return null;
+  return (
+    <p class="aside bad links" role="status">
+      <b>Node {status.value?.nodeId} does not answer.</b> The same page is at
+      {others.map(({ nodeId, apiAddress }) => <a key={nodeId} href={`//${apiAddress}/${route.value.page}${location.search}`}>node {nodeId}</a>)}
+    </p>
+  );
+};
 
 const Age = () => {
   const age = staleness.value;
@@ -160,9 +184,11 @@ const Age = () => {
 };
 
 const KEYS: [string, string][] = [
-  ['/', 'find a job'],
+  ['/', 'find'],
   ['↓ ↑', 'walk a list'],
   ['Enter', 'open'],
+  ['x', 'choose the job'],
+  ['← →', 'walk a chart'],
   ['?', 'these keys'],
 ];
 
@@ -190,10 +216,11 @@ const walk = (by: number) => {
 
 const press = (event: KeyboardEvent) => {
   const target = event.target as HTMLElement;
-  if (event.ctrlKey || event.metaKey || event.altKey || target.closest('input, select, textarea, dialog, pre')) return;
+  if (event.ctrlKey || event.metaKey || event.altKey || target.closest('input, select, textarea, dialog, pre, .log')) return;
   const does: Record<string, () => void> = {
     '/': () => document.querySelector<HTMLElement>('.find input')?.focus(),
     '?': showKeys,
+    x: () => target.closest('tr')?.querySelector('input')?.click(),
     ArrowDown: () => walk(1),
     ArrowUp: () => walk(-1),
   };
@@ -203,11 +230,11 @@ const press = (event: KeyboardEvent) => {
   action();
 };
 
-const App = () => {
+const Frame = () => {
   const name = PAGES[route.value.page] ? route.value.page : '';
-  const page = PAGES[name] as (typeof PAGES)[string];
-  const frame = useLive('frame', look, { atOnce: true });
-  useLive('caller', learnCaller, { atOnce: true, pause: 30_000 });
+  const page = PAGES[name] as Page;
+  const node = useLive('status', look);
+  const known = useLive('caller', learnCaller, { pause: 30_000 });
   useEffect(() => {
     document.title = `${page.title} · Muster`;
   }, [page]);
@@ -215,15 +242,17 @@ const App = () => {
     addEventListener('keydown', press);
     return () => removeEventListener('keydown', press);
   }, []);
-  const Page = page.show;
+  // Pages ask for what the caller may see, in the way that the node can answer.
+  const ready = Boolean(node.value && known.value);
+  const error = node.error ?? known.error;
   return (
     <>
-      <Header silent={Boolean(frame.error)} />
-      <Menu here={page.within ?? name} />
+      <Header silent={Boolean(node.error)} />
+      <Menu here={page.within ?? name} ready={ready} />
       <main>
-        {locked.value && <KeyForm />}
+        {node.error && <Others />}
         <Age />
-        <Page />
+        {ready ? <page.show key={tenant.value} /> : error ? <Problem error={error} /> : <div class="state loading">Loading …</div>}
       </main>
       <Notice />
       <Dialog />
@@ -231,6 +260,8 @@ const App = () => {
   );
 };
 
+const App = () => (locked.value ? <LoginPage /> : <Frame key={visit.value} />);
+
 listen();
 const body = document.querySelector('#app');
-if (body) render(<App />, body);
+if (body) void arrive().then(() => render(<App />, body));

@@ -1,94 +1,126 @@
-// What happened in the last day, as the cluster itself counts it.
+// What happens now and what happened in the last day, as the cluster itself counts it.
 
-import { useState } from 'preact/hooks';
+import type { ComponentChildren } from 'preact';
+import { useRef } from 'preact/hooks';
 import { read } from './api';
-import { count, counted, millis, number, span } from './format';
+import { Chart, type Series } from './chart';
+import { count, counted, millis, number, percent, rate, span, sum } from './format';
 import { useLive } from './live';
-import { Card, Shown } from './parts';
-import type { Count, Duration, Time } from './types';
+import { Bar, Card, Choice, Shown, Trend } from './parts';
+import { param, tenant } from './route';
+import type { Count, Duration, Queue, Time, Worker } from './types';
 
-interface Point {
-  from?: Time;
-  enqueued?: Count;
-  started?: Count;
-  succeeded?: Count;
-  failed?: Count;
-  dead?: Count;
+type Counter = 'enqueued' | 'started' | 'succeeded' | 'failed' | 'dead';
+
+interface Point extends Partial<Record<Counter, Count>> {
+  from: Time;
+  meanWait?: Duration;
   longestWait?: Duration;
   atLeast?: boolean;
 }
 
-interface Stats {
-  step?: Duration;
-  points?: Point[];
-}
+/** Steps that are shown even if nothing happened in them. */
+const STEPS_MIN = 8;
 
-const HEIGHT = 40;
+/** From the first step in which anything happened, so that a young cluster has more than a spike at the edge. */
+const findPoints = async (since: Duration, allTenants: boolean): Promise<Point[]> => {
+  const { points = [] } = await read<{ points?: Point[] }>('StatsService/GetStats', { since, allTenants });
+  const first = points.findIndex((point) => Object.keys(point).length > 1);
+  return points.slice(Math.max(0, Math.min(first, points.length - STEPS_MIN)));
+};
 
-const time = (at: Time | undefined): string =>
-  at ? new Date(at).toLocaleTimeString('en-GB', { hour: '2-digit', minute: '2-digit' }) : '';
+const meanWait = (points: Point[]): number =>
+  sum(points, (point) => millis(point.meanWait) * number(point.started)) / Math.max(1, sum(points, (point) => point.started));
 
-/** A bar for each step. What a step had is told when the pointer rests on it. */
-const Bars = ({ points, of, show, tone, label }: { points: Point[]; of: (point: Point) => number; show: (value: number) => string; tone: string; label: string }) => {
-  const top = Math.max(...points.map(of), 1);
+const failedPart = (points: Point[]): number => {
+  const failed = sum(points, (point) => point.failed);
+  return failed && failed / (failed + sum(points, (point) => point.succeeded));
+};
+
+const Figure = ({ name, value, unit, children }: { name: string; value?: string; unit: string; children: ComponentChildren }) => (
+  <div class="card figure">
+    <span>{name}</span>
+    <b>{value ?? '–'}</b>
+    <small>{unit}</small>
+    {children}
+  </div>
+);
+
+/** Milliseconds over which the rate of now is taken. */
+const WINDOW = 15_000;
+
+/** `all`: of all tenants. `busy`: slots that are taken, by any tenant that the caller sees. */
+export const Figures = ({ all, queues, busy }: { all: boolean; queues?: Queue[]; busy?: number }) => {
+  const looks = useRef<{ at: number; point: Point }[]>([]);
+  const hour = useLive('figures', async () => {
+    const points = await findPoints('3600s', all);
+    const at = performance.now();
+    looks.current = [...looks.current.filter((look) => at - look.at < WINDOW), ...points.slice(-1).map((point) => ({ at, point }))];
+    const [old] = looks.current;
+    if (!old || at - old.at < 1000) return { points, finished: number(points.at(-2)?.succeeded) / 60 };
+    const since = sum(points.filter((point) => point.from >= old.point.from), (point) => point.succeeded) - number(old.point.succeeded);
+    return { points, finished: (Math.max(0, since) * 1000) / (at - old.at) };
+  }).value;
+  const workers = useLive('workers', () => read<{ workers?: Worker[] }>('WorkerService/ListWorkers'), { pause: 5000 }).value?.workers ?? [];
+  const slots = Math.max(busy ?? 0, sum(workers, (worker) => worker.slots ?? 1));
+  const [slowest] = [...(queues ?? [])].sort((one, other) => millis(other.oldestWait) - millis(one.oldestWait));
+  const wait = millis(slowest?.oldestWait);
+  const whole = hour?.points.slice(0, -1) ?? [];
+  const lately = hour?.points.slice(-5);
   return (
-    <svg class={`trend day ${tone}`} viewBox={`0 0 ${points.length} ${HEIGHT}`} preserveAspectRatio="none" role="img" aria-label={label}>
-      {points.map((point, at) => {
-        const value = of(point);
-        const height = value ? Math.max((value * HEIGHT) / top, 1) : 0;
-        return (
-          <g key={point.from}>
-            <title>{`${time(point.from)}: ${show(value)}`}</title>
-            <rect x={at} width="1" height={HEIGHT} fill="transparent" />
-            <rect x={at + 0.1} y={HEIGHT - height} width="0.8" height={height} fill="currentColor" />
-          </g>
-        );
-      })}
-    </svg>
+    <section class="figures">
+      <Figure name="Finished" value={hour && rate(hour.finished)} unit="per second">
+        <Trend values={whole.map((point) => number(point.succeeded))} tone="good" />
+      </Figure>
+      <Figure name="Failed" value={lately && percent(failedPart(lately))} unit="of attempts in 5 min">
+        <Trend values={whole.map((point) => failedPart([point]))} tone="bad" />
+      </Figure>
+      <Figure name="Start after" value={lately && span(meanWait(lately))} unit="mean of 5 min">
+        <Trend values={whole.map((point) => millis(point.meanWait))} tone="run" />
+      </Figure>
+      <Figure name="Oldest wait" value={queues && (wait ? span(wait) : 'none')} unit={wait ? `queue ${slowest?.name} of ${tenant.value}` : `tenant ${tenant.value}`}>
+        {queues && <small>{counted(sum(queues, (queue) => queue.available), 'job')} waiting</small>}
+      </Figure>
+      <Figure name="Busy slots" value={busy === undefined ? undefined : `${count(busy)} of ${count(slots)}`} unit={counted(workers.length, 'worker')}>
+        <Bar part={slots && (busy ?? 0) / slots} label="busy slots" />
+      </Figure>
+    </section>
   );
 };
 
-const Charts = ({ stats, since }: { stats: Stats; since: string }) => {
-  const points = stats.points ?? [];
-  const sum = (of: (point: Point) => Count | undefined) => points.reduce((all, point) => all + number(of(point)), 0);
-  const longest = Math.max(...points.map((point) => millis(point.longestWait)), 0);
-  const figures = [
-    { name: 'Succeeded', value: count(sum((point) => point.succeeded)), more: `of ${counted(sum((point) => point.enqueued), 'job')} enqueued`, of: (point: Point) => number(point.succeeded), show: count, tone: 'good' },
-    { name: 'Failed attempts', value: count(sum((point) => point.failed)), more: `${counted(sum((point) => point.dead), 'job')} died`, of: (point: Point) => number(point.failed), show: count, tone: 'bad' },
-    { name: 'Longest wait', value: longest ? span(longest) : 'none', more: `before ${counted(sum((point) => point.started), 'start')}`, of: (point: Point) => millis(point.longestWait), show: span, tone: 'warn' },
+const jobs = (points: Point[]): Series[] =>
+  ([['succeeded', 'good'], ['enqueued', 'run'], ['failed', 'warn'], ['dead', 'bad']] as const).map(([name, tone]) => ({
+    name,
+    tone,
+    values: points.map((point) => number(point[name])),
+    whole: count(sum(points, (point) => point[name])),
+  }));
+
+const waits = (points: Point[]): Series[] => {
+  const longest = points.map((point) => millis(point.longestWait));
+  return [
+    { name: 'mean', tone: 'run', values: points.map((point) => millis(point.meanWait)), whole: span(meanWait(points)) },
+    { name: 'longest', tone: 'warn', values: longest, whole: span(Math.max(...longest)) },
   ];
-  return (
-    <div class="figures">
-      {figures.map((figure) => (
-        <div class="figure" key={figure.name}>
-          <span>{figure.name}</span>
-          <b>{figure.value}</b>
-          <small>{figure.more}</small>
-          <Bars points={points} of={figure.of} show={figure.show} tone={figure.tone} label={`${figure.name} in the last ${since}: ${figure.value}`} />
-        </div>
-      ))}
-      {points.some((point) => point.atLeast) && <p class="aside">More than 1,000 tenants did something at a time: some of what this one did may be missing.</p>}
-    </div>
-  );
 };
 
-const SPANS = [
-  { name: 'hour', since: '3600s', pause: 10_000 },
-  { name: 'day', since: '86400s', pause: 60_000 },
-];
-
-export const Day = () => {
-  const [chosen, choose] = useState('day');
-  const { name, since, pause } = SPANS.find((one) => one.name === chosen) ?? { name: 'day', since: '86400s', pause: 60_000 };
-  const stats = useLive(`stats ${name}`, () => read<Stats>('StatsService/GetStats', { since }), { pause });
-  const buttons = SPANS.map((one) => (
-    <button key={one.name} type="button" aria-pressed={one.name === name} onClick={() => choose(one.name)}>
-      Last {one.name}
-    </button>
-  ));
+export const Day = ({ all }: { all: boolean }) => {
+  const isDay = param('span') === 'day';
+  const ofWaits = param('chart') === 'waits';
+  const live = useLive(`stats ${isDay} ${all}`, () => findPoints(isDay ? '86400s' : '3600s', all), { pause: isDay ? 30_000 : 5000 });
   return (
-    <Card title="What happened" note={<span class="chips">{buttons}</span>}>
-      <Shown live={stats}>{(found) => <Charts stats={found} since={name} />}</Shown>
+    <Card
+      title={ofWaits ? 'Wait before a start' : `Jobs per ${isDay ? '10 minutes' : 'minute'}`}
+      note={<><Choice name="chart" options={{ '': 'Jobs', waits: 'Waits' }} /> <Choice name="span" options={{ '': 'Hour', day: 'Day' }} /></>}
+    >
+      <Shown live={live}>
+        {(points) => (
+          <>
+            <Chart times={points.map((point) => point.from)} series={ofWaits ? waits(points) : jobs(points)} show={ofWaits ? span : count} />
+            {points.some((point) => point.atLeast) && <p class="aside">More than 1,000 tenants did something at a time: some of what this one did may be missing.</p>}
+          </>
+        )}
+      </Shown>
     </Card>
   );
 };

@@ -3,6 +3,7 @@
 import { signal } from '@preact/signals';
 import { read } from './api';
 import { number } from './format';
+import { tenant } from './route';
 import type { DeadGroup, DeadGroups } from './types';
 
 export interface Dead extends DeadGroups {
@@ -11,13 +12,13 @@ export interface Dead extends DeadGroups {
   jobs: number;
 }
 
-/** How many there are, once somebody has looked. */
-export const deadJobs = signal<number | undefined>(undefined);
+/** How many each tenant had when anything looked last, so that the menu says what the page says. */
+export const deadJobs = signal(new Map<string, number>());
 
-export const findDead = async (tenant?: string): Promise<Dead> => {
-  const found = await read<DeadGroups>('DeadJobService/ListDeadGroups', {}, tenant);
+export const findDead = async (owner = tenant.value): Promise<Dead> => {
+  const found = await read<DeadGroups>('DeadJobService/ListDeadGroups', {}, owner);
   const groups = found.groups ?? [];
   const jobs = groups.reduce((sum, group) => sum + number(group.jobs), number(found.moreJobs));
-  if (!tenant) deadJobs.value = jobs;
+  deadJobs.value = new Map(deadJobs.value).set(owner, jobs);
   return { ...found, groups, jobs };
 };

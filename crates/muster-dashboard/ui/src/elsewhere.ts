@@ -4,6 +4,7 @@ import { read } from './api';
 import { findDead } from './dead';
 import { counted, number } from './format';
 import { tenant } from './route';
+import { findTenants } from './shares';
 import type { Queue, Tenant } from './types';
 
 export interface Trouble {
@@ -30,10 +31,10 @@ const look = async (owner: Tenant): Promise<Trouble> => {
   return { tenant: owner.name, what: what.filter(Boolean).join(', ') };
 };
 
-/** Of all these tenants but the chosen one. */
-export const elsewhere = async (tenants: Tenant[]): Promise<Trouble[]> => {
-  const others = tenants.filter((one) => one.name !== tenant.value && weight(one) > 0);
+/** Of the tenants but the chosen one. */
+export const elsewhere = async (): Promise<Trouble[]> => {
+  const { tenants } = await findTenants({ pageSize: MOST, order: 'TENANT_ORDER_TROUBLED' });
   const found: Trouble[] = [];
-  for (const one of others.sort((a, b) => weight(b) - weight(a)).slice(0, MOST)) found.push(await look(one));
+  for (const one of tenants.filter((one) => one.name !== tenant.value && weight(one) > 0)) found.push(await look(one));
   return found.filter((trouble) => trouble.what);
 };

@@ -1,13 +1,18 @@
 // Why a job does not run now, in sentences.
 
 import type { ComponentChildren, VNode } from 'preact';
-import { ago, count, counted, millis, number, pairs, perTime, plain, span } from './format';
+import { Pause } from './actions';
+import { read } from './api';
+import { ago, capital, count, counted, millis, number, pairs, perTime, plain, span } from './format';
+import { useLive } from './live';
 import { JobLink, To } from './parts';
-import type { Explanation, Job, LimitWait, Unroutable, WaitReason, WorkerMatch } from './types';
+import type { Explanation, Job, JobPage, LimitWait, Unroutable, WaitReason, WorkerMatch } from './types';
 
 export interface Sentence {
   title: ComponentChildren;
   more?: ComponentChildren;
+  /** The button that helps. */
+  help?: ComponentChildren;
 }
 
 /** The first thing that connected workers lack, of those that a job needs. */
@@ -84,7 +89,7 @@ const sentence = (reason: WaitReason, told: Explanation): Sentence => {
           more: (
             <>
               Redrive <JobLink id={heldBy} />, or release the key in{' '}
-              <To page="queues" query={{ queue: job.queue }}>
+              <To page="queue" query={{ name: job.queue }}>
                 its queue
               </To>
               .
@@ -101,7 +106,7 @@ const sentence = (reason: WaitReason, told: Explanation): Sentence => {
         };
   }
   if (reason.noWorker) {
-    return { title: 'No connected worker accepts it', more: `Of ${counted(workers?.open, 'worker')}, ${lack(workers, job)}.` };
+    return { title: 'No connected worker accepts it', more: `${capital(lack(workers, job))}.`, help: <To page="workers" class="button">See the workers</To> };
   }
   if (reason.uniqueKey) {
     const { key, holder, holderState, until } = reason.uniqueKey;
@@ -121,10 +126,18 @@ const sentence = (reason: WaitReason, told: Explanation): Sentence => {
   if (reason.paused) {
     return {
       title: `The ${scope(reason.paused)} is paused`,
+      help: <Pause what={plain(reason.paused.level) as 'queue' | 'kind'} of={{ name: reason.paused.name ?? '', paused: true }} />,
       more: reason.paused.note ? `“${reason.paused.note}”` : 'Nobody said why.',
     };
   }
+  if (reason.parents) {
+    return {
+      title: `It waits for ${counted(reason.parents.count, 'job')} of its workflow`,
+      more: reason.parents.first?.slice(0, 5).map(({ id, state }) => <span key={id} class="line"><JobLink id={id} /> is {plain(state)}</span>),
+    };
+  }
   if (reason.limit) return limit(reason.limit);
+  if (!reason.noSlot) return { title: 'It waits for something that this page does not know', more: <code>muster job explain {job.id}</code> };
   return {
     title: 'All workers that accept it are busy',
     more: `${counted(workers?.accept, 'worker')} accept it, and run ${counted(workers?.running, 'job')}.`,
@@ -136,14 +149,14 @@ export const reasons = (told: Explanation): Sentence[] => {
   const { job } = told;
   if (job.state === 'JOB_STATE_RUNNING') {
     const at = told.holder;
-    return [{ title: at ? `It runs on ${at.worker || 'a worker'}, connected to node ${at.nodeId}` : 'It runs' }];
+    return [{ title: `It runs on ${at?.worker || 'a worker'}${at?.nodeId ? `, connected to node ${at.nodeId}` : ''}` }];
   }
   const found = (told.reasons ?? []).map((reason) => sentence(reason, told));
   return found.length ? found : [{ title: 'Nothing keeps it: it is about to start' }];
 };
 
 /** A sentence without its links. */
-export const words = (said: ComponentChildren): string => {
+const words = (said: ComponentChildren): string => {
   if (Array.isArray(said)) return said.map(words).join('');
   if (said && typeof said === 'object') return 'props' in said ? words((said as VNode).props.children) : '';
   return typeof said === 'string' || typeof said === 'number' ? String(said) : '';
@@ -160,4 +173,18 @@ export const outlook = (told: Explanation): string => {
     said.push(`${count(share.before)} of ${counted(share.tenants, 'tenant')} are served before its own.`);
   }
   return said.join(' ');
+};
+
+/** Why the jobs of a queue or kind wait: what keeps one of them, with the way to it. */
+export const Why = (jobsOf: { queue?: string; kind?: string }) => {
+  const live = useLive(
+    `why ${jobsOf.queue} ${jobsOf.kind}`,
+    async () => {
+      const { jobs = [] } = await read<JobPage>('JobService/ListJobs', { ...jobsOf, states: ['JOB_STATE_AVAILABLE'], pageSize: 1 });
+      return jobs[0] && read<Explanation>('JobService/ExplainJob', { id: jobs[0].id });
+    },
+    { pause: 10_000 },
+  );
+  const told = live.value;
+  return told ? <To page="job" query={{ id: told.job.id }} class="reason">{words(reasons(told)[0]?.title)}</To> : null;
 };

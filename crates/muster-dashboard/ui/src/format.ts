@@ -1,8 +1,14 @@
 // Numbers, times and names as people read them.
 
-import type { Count, Duration, Job, JobError, JobState, Progress, Rate, Time } from './types';
+import type { Backoff, Count, Duration, Job, JobError, JobState, Progress, Rate, Time } from './types';
 
 export const number = (value: Count | undefined): number => Number(value ?? 0);
+
+export const sum = <T>(all: readonly T[], of: (one: T) => Count | undefined): number => all.reduce((total, one) => total + number(of(one)), 0);
+
+export const capital = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);
+
+export const isId = (text: string): boolean => /^[0-9a-f]{8}(-?[0-9a-f]{4}){4}[0-9a-f]{8}$/i.test(text);
 
 const whole = new Intl.NumberFormat('en', { maximumFractionDigits: 0 });
 
@@ -39,6 +45,8 @@ export const span = (ms: number): string => {
 const two = (big: number, unit: string, small: number, smaller: string): string =>
   small ? `${big} ${unit} ${small} ${smaller}` : `${big} ${unit}`;
 
+export const between = (from: string | undefined, to: string | undefined): string => (from && to ? span(Date.parse(to) - Date.parse(from)) : '');
+
 export const ago = (time: Time | undefined, now = Date.now()): string => {
   if (!time) return '';
   const ms = now - Date.parse(time);
@@ -65,12 +73,13 @@ export const bytes = (value: Count | undefined): string => {
 
 /** `JOB_STATE_DEAD` is `dead`, `LIMIT_LEVEL_KEY` is `key`. */
 export const plain = (name: string | undefined): string =>
-  (name ?? '').replace(/^(JOB_STATE|PRIORITY|LIMIT_LEVEL|STATE|ROLE|OUTCOME|CAUSE|ROOM|OVERLAP_POLICY|UNIQUE_UNTIL|ON_CONFLICT|ORDERING_POLICY)_/, '').toLowerCase().replaceAll('_', ' ');
+  (name ?? '').replace(/^([A-Z]+_STATE|PARENT_NEED|PRIORITY|LIMIT_LEVEL|STATE|ROLE|OUTCOME|CAUSE|ROOM|OVERLAP_POLICY|UNIQUE_UNTIL|ON_CONFLICT|ORDERING_POLICY)_/, '').toLowerCase().replaceAll('_', ' ');
 
 export const priority = (name: string | undefined): string => plain(name) || 'normal';
 
+/** An HTTP worker has the status in the class and again in the message: once will do. */
 export const failure = (error: JobError | undefined): string =>
-  [error?.class, error?.message].filter(Boolean).join(': ');
+  [error?.class, error?.message].filter(Boolean).join(': ').replace(/^(http_(\d+): )answered \2 [\w -]*: /, '$1');
 
 export const perTime = (limit: Rate): string => {
   const burst = limit.burst && limit.burst !== limit.count ? `, ${count(limit.burst)} at once` : '';
@@ -79,14 +88,25 @@ export const perTime = (limit: Rate): string => {
   return `${count(limit.count)} per ${unit ?? span(ms)}${burst}`;
 };
 
+export const backoff = ({ fixed, linear, exponential }: Backoff): string => {
+  const time = (value: string | undefined) => span(millis(value));
+  if (fixed) return `always ${time(fixed.delay)}`;
+  if (linear) return `${time(linear.base)} longer each time, up to ${time(linear.cap)}`;
+  return exponential ? `${time(exponential.base)}, doubled each time up to ${time(exponential.cap)}` : '';
+};
+
 export const pairs = (labels: Record<string, string> | undefined): string =>
   Object.entries(labels ?? {})
     .map(([name, value]) => `${name}=${value}`)
     .join(', ');
 
-const ENDED: JobState[] = ['JOB_STATE_SUCCEEDED', 'JOB_STATE_DEAD', 'JOB_STATE_CANCELLED', 'JOB_STATE_EXPIRED'];
+export const LIVE = ['available', 'running', 'retrying', 'scheduled', 'blocked'] as const;
+export const ENDED = ['succeeded', 'dead', 'cancelled', 'expired'];
 
-export const ended = (state: JobState): boolean => ENDED.includes(state);
+export const ended = (state: JobState): boolean => ENDED.includes(plain(state));
+
+/** It waits for a delay, an instant or a backoff. */
+export const early = (job: Job): boolean => job.state === 'JOB_STATE_SCHEDULED' || job.state === 'JOB_STATE_RETRYING';
 
 /** It ended without success, and no other job revives it yet. */
 export const revivable = (job: Pick<Job, 'state' | 'redrivenAs'>): boolean =>

@@ -1,9 +1,9 @@
-// Pages that follow what happens, quietly: one request at a time, none while nobody looks, fewer when the node is slow.
+// Pages that follow what happens, quietly: no requests while nobody looks, fewer when the node is slow.
 
 import { signal } from '@preact/signals';
 import { useCallback, useEffect, useRef, useState } from 'preact/hooks';
+import type { CallError } from './refusal';
 import { tenant } from './route';
-import { key } from './api';
 
 /** Between two answers. */
 const PAUSE = 2000;
@@ -25,17 +25,6 @@ export const changed = (): void => {
   changes.value += 1;
 };
 
-let last: Promise<unknown> = Promise.resolve();
-
-/** One after the other. */
-const inTurn = <T>(ask: () => Promise<T>): Promise<T> => {
-  const turn = last.then(ask, ask);
-  last = turn.catch(() => undefined);
-  return turn;
-};
-
-const now = <T>(ask: () => Promise<T>): Promise<T> => ask();
-
 const seen = (): Promise<void> =>
   new Promise((resolve) => {
     const look = () => {
@@ -47,49 +36,62 @@ const seen = (): Promise<void> =>
     look();
   });
 
-/** What `ask` answers, kept up to date. `what` names it: another name, and the old answer is forgotten. `atOnce`: without waiting for others. */
-export const useLive = <T>(what: string, ask: () => Promise<T>, { pause = PAUSE, atOnce = false } = {}): Live<T> => {
-  const name = `${what} ${tenant.value} ${key.value}`;
+/**
+ * What `ask` answers, kept up to date. `what` names it: another name, and the old answer is forgotten. `held`: it stays as it is, but for
+ * changes made on these pages.
+ */
+export const useLive = <T>(what: string, ask: () => Promise<T>, { pause = PAUSE, held = false } = {}): Live<T> => {
+  const name = `${what} ${tenant.value}`;
   const [state, setState] = useState<{ name: string; value?: T; error?: Error }>({ name });
   const wake = useRef<() => void>(() => undefined);
-  const latest = useRef(ask);
-  latest.current = ask;
+  const latest = useRef({ ask, held });
+  latest.current = { ask, held };
   useEffect(() => {
     let over = false;
+    let wanted = false;
+    let endRest = () => {};
+    wake.current = () => {
+      wanted = true;
+      endRest();
+    };
+    let before = 0;
+    /** Answers how long to rest. */
+    const once = async (): Promise<number> => {
+      const began = performance.now();
+      try {
+        const value = await latest.current.ask();
+        if (!over) setState({ name, value });
+      } catch (error) {
+        if (!over) setState((old) => ({ name, value: old.name === name ? old.value : undefined, error: error as Error }));
+        // Each denied call leaves a record in the audit log.
+        return (error as CallError).code === 'permission_denied' ? PAUSE_MAX : PAUSE;
+      }
+      // One slow answer, as during an election, makes no slow node.
+      const took = performance.now() - began;
+      const usual = Math.min(took, before);
+      before = took;
+      return Math.max(pause, Math.min(usual * REST, PAUSE_MAX));
+    };
     const run = async () => {
-      while (!over) {
-        await seen();
-        let took = 0;
-        await (atOnce ? now : inTurn)(async () => {
-          if (over) return;
-          const began = performance.now();
-          try {
-            const value = await latest.current();
-            if (!over) setState({ name, value });
-          } catch (error) {
-            if (!over) setState((old) => ({ name, value: old.name === name ? old.value : undefined, error: error as Error }));
-          }
-          took = performance.now() - began;
-        });
-        if (over) return;
-        const rest = Math.min(Math.max(pause, took * REST), PAUSE_MAX);
+      for (await seen(); !over; await seen()) {
+        const isDue = wanted || !latest.current.held;
+        wanted = false;
+        const rest = isDue ? await once() : pause;
+        if (wanted) continue;
         await new Promise<void>((resolve) => {
-          const timer = setTimeout(resolve, rest);
-          wake.current = () => {
-            clearTimeout(timer);
-            resolve();
-          };
+          endRest = resolve;
+          setTimeout(resolve, rest);
         });
       }
     };
+    // It is told once at the beginning, too.
+    const leave = changes.subscribe(wake.current);
     void run();
     return () => {
       over = true;
-      wake.current();
+      leave();
     };
-  }, [name, pause, atOnce]);
-  const change = changes.value;
-  useEffect(() => wake.current(), [change]);
+  }, [name, pause]);
   const again = useCallback(() => wake.current(), []);
   return state.name === name ? { ...state, again } : { again };
 };

@@ -2,11 +2,12 @@
 
 import type { AnchorHTMLAttributes, ButtonHTMLAttributes, ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
-import { CallError, locked, may } from './api';
-import { plain } from './format';
+import { may } from './api';
+import { capital, count, number, plain, sum } from './format';
 import type { Live } from './live';
-import { address, type Query } from './route';
-import type { JobState } from './types';
+import { CallError } from './refusal';
+import { address, param, type Query, refine, route } from './route';
+import type { Count } from './types';
 
 type Tone = 'good' | 'warn' | 'bad' | 'run' | 'calm';
 
@@ -14,19 +15,12 @@ export const Pill = ({ tone, children }: { tone: Tone; children: ComponentChildr
   <span class={`pill ${tone}`}>{children}</span>
 );
 
-const TONES: Record<JobState, Tone> = {
-  JOB_STATE_SCHEDULED: 'calm',
-  JOB_STATE_BLOCKED: 'warn',
-  JOB_STATE_AVAILABLE: 'calm',
-  JOB_STATE_RUNNING: 'run',
-  JOB_STATE_RETRYING: 'warn',
-  JOB_STATE_SUCCEEDED: 'good',
-  JOB_STATE_DEAD: 'bad',
-  JOB_STATE_CANCELLED: 'calm',
-  JOB_STATE_EXPIRED: 'warn',
-};
+const TONES: Record<string, Tone> = { running: 'run', retrying: 'warn', expired: 'warn', succeeded: 'good', dead: 'bad', failed: 'bad' };
 
-export const State = ({ of }: { of: JobState }) => <Pill tone={TONES[of] ?? 'calm'}>{plain(of)}</Pill>;
+export const toneOf = (state: string | undefined): Tone => TONES[plain(state)] ?? 'calm';
+
+/** Of a job, or of something that consists of jobs. */
+export const State = ({ of }: { of: string }) => <Pill tone={toneOf(of)}>{plain(of)}</Pill>;
 
 export const To = ({ page, query, children, ...rest }: { page: string; query?: Query } & Omit<AnchorHTMLAttributes, 'role' | 'href'>) => (
   <a href={address(page, query)} {...rest}>
@@ -50,9 +44,9 @@ export const Title = ({ children, side }: { children: ComponentChildren; side?: 
 export const Card = ({ title, note, children }: { title?: ComponentChildren; note?: ComponentChildren; children?: ComponentChildren }) => (
   <section class="card">
     {title && (
-      <h2>
-        {title} <small>{note}</small>
-      </h2>
+      <div class="head">
+        <h2>{title}</h2> <small>{note}</small>
+      </div>
     )}
     {children}
   </section>
@@ -70,21 +64,19 @@ export const Empty = ({ title, children }: { title: string; children?: Component
 );
 
 /** The node's messages begin small and end without a full stop. */
-const sentence = (text: string): string => `${text.charAt(0).toUpperCase()}${text.slice(1).replace(/\.$/, '')}.`;
+export const sentence = (text: string): string => `${capital(text).replace(/\.$/, '')}.`;
+
+const ADVICE: Record<string, [string, string]> = {
+  permission_denied: ['You may not see that', 'Ask an administrator for the right that is missing.'],
+  not_found: ['There is no such thing', 'Check the name, and the tenant at the top right.'],
+  invalid_argument: ['That cannot be looked for', 'Check what you typed, and the address.'],
+  unreachable: ['This node does not answer', 'The page goes on trying. Other nodes show the same under their own addresses.'],
+};
 
 /** Why something cannot be shown, and what to do. */
 export const Problem = ({ error, again }: { error: Error; again?: () => void }) => {
   const code = error instanceof CallError ? error.code : '';
-  const [title, advice] =
-    code === 'unauthenticated'
-      ? ['An API key is needed', 'Enter one above.']
-      : code === 'permission_denied'
-        ? ['This key may not see that', 'Ask whoever gave you the key for the right that is missing.']
-        : code === 'not_found'
-          ? ['There is no such thing', 'Check the name, and the tenant at the top right.']
-          : code === 'unreachable'
-            ? ['This node does not answer', 'The page goes on trying. Other nodes show the same under their own addresses.']
-            : ['That did not work', 'The page goes on trying.'];
+  const [title, advice] = ADVICE[code] ?? ['That did not work', 'The page goes on trying.'];
   return (
     <div class="state" role="alert">
       <b>{title}</b>
@@ -92,7 +84,7 @@ export const Problem = ({ error, again }: { error: Error; again?: () => void }) 
         {code !== 'unreachable' && `${sentence(error.message)} `}
         {advice}
       </p>
-      {again && !locked.value && <button onClick={again}>Try again</button>}
+      {again && <button onClick={again}>Try again</button>}
     </div>
   );
 };
@@ -121,8 +113,11 @@ export const Act = ({ run, first, children, ...rest }: { run: () => unknown; fir
   const [busy, setBusy] = useState(false);
   const press = async () => {
     setBusy(true);
-    await run();
-    setBusy(false);
+    try {
+      await run();
+    } finally {
+      setBusy(false);
+    }
   };
   return (
     <button type="button" class={first ? 'first' : ''} disabled={busy} onClick={press} {...rest}>
@@ -213,7 +208,7 @@ export const Bar = ({ part, mark, label }: { part: number; mark?: number; label:
   </svg>
 );
 
-/** How a figure went since the page was opened. */
+/** How a figure went lately. */
 export const Trend = ({ values, tone }: { values: number[]; tone: string }) => {
   const top = Math.max(...values, 1e-9);
   const step = 120 / Math.max(values.length - 1, 1);
@@ -223,5 +218,72 @@ export const Trend = ({ values, tone }: { values: number[]; tone: string }) => {
       {values.length > 1 && <path class="area" d={`M0,26 L${line} L120,26 Z`} />}
       {values.length > 1 && <path class="line" d={`M${line}`} />}
     </svg>
+  );
+};
+
+export type Fact = [string, ComponentChildren];
+
+/** Names and values; those without a value are left out. */
+export const Facts = ({ of }: { of: Fact[] }) => (
+  <dl>
+    {of.filter(([, value]) => value).map(([name, value]) => (
+      <div key={name}>
+        <dt>{name}</dt>
+        <dd>{value}</dd>
+      </div>
+    ))}
+  </dl>
+);
+
+/** One of a few views, kept in the address under `name`. */
+export const Choice = ({ name, options, chosen = param(name) }: { name: string; options: Record<string, string>; chosen?: string }) => (
+  <span class="choice">
+    {Object.entries(options).map(([value, label]) => (
+      <button key={value} type="button" aria-pressed={value === chosen} onClick={() => refine({ [name]: value })}>{label}</button>
+    ))}
+  </span>
+);
+
+/** A text that filters a list, kept in the address under `name`. */
+export const Filter = ({ name, label }: { name: string; label: string }) => {
+  // Else a page that draws itself anew would wipe what is half typed.
+  const [typed, setTyped] = useState<string | undefined>(undefined);
+  const take = (text: string) => {
+    refine({ [name]: text.trim() });
+    setTyped(undefined);
+  };
+  return (
+    <input
+      type="search"
+      placeholder={label}
+      aria-label={label}
+      value={typed ?? param(name)}
+      onInput={({ currentTarget: { value } }) => (value ? setTyped(value) : take(''))}
+      onChange={(event) => take(event.currentTarget.value)}
+    />
+  );
+};
+
+/** The way through a list whose pages begin `after` a name. */
+export const Pages = ({ next }: { next?: string | false }) =>
+  next || param('after') ? (
+    <div class="foot">
+      {param('after') && <To page={route.value.page} class="button">First page</To>}{' '}
+      {next && <To page={route.value.page} query={{ after: next }} class="button">Next page</To>}
+    </div>
+  ) : null;
+
+/** How many of some jobs have ended, and how. */
+export const Tally = ({ all, ends }: { all?: Count; ends: Record<string, Count | undefined> }) => {
+  const some = Object.entries(ends).filter(([, jobs]) => number(jobs));
+  const before = (at: number) => sum(some.slice(0, at), ([, jobs]) => jobs);
+  const open = number(all) - before(some.length);
+  return (
+    <span class="tally">
+      <svg viewBox={`0 0 ${number(all) || 1} 1`} preserveAspectRatio="none" aria-hidden="true">
+        {some.map(([end, jobs], at) => <rect key={end} class={toneOf(end)} x={before(at)} width={number(jobs)} height="1" />)}
+      </svg>
+      <small>{[...some.map(([end, jobs]) => `${count(jobs)} ${end}`), open > 0 && `${count(open)} to go`].filter(Boolean).join(', ') || 'no jobs'}</small>
+    </span>
   );
 };

@@ -31,11 +31,16 @@ export const go = (to: string): void => {
   scrollTo(0, 0);
 };
 
+/** Goes there without leaving a way back. */
+export const replace = (to: string): void => {
+  history.replaceState(null, '', to);
+  route.value = read();
+};
+
 /** Changes filters of this page; going back leaves the page, not the filter. */
 export const refine = (change: Query): void => {
   const query = { ...Object.fromEntries(route.value.query), ...change };
-  history.replaceState(null, '', address(route.value.page, query));
-  route.value = read();
+  replace(address(route.value.page, query));
 };
 
 /** Links within the dashboard change the page without loading it again. */
@@ -43,9 +48,11 @@ const follow = (event: MouseEvent): void => {
   const link = (event.target as Element).closest?.('a');
   if (!link || event.defaultPrevented || event.button || event.ctrlKey || event.metaKey || event.shiftKey || event.altKey) return;
   const folder = (path: string) => path.slice(0, path.lastIndexOf('/'));
-  if (link.target || link.origin !== location.origin || folder(link.pathname) !== folder(location.pathname)) return;
+  // Links in pictures have their address as an attribute alone.
+  const to = new URL(link.getAttribute('href') ?? '', location.href);
+  if (to.origin !== location.origin || folder(to.pathname) !== folder(location.pathname)) return;
   event.preventDefault();
-  go(link.href);
+  go(to.href);
 };
 
 export const listen = (): void => {

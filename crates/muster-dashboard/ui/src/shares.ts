@@ -1,7 +1,8 @@
 // Who has the workers, against what each tenant is due.
 
-import { number } from './format';
-import type { Tenant } from './types';
+import { read } from './api';
+import { number, sum } from './format';
+import type { Count, Tenant } from './types';
 
 export interface Share {
   name: string;
@@ -15,34 +16,34 @@ export interface Share {
 /** Answers that an average is made of: some 30 seconds. */
 const AVERAGED = 15;
 
-const seen: Map<string, number>[] = [];
+const seen: Map<string, Tenant>[] = [];
 
 const slots = (tenant: Tenant): number => number(tenant.runningSlots);
 
 /** Remembers an answer for the averages. */
-export const remember = (tenants: Tenant[]): void => {
-  seen.push(new Map(tenants.filter(slots).map((tenant) => [tenant.name, slots(tenant)])));
+const remember = (tenants: Tenant[]): void => {
+  seen.push(new Map(tenants.map((tenant) => [tenant.name, tenant])));
   if (seen.length > AVERAGED) seen.shift();
 };
 
-const mean = (name: string): number => seen.reduce((sum, answer) => sum + (answer.get(name) ?? 0), 0) / Math.max(seen.length, 1);
+const mean = (name: string, of: (tenant: Tenant) => number): number => sum(seen, (answer) => of(answer.get(name) ?? { name })) / seen.length;
 
 /**
  * The slots are given out so that each has the same for its weight, but nobody more than it can use, nor less than it is guaranteed: the
  * level at which they just suffice is found by halving.
  */
-export const shares = (tenants: Tenant[]): Share[] => {
+const shares = (tenants: Tenant[], ofOthers: number): Share[] => {
   const able = tenants
     .map((tenant) => {
       const most = tenant.concurrency || Number.POSITIVE_INFINITY;
-      const got = mean(tenant.name);
+      const got = mean(tenant.name, slots);
       return {
         name: tenant.name,
         got,
         weight: tenant.weight ?? 100,
         sure: tenant.guaranteedSlots ?? 0,
         waiting: number(tenant.available),
-        wanted: Math.max(got, Math.min(slots(tenant) + number(tenant.available), most)),
+        wanted: Math.max(got, mean(tenant.name, (then) => Math.min(slots(then) + number(then.available), most))),
       };
     })
     .filter((tenant) => tenant.wanted > 0);
@@ -60,55 +61,30 @@ export const shares = (tenants: Tenant[]): Share[] => {
     .map((tenant, index) => ({
       name: tenant.name,
       waiting: tenant.waiting,
-      got: all ? tenant.got / all : 0,
-      due: all ? (due[index] ?? 0) / all : 0,
+      got: all ? tenant.got / (all + ofOthers) : 0,
+      due: all ? (due[index] ?? 0) / (all + ofOthers) : 0,
     }))
     .sort((one, other) => other.got - one.got || other.waiting - one.waiting);
 };
 
-export interface Flow {
-  /** Jobs that ended well, per second. */
-  finished: number;
-  /** Part of the ended attempts that failed. */
-  failed: number;
-  /** Jobs that wait for a worker. */
-  waiting: number;
-  /** Slots in use. */
-  busy: number;
+export interface Tenants {
+  tenants: Tenant[];
+  more?: boolean;
+  sums: { tenants?: Count; available?: Count; runningSlots?: Count };
 }
 
-/** Of all tenants together. */
-export const totals = (tenants: Tenant[]) => {
-  const sum = (of: (tenant: Tenant) => number) => tenants.reduce((all, tenant) => all + of(tenant), 0);
-  return {
-    at: performance.now(),
-    succeeded: sum((tenant) => number(tenant.totals?.succeeded)),
-    failures: sum((tenant) => number(tenant.totals?.failures) + number(tenant.totals?.crashes)),
-    waiting: sum((tenant) => number(tenant.available)),
-    busy: sum(slots),
-  };
-};
+/** Some of what may be very many: the busiest, unless the request says otherwise. */
+export const findTenants = async (request: { pageSize: number; nameContains?: string; order?: string }): Promise<Tenants> => ({
+  tenants: [],
+  sums: {},
+  ...(await read<Partial<Tenants>>('TenantService/ListTenants', { order: 'TENANT_ORDER_BUSIEST', ...request })),
+});
 
-let before: ReturnType<typeof totals> | undefined;
+/** Tenants among which the shares are reckoned. The others are taken to have what they are due. */
+export const BUSIEST = 100;
 
-/** One for each answer since the page was opened, up to some ten minutes. */
-export const flows: Flow[] = [];
-
-/** What moved between the answer before and this one. */
-export const measure = (tenants: Tenant[]): void => {
-  const now = totals(tenants);
-  const old = before;
-  // After a restart of the page or a restore the counts begin anew.
-  if (old && now.at - old.at > 500 && now.succeeded >= old.succeeded) {
-    const done = now.succeeded - old.succeeded;
-    const failures = Math.max(0, now.failures - old.failures);
-    flows.push({
-      finished: (done * 1000) / (now.at - old.at),
-      failed: done + failures ? failures / (done + failures) : 0,
-      waiting: now.waiting,
-      busy: now.busy,
-    });
-    if (flows.length > 300) flows.shift();
-  }
-  before = now;
+export const findShares = async (): Promise<Tenants & { shares: Share[] }> => {
+  const found = await findTenants({ pageSize: BUSIEST });
+  remember(found.tenants);
+  return { ...found, shares: shares(found.tenants, number(found.sums.runningSlots) - sum(found.tenants, slots)) };
 };

@@ -32,6 +32,7 @@ export interface Payload {
   data?: string;
   contentType?: string;
   encoding?: string;
+  storedBytes?: Count;
 }
 
 export interface LimitKey {
@@ -91,6 +92,11 @@ export interface Job {
   onCancel?: string;
   cancelledParent?: string;
   steps?: JobStep[];
+  heartbeatTimeout?: Duration;
+  deadline?: Time;
+  suspectedStuck?: boolean;
+  workflow?: string;
+  workflowJob?: string;
 }
 
 export interface Backoff {
@@ -123,6 +129,7 @@ export interface Attempt {
   endedAt?: Time;
   end?: string;
   error?: JobError;
+  log?: { before?: Count; lines?: { at?: Time; text?: string }[] };
 }
 
 export interface JobStep {
@@ -170,6 +177,7 @@ export interface WaitReason {
   paused?: { level: string; name?: string; note?: string };
   limit?: LimitWait;
   noSlot?: object;
+  parents?: { count?: number; first?: { id: string; state?: JobState }[] };
   uniqueKey?: { key?: string; holder?: string; holderState?: JobState; until?: Time };
 }
 
@@ -202,8 +210,15 @@ export interface Unroutable {
   slots?: number;
 }
 
+export interface JobDefaults extends Pick<Job, 'maxAttempts' | 'maxCrashes' | 'backoff' | 'attemptTimeout' | 'expiresIn' | 'priority' | 'slots' | 'requiredLabels' | 'preferredLabels'> {
+  uniqueUntil?: string;
+  uniqueHoldFor?: Duration;
+  onConflict?: string;
+}
+
 export interface Queue {
   name: string;
+  defaults?: JobDefaults;
   paused?: boolean;
   note?: string;
   scheduled?: Count;
@@ -225,6 +240,7 @@ export interface HeldOrder {
 
 export interface Kind {
   name: string;
+  defaults?: JobDefaults;
   paused?: boolean;
   note?: string;
   available?: Count;
@@ -272,6 +288,7 @@ export interface Caller {
   name?: string;
   tenant?: string;
   rights?: string[];
+  dashboardReadOnly?: boolean;
 }
 
 export interface DeadGroup {
@@ -387,6 +404,7 @@ export interface Worker {
   running?: number;
   credits?: number;
   quiet?: boolean;
+  drained?: boolean;
   slots?: number;
 }
 
@@ -449,4 +467,31 @@ export interface BackupStatus {
   error?: string;
   interval?: Duration;
   archive?: { active?: boolean; lagEntries?: Count; lag?: Duration; lastSent?: Time; gaps?: Count; error?: string };
+}
+
+export interface Workflow {
+  id: string;
+  name?: string;
+  state: string;
+  createdAt?: Time;
+  endedAt?: Time;
+  jobs?: number;
+  succeeded?: number;
+  dead?: number;
+  cancelled?: number;
+  expired?: number;
+  skipped?: number;
+  retries?: number;
+  members?: WorkflowMember[];
+}
+
+export interface WorkflowMember {
+  name: string;
+  state?: JobState;
+  jobId: string;
+  kind?: string;
+  after?: { name: string; need?: string }[];
+  error?: JobError;
+  startedAt?: Time;
+  endedAt?: Time;
 }

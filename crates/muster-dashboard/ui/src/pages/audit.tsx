@@ -1,11 +1,12 @@
 // Who did what, for those who may read it.
 
 import { useEffect, useState } from 'preact/hooks';
-import { call, key } from '../api';
-import { clock, count, number } from '../format';
+import { complain } from '../actions';
+import { readFresh } from '../api';
+import { clock, count, isId, number } from '../format';
 import { useLive } from '../live';
-import { Act, Card, Empty, Pill, Shown, Table, Title, To } from '../parts';
-import { param, refine, tenant } from '../route';
+import { Act, Card, Empty, Filter, Pill, Shown, Table, Title, To } from '../parts';
+import { param } from '../route';
 import type { AuditRecord, Count } from '../types';
 
 interface Page {
@@ -14,14 +15,12 @@ interface Page {
 }
 
 const PAGE = 50;
-const FILTERS = { caller: 'Caller or key', action: 'Call, such as PauseQueue', object: 'Object' };
-
-const JOB = /^[0-9a-f]{8}-[0-9a-f-]{27}$/;
+const FILTERS = { caller: 'Caller or key', action: 'Call, such as PauseQueue', object: 'Object', of: 'Tenant' };
 
 /** What the call was about, with the way to a job. */
 const about = ({ object = '', tenant }: AuditRecord) =>
-  JOB.test(object) ? (
-    <To page="job" query={{ id: object, tenant }} class="id">{object}</To>
+  isId(object) ? (
+    <To page="find" query={{ text: object, tenant }} class="id">{object}</To>
   ) : (
     <span class="cut" title={object}>{object}</span>
   );
@@ -29,21 +28,18 @@ const about = ({ object = '', tenant }: AuditRecord) =>
 export const AuditPage = () => {
   const request = { caller: param('caller'), action: param('action'), object: param('object'), tenant: param('of') };
   const what = `audit ${JSON.stringify(request)}`;
-  const find = (after?: Count) => call<Page>('AuditService/ListAudit', { ...request, pageSize: PAGE, after });
+  const find = (after?: Count) => readFresh<Page>('AuditService/ListAudit', { ...request, pageSize: PAGE, after });
   const live = useLive(what, () => find(), { pause: 5000 });
   // Pages further back do not move while they are read.
   const [older, setOlder] = useState<Page>({});
-  useEffect(() => setOlder({}), [what, tenant.value, key.value]);
+  useEffect(() => setOlder({}), [what]);
   const filtered = Object.values(request).some(Boolean);
   return (
     <>
       <Title side="who did what">Audit log</Title>
       <Card>
         <div class="filters">
-          {Object.entries(FILTERS).map(([name, label]) => (
-            <input key={name} type="search" placeholder={label} aria-label={label} value={param(name)} onChange={(event) => refine({ [name]: event.currentTarget.value.trim() })} />
-          ))}
-          <input type="search" placeholder="Tenant" aria-label="Tenant" value={param('of')} onChange={(event) => refine({ of: event.currentTarget.value.trim() })} />
+          {Object.entries(FILTERS).map(([name, label]) => <Filter key={name} name={name} label={label} />)}
         </div>
         <Shown live={live}>
           {(page) => {
@@ -68,7 +64,7 @@ export const AuditPage = () => {
                         cell: (record) => (
                           <>
                             {record.caller}
-                            <span class="line faint">{record.address}</span>
+                            {' '}<span class="faint">{record.address}</span>
                             {record.keyId && <span class="line faint">key {record.keyId}</span>}
                           </>
                         ),
@@ -103,7 +99,7 @@ export const AuditPage = () => {
                 )}
                 {number(next) > 0 && (
                   <div class="foot">
-                    <Act run={more}>Show older ones</Act>
+                    <Act run={() => more().catch(complain)}>Show older ones</Act>
                   </div>
                 )}
               </>

@@ -1,7 +1,7 @@
 // Dead jobs in groups of one cause, to be redriven together.
 
 import { change, discardGroup, redriveGroup } from '../actions';
-import { call, may } from '../api';
+import { may, readFresh } from '../api';
 import { findDead } from '../dead';
 import { ago, count, counted, failure, number, perTime } from '../format';
 import { useLive } from '../live';
@@ -14,7 +14,7 @@ import { JobList } from './jobs';
 const ERROR = 200;
 
 const Redrives = () => {
-  const live = useLive('redrives', () => call<{ redrives?: Redrive[] }>('DeadJobService/ListRedrives'));
+  const live = useLive('redrives', () => readFresh<{ redrives?: Redrive[] }>('DeadJobService/ListRedrives'));
   const redrives = [...(live.value?.redrives ?? [])].reverse();
   if (!redrives.length) return null;
   const state = (redrive: Redrive) => {

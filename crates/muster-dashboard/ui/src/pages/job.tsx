@@ -2,14 +2,15 @@
 
 import type { ComponentChildren } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import { cancelJobs, enqueue, prioritise, redriveJobs } from '../actions';
-import { type CallError, follow, key, may, read } from '../api';
+import { cancelJobs, deleteJobs, enqueue, prioritise, redriveJobs, runJobsNow } from '../actions';
+import { follow, may, read } from '../api';
 import { outlook, reasons, type Sentence } from '../explain';
-import { ago, bytes, clock, count, counted, ended, failure, far, millis, pairs, part, percent, plain, priority, revivable, span } from '../format';
+import { ago, backoff, between, bytes, capital, clock, count, counted, early, ended, failure, far, millis, pairs, part, percent, plain, priority, revivable, span } from '../format';
 import { changes, useLive } from '../live';
-import { Act, Bar, Card, Empty, JobLink, Problem, State, Title, To } from '../parts';
-import { param, tenant } from '../route';
-import type { Attempt, Backoff, Explanation, Job, JobStep, Progress, Unique } from '../types';
+import { Act, Bar, Card, Empty, type Fact, Facts, JobLink, Problem, State, Title, To, toneOf } from '../parts';
+import type { CallError } from '../refusal';
+import { address, param, tenant } from '../route';
+import type { Attempt, Explanation, Job, JobStep, Payload, Progress, Unique } from '../types';
 
 /** Longest text that is shown unasked. */
 const TEXT_MAX = 20_000;
@@ -19,14 +20,17 @@ const useJob = (id: string): { job?: Job; error?: Error } => {
   const [state, setState] = useState<{ id: string; job?: Job; error?: Error }>({ id });
   const owner = tenant.value;
   // A dead job changes no more, but may be revived from here.
-  const again = `${changes.value} ${key.value}`;
+  const again = changes.value;
   useEffect(() => {
     let stop = new AbortController();
     const watch = async () => {
       const { signal } = stop;
       let over = false;
+      let stored: Payload | undefined;
       const told = ({ job }: { job: Job }) => {
         over = ended(job.state);
+        // A watch leaves out what lies in the object store.
+        if (job.payload?.storedBytes) job.payload = stored ??= job.payload;
         if (!signal.aborted) setState({ id, job });
       };
       while (!signal.aborted) {
@@ -61,14 +65,14 @@ const useJob = (id: string): { job?: Job; error?: Error } => {
 interface Event extends Sentence {
   at?: string;
   tone: string;
+  log?: Attempt['log'];
 }
-
-const between = (from: string | undefined, to: string | undefined): string => (from && to ? span(Date.parse(to) - Date.parse(from)) : '');
 
 /** What brought the job. */
 const origin = (job: Job): ComponentChildren => {
   if (job.redrivenFrom) return <>It revives <JobLink id={job.redrivenFrom} />.</>;
   if (job.cancelledParent) return <>The cancel of <JobLink id={job.cancelledParent} /> brought it.</>;
+  if (job.workflow) return <>as {job.workflowJob} of <To page="workflow" query={{ id: job.workflow }}>its workflow</To></>;
   if (job.schedule) return <>by the schedule <To page="schedule" query={{ name: job.schedule }}>{job.schedule}</To>, for {clock(job.scheduledFor)}</>;
   return job.idempotencyKey && <>under the idempotency key {job.idempotencyKey}</>;
 };
@@ -92,6 +96,7 @@ const attempt = (one: Attempt): Event => {
   const took = between(one.startedAt, one.endedAt);
   return {
     at: one.startedAt,
+    log: one.log,
     tone,
     title: `Attempt ${one.number}${one.worker ? ` at ${one.worker}` : ''}${one.nodeId ? `, node ${one.nodeId}` : ''}`,
     more: <>{how}{took && ` after ${took}`}{error && <>: <code class="text">{error}</code></>}</>,
@@ -104,15 +109,15 @@ const CANCELS: Record<string, string> = {
 };
 
 const end = (job: Job): Event => {
-  const tones = { JOB_STATE_SUCCEEDED: 'good', JOB_STATE_DEAD: 'bad' } as Record<string, string>;
-  const state = plain(job.state);
+  // What ended it may be no attempt's doing: a deadline, or a parent that failed.
+  const cause = failure(job.error) !== failure(job.attemptHistory?.at(-1)?.error) && failure(job.error);
   return {
     at: job.endedAt,
-    tone: tones[job.state] ?? 'calm',
-    title: state.charAt(0).toUpperCase() + state.slice(1),
+    tone: toneOf(job.state),
+    title: capital(plain(job.state)),
     more: (
       <>
-        {job.state === 'JOB_STATE_EXPIRED' && 'It was not started in time. '}
+        {cause ? <code class="text line">{cause}</code> : job.state === 'JOB_STATE_EXPIRED' && 'It was not started in time. '}
         {job.progress && job.state !== 'JOB_STATE_SUCCEEDED' && `It had got to ${far(job.progress)}. `}
         {CANCELS[job.cancelOutcome ?? '']}
         {job.onCancel && job.state === 'JOB_STATE_CANCELLED' && <> The cancel enqueued <JobLink id={job.onCancel} />.</>}
@@ -140,6 +145,16 @@ const story = (job: Job): Event[] => {
   return events;
 };
 
+/** What a handler logged. It stays at its end as lines come, unless somebody has scrolled back. */
+const Log = ({ of: { before, lines = [] }, open }: { of: NonNullable<Attempt['log']>; open: boolean }) => (
+  <details open={open}>
+    <summary>Log, {counted(lines.length, 'line')}{Number(before) > 0 && `, after ${count(before)} that are not kept`}</summary>
+    <div class="log" tabIndex={0}>
+      <div>{lines.map((line) => <code class="text line"><span class="faint">{clock(line.at).slice(-12)}</span> {line.text}</code>)}</div>
+    </div>
+  </details>
+);
+
 const Story = ({ events }: { events: Event[] }) => (
   <ol class="story">
     {events.map((step, at) => (
@@ -149,6 +164,7 @@ const Story = ({ events }: { events: Event[] }) => (
         <div>
           <b>{step.title}</b>
           {step.more && <p>{step.more}</p>}
+          {step.log && <Log of={step.log} open={step === events.findLast((event) => event.log)} />}
         </div>
       </li>
     ))}
@@ -165,7 +181,7 @@ const Far = ({ job, progress }: { job: Job; progress: Progress }) => {
         {far(progress)}
         {done !== undefined && ` (${percent(done)})`}
         {progress.message && `: ${progress.message}`}
-        {job.state === 'JOB_STATE_RUNNING' && job.expectedEnd && <span class="line">It is expected to end {ago(job.expectedEnd)}.</span>}
+        {job.state === 'JOB_STATE_RUNNING' && job.expectedEnd && <span class="line">It {Date.parse(job.expectedEnd) < Date.now() ? 'was' : 'is'} expected to end {ago(job.expectedEnd)}.</span>}
       </p>
     </div>
   );
@@ -187,8 +203,8 @@ const Done = ({ steps }: { steps: JobStep[] }) => (
 
 /** Why it does not run now, asked while it waits. */
 const Now = ({ job }: { job: Job }) => {
-  const told = useLive(`explain ${job.id} ${job.changedIndex}`, () => read<Explanation>('JobService/ExplainJob', { id: job.id }));
-  if (!told.value) return null;
+  const told = useLive(`explain ${job.id} ${job.state}`, () => read<Explanation>('JobService/ExplainJob', { id: job.id }));
+  if (!told.value) return <Card>{told.error ? <Problem error={told.error} /> : <div class="state loading">Loading …</div>}</Card>;
   const found = reasons(told.value);
   const tone = job.state === 'JOB_STATE_RUNNING' ? 'run' : 'warn';
   const next = outlook(told.value);
@@ -197,10 +213,12 @@ const Now = ({ job }: { job: Job }) => {
       <div class="why">
         {found.map((reason, at) => (
           <div key={at} class={at ? 'also' : tone}>
+            {reason.help && <span class="help">{reason.help}</span>}
             <b>{reason.title}</b>
             {reason.more && <p>{reason.more}</p>}
           </div>
         ))}
+        {job.suspectedStuck && <div class="warn"><b>It may be stuck</b><p>It has run for more than ten times as long as others of its kind.</p></div>}
         {job.progress && <Far job={job} progress={job.progress} />}
         {next && <p>{next}</p>}
       </div>
@@ -213,7 +231,7 @@ const Content = ({ title, json, data, kind }: { title: string; json?: unknown; d
   const text = json !== undefined ? JSON.stringify(json, null, 2) : decoded(data);
   const shown = text ?? 'Bytes that are no text.';
   return (
-    <Card title={title} note={`${json !== undefined ? 'JSON' : kind || 'bytes'} · ${bytes(json !== undefined ? text?.length : size(data))}`}>
+    <Card title={title} note={json !== undefined ? 'JSON' : `${kind || 'bytes'} · ${bytes(size(data))}`}>
       <pre tabIndex={0}>{whole ? shown : shown.slice(0, TEXT_MAX)}</pre>
       {shown.length > TEXT_MAX && !whole && (
         <div class="foot">
@@ -224,6 +242,15 @@ const Content = ({ title, json, data, kind }: { title: string; json?: unknown; d
       )}
     </Card>
   );
+};
+
+/** The payload, or why it cannot be read here. */
+const Carried = ({ payload: { json, data, contentType, encoding, storedBytes } }: { payload: Payload }) => {
+  const hidden = (title: string, why: string) => <Card title="Payload" note={bytes(storedBytes ?? size(data))}><Empty title={title}>{why}</Empty></Card>;
+  if (contentType?.startsWith('application/vnd.muster.encrypted')) return hidden('Encrypted', 'Only programs with its key can read it.');
+  if (encoding) return hidden('Compressed', 'Its worker unpacks it.');
+  if (json !== undefined || data) return <Content title="Payload" json={json} data={data} kind={contentType} />;
+  return storedBytes ? hidden('In the object store', 'That store does not answer.') : null;
 };
 
 const size = (data = ''): number => Math.floor((data.replace(/=+$/, '').length * 3) / 4);
@@ -238,13 +265,6 @@ const decoded = (data = ''): string | undefined => {
   }
 };
 
-const backoff = ({ fixed, linear, exponential }: Backoff): string => {
-  const time = (value: string | undefined) => span(millis(value));
-  if (fixed) return `always ${time(fixed.delay)}`;
-  if (linear) return `${time(linear.base)} longer each time, up to ${time(linear.cap)}`;
-  return exponential ? `${time(exponential.base)}, doubled each time up to ${time(exponential.cap)}` : '';
-};
-
 const unique = ({ key, until, holdFor, onConflict }: Unique): string => {
   const held = holdFor ? `for ${span(millis(holdFor))}` : `until ${plain(until) || 'finished'}`;
   return `${key}, held ${held}; another job: ${plain(onConflict) || 'reject'}`;
@@ -253,17 +273,17 @@ const unique = ({ key, until, holdFor, onConflict }: Unique): string => {
 /** Metadata by which jobs are found. */
 const FOUND_BY: Record<string, string> = { tags: 'tag', correlation_id: 'correlation' };
 
-const metadata = ([name, value]: [string, string]): [string, ComponentChildren] => {
+const metadata = ([name, value]: [string, string]): Fact => {
   const filter = FOUND_BY[name];
   if (!filter) return [name, value];
   const values = name === 'tags' ? value.split(',').map((tag) => tag.trim()) : [value];
-  return [name, values.map((one) => <To key={one} class="line" page="jobs" query={{ [filter]: one }}>{one}</To>)];
+  return [capital(plain(name)), values.map((one) => <To key={one} class="line" page="jobs" query={{ [filter]: one }}>{one}</To>)];
 };
 
 /** All options that it was given. */
-const facts = (job: Job): [string, ComponentChildren][] => [
-  ['Kind', <><To page="jobs" query={{ kind: job.kind }}>{job.kind}</To> version {job.schemaVersion ?? 1}</>],
-  ['Queue', <To page="jobs" query={{ queue: job.queue }}>{job.queue}</To>],
+const facts = (job: Job): Fact[] => [
+  ['Kind', <><To page="kind" query={{ name: job.kind }}>{job.kind}</To> version {job.schemaVersion ?? 1}</>],
+  ['Queue', <To page="queue" query={{ name: job.queue }}>{job.queue}</To>],
   ['Tenant', job.tenant],
   ['Priority', priority(job.priority)],
   ['Attempts', `${count(job.attempts)} of ${count(job.maxAttempts)}`],
@@ -271,6 +291,8 @@ const facts = (job: Job): [string, ComponentChildren][] => [
   ['Came back unfinished', job.returns && `${counted(job.returns, 'time')} in a row`],
   ['Wait after a failure', job.backoff && backoff(job.backoff)],
   ['Longest attempt', job.attemptTimeout && span(millis(job.attemptTimeout))],
+  ['Longest silence', job.heartbeatTimeout && span(millis(job.heartbeatTimeout))],
+  ['Deadline', clock(job.deadline)],
   ['Not before', clock(job.runAt)],
   ['Expires unless begun in', job.expiresIn && span(millis(job.expiresIn))],
   ['Slots', (job.slots ?? 1) > 1 && count(job.slots)],
@@ -287,7 +309,7 @@ const facts = (job: Job): [string, ComponentChildren][] => [
   ['Needs labels', pairs(job.requiredLabels)],
   ['Prefers labels', pairs(job.preferredLabels)],
   ['If cancelled', job.onCancel && job.state !== 'JOB_STATE_CANCELLED' && <>it enqueues <span class="id">{job.onCancel}</span></>],
-  ...Object.entries(job.metadata ?? {}).filter(([name]) => !name.startsWith('muster-schedule')).map(metadata),
+  ...Object.entries(job.metadata ?? {}).filter(([name]) => !name.startsWith('muster-')).map(metadata),
 ];
 
 export const JobPage = () => {
@@ -314,6 +336,8 @@ export const JobPage = () => {
           <>
             {live && may('OPERATE') && <button type="button" onClick={() => prioritise([job], priority(job.priority))}>Change priority</button>}
             {live && may('CANCEL') && !job.cancelAsked && <button type="button" onClick={() => cancelJobs([job])}>Cancel</button>}
+            {early(job) && may('OPERATE') && <button type="button" class="first" onClick={() => runJobsNow([job])}>Run now</button>}
+            {!live && may('OPERATE') && <button type="button" onClick={() => deleteJobs([job], address('jobs'))}>Delete</button>}
             {!live && may('ENQUEUE') && <button type="button" onClick={() => enqueue(job)}>Enqueue one like it</button>}
             {revivable(job) && may('OPERATE') && (
               <Act first run={() => redriveJobs([job])}>
@@ -325,6 +349,7 @@ export const JobPage = () => {
       >
         {job.kind} <State of={job.state} /> <span class="id">{job.id}</span>
       </Title>
+      {error && <p class="aside warn" role="alert">Not up to date: {error.message}</p>}
       <div class="two">
         <div class="column">
           {live && <Now job={job} />}
@@ -336,18 +361,9 @@ export const JobPage = () => {
         </div>
         <div class="column">
           <Card title="Job">
-            <dl>
-              {facts(job).filter(([, value]) => value).map(([name, value]) => (
-                <div key={name}>
-                  <dt>{name}</dt>
-                  <dd>{value}</dd>
-                </div>
-              ))}
-            </dl>
+            <Facts of={facts(job)} />
           </Card>
-          {job.payload && (job.payload.json !== undefined || job.payload.data) && (
-            <Content title="Payload" json={job.payload.json} data={job.payload.data} kind={job.payload.contentType} />
-          )}
+          {job.payload && <Carried payload={job.payload} />}
         </div>
       </div>
     </>

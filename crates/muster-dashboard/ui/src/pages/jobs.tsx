@@ -1,19 +1,21 @@
 // The list of jobs, with filters that stand in the address, and what can be done with several.
 
 import type { ComponentChildren } from 'preact';
-import { useEffect, useState } from 'preact/hooks';
-import { cancelJobs, enqueue, prioritise, redriveJobs } from '../actions';
+import { useEffect, useMemo, useState } from 'preact/hooks';
+import { cancelJobs, complain, deleteJobs, enqueue, prioritise, redriveJobs, runJobsNow } from '../actions';
 import { may, read } from '../api';
-import { ago, count, counted, ended, failure, priority, revivable } from '../format';
-import { useLive } from '../live';
-import { Act, Card, type Column, Empty, May, Shown, State, Table, Title, To } from '../parts';
-import { param, refine, tenant } from '../route';
-import type { Job, JobPage, JobState } from '../types';
+import { Facets, FILTERS, request } from '../facets';
+import { ago, count, counted, early, ended, failure, far, priority, revivable } from '../format';
+import { changes, useLive } from '../live';
+import { Act, Card, type Column, Empty, Filter, May, Pill, Shown, State, Table, Title, To } from '../parts';
+import { param, refine, route } from '../route';
+import type { Job, JobPage } from '../types';
 
-const STATES = ['available', 'running', 'retrying', 'scheduled', 'blocked', 'succeeded', 'dead', 'cancelled', 'expired'];
 const PAGE = 50;
 /** Most jobs that are chosen at once. */
 const MOST = 10_000;
+/** A node looks at only so many jobs for one call. Calls that are made until a page is full, and until all are chosen. */
+const [CALLS, CALLS_FOR_ALL] = [12, 200];
 
 /** When it came to where it is. */
 const since = (job: Job): string => {
@@ -22,136 +24,112 @@ const since = (job: Job): string => {
   return ago(job.availableAt ?? job.enqueuedAt);
 };
 
-export const jobColumns: Column<Job>[] = [
+const COLUMNS: Column<Job>[] = [
   {
     head: 'Job',
     cell: (job) => (
-      <>
-        <To page="job" query={{ id: job.id }}>
-          {job.kind}
-        </To>{' '}
-        <span class="id faint wide" title={job.id}>
-          …{job.id.slice(-12)}
-        </span>
-      </>
+      <To page="job" query={{ id: job.id }} title={job.id}>
+        {job.kind} <span class="id faint wide">…{job.id.slice(-6)}</span>
+      </To>
     ),
   },
-  { head: 'State', cell: (job) => <State of={job.state} /> },
-  { head: 'Queue', cell: (job) => job.queue, wide: true },
-  { head: 'Priority', cell: (job) => priority(job.priority), wide: true },
+  { head: 'State', cell: (job) => <><State of={job.state} /> {job.suspectedStuck && <Pill tone="warn">slow</Pill>}</> },
+  { head: 'Queue', cell: (job) => <>{job.queue} {priority(job.priority) !== 'normal' && <span class="faint">{priority(job.priority)}</span>}</>, wide: true },
   { head: 'Attempts', cell: (job) => count(job.attempts), n: true, wide: true },
-  { head: 'Last error', cell: (job) => <span class="cut" title={failure(job.error)}>{failure(job.error)}</span>, wide: true },
+  { head: 'Error or progress', cell: (job) => <span class="cut" title={news(job)}>{news(job)}</span>, wide: true },
   { head: 'Since', cell: since, n: true },
 ];
 
-/** What can be done with the chosen ones. */
-const Chosen = ({ jobs, clear }: { jobs: Job[]; clear: () => void }) => {
-  const live = jobs.filter((job) => !ended(job.state));
-  const dead = jobs.filter(revivable);
-  return (
-    <div class="chosen" role="toolbar" aria-label="Chosen jobs">
-      <b>{counted(jobs.length, 'job')} chosen</b>
-      {live.length > 0 && may('CANCEL') && <button type="button" onClick={() => cancelJobs(live)}>Cancel {count(live.length)}</button>}
-      {live.length > 0 && may('OPERATE') && <button type="button" onClick={() => prioritise(live)}>Change priority of {count(live.length)}</button>}
-      {dead.length > 0 && may('OPERATE') && <Act run={() => redriveJobs(dead)}>Redrive {count(dead.length)}</Act>}
-      <button type="button" onClick={clear}>Choose none</button>
-    </div>
-  );
-};
+const news = (job: Job): string => (job.state === 'JOB_STATE_RUNNING' && job.progress ? far(job.progress) : failure(job.error));
 
-export const Choosable = ({ jobs, all }: { jobs: Job[]; all?: () => Promise<Job[]> }) => {
-  const [chosen, setChosen] = useState<Map<string, Job>>(new Map());
-  const set = (some: Job[], on: boolean) => {
-    const next = new Map(chosen);
-    for (const job of some) {
-      if (on) next.set(job.id, job);
-      else next.delete(job.id);
-    }
-    setChosen(next);
-  };
-  const now = new Map(jobs.map((job) => [job.id, job]));
-  const picked = [...chosen.values()].map((job) => now.get(job.id) ?? job);
-  const whole = jobs.length > 0 && jobs.every((job) => chosen.has(job.id));
-  const box: Column<Job> = {
-    head: '',
-    cell: (job) => (
-      <input
-        type="checkbox"
-        aria-label={`Choose ${job.kind} ${job.id}`}
-        checked={chosen.has(job.id)}
-        onChange={(event) => set([job], event.currentTarget.checked)}
-      />
-    ),
-  };
-  // Who can do nothing with jobs chooses none.
-  if (!may('CANCEL') && !may('OPERATE')) return <Table rows={jobs} columns={jobColumns} id={(job) => job.id} />;
-  return (
-    <>
-      {picked.length > 0 ? (
-        <Chosen jobs={picked} clear={() => setChosen(new Map())} />
-      ) : (
-        <div class="chosen none">
-          <button type="button" onClick={() => set(jobs, !whole)}>Choose these {count(jobs.length)}</button>
-          {all && <Act run={async () => set(await all(), true)}>Choose all that match</Act>}
-        </div>
-      )}
-      <Table rows={jobs} columns={[box, ...jobColumns]} id={(job) => job.id} />
-    </>
-  );
-};
+const isLive = (job: Job): boolean => !ended(job.state);
 
-interface Request {
-  queue?: string;
-  kind?: string;
-  tag?: string;
-  correlationId?: string;
-  group?: string;
-  states?: JobState[];
+/** What can be done with several: its name, the right that it needs, the jobs that it is for. */
+const ACTIONS: [string, string, (job: Job) => boolean, (jobs: Job[]) => unknown][] = [
+  ['Run now', 'OPERATE', early, runJobsNow],
+  ['Change priority of', 'OPERATE', isLive, prioritise],
+  ['Cancel', 'CANCEL', isLive, cancelJobs],
+  ['Redrive', 'OPERATE', revivable, redriveJobs],
+  ['Delete', 'OPERATE', (job) => !isLive(job), deleteJobs],
+];
+
+interface Found {
+  jobs: Job[];
+  /** Where more may be. */
+  next?: string;
 }
 
-/** The jobs that a request finds, and what can be done with several. `none`: what is shown if there are none. */
-export const JobList = ({ request, none }: { request: Request; none: ComponentChildren }) => {
-  const what = `jobs ${JSON.stringify(request)}`;
-  const live = useLive(what, () => read<JobPage>('JobService/ListJobs', { ...request, pageSize: PAGE }));
-  // Pages further back do not move while they are read.
-  const [older, setOlder] = useState<JobPage>({});
-  useEffect(() => setOlder({}), [what, tenant.value]);
-  const all = async (): Promise<Job[]> => {
-    const jobs: Job[] = [];
-    let pageToken: string | undefined = '';
-    do {
-      const page: JobPage = await read<JobPage>('JobService/ListJobs', { ...request, pageSize: 1000, pageToken });
-      jobs.push(...(page.jobs ?? []));
-      pageToken = page.nextPageToken;
-    } while (pageToken && jobs.length < MOST);
-    return jobs.slice(0, MOST);
+const gather = async (request: object, wanted: number, calls: number, next?: string): Promise<Found> => {
+  const jobs: Job[] = [];
+  for (let made = 0; made < calls && jobs.length < wanted && (next || !made); made += 1) {
+    const page = await read<JobPage>('JobService/ListJobs', { ...request, pageSize: Math.min(1000, wanted - jobs.length), pageToken: next });
+    jobs.push(...(page.jobs ?? []));
+    next = page.nextPageToken;
+  }
+  return { jobs, next };
+};
+
+interface Listed {
+  request: object;
+  /** What is shown if there are none. */
+  none: ComponentChildren;
+}
+
+const List = ({ request, none }: Listed) => {
+  const [chosen, setChosen] = useState<Found>({ jobs: [] });
+  const [longer, setLonger] = useState<Found | undefined>(undefined);
+  const [pointed, setPointed] = useState(false);
+  const [walked, setWalked] = useState(false);
+  // Rows must not move away under a hand.
+  const held = pointed || walked || chosen.jobs.length > 0 || longer !== undefined;
+  const live = useLive('jobs', () => gather(request, PAGE, CALLS), { held });
+  const release = () => {
+    setChosen({ jobs: [] });
+    setLonger(undefined);
+    setPointed(false);
+    setWalked(false);
   };
+  useEffect(() => changes.subscribe(release), []);
+  const ids = new Set(chosen.jobs.map((job) => job.id));
+  const toggle = (job: Job) => setChosen({ ...chosen, jobs: ids.has(job.id) ? chosen.jobs.filter(({ id }) => id !== job.id) : [...chosen.jobs, job] });
+  const box: Column<Job> = { head: '', cell: (job) => <input type="checkbox" aria-label={`Choose ${job.kind} ${job.id}`} checked={ids.has(job.id)} onChange={() => toggle(job)} /> };
+  const actions = ACTIONS.filter(([, right]) => may(right));
   return (
     <Shown live={live}>
-      {(page) => {
-        const first = page.jobs ?? [];
-        const known = new Set(first.map((job) => job.id));
-        const jobs = [...first, ...(older.jobs ?? []).filter((job) => !known.has(job.id))];
-        const next = older.jobs ? older.nextPageToken : page.nextPageToken;
-        const more = async () => {
-          const found = await read<JobPage>('JobService/ListJobs', { ...request, pageSize: PAGE, pageToken: next });
-          const kept = older.jobs ?? first;
-          setOlder({ jobs: [...kept, ...(found.jobs ?? [])], nextPageToken: found.nextPageToken });
-        };
+      {(first) => {
+        const { jobs, next } = longer ?? first;
+        const more = () => gather(request, PAGE, CALLS, next).then((found) => setLonger({ ...found, jobs: [...jobs, ...found.jobs] }), complain);
         return (
           <>
+            {ids.size > 0 ? (
+              <div class="chosen" role="toolbar" aria-label="Chosen jobs">
+                <b>{counted(ids.size, 'job')} chosen{chosen.next && '; more may match'}</b>
+                {actions.map(([name, , fits, run]) => {
+                  const some = chosen.jobs.filter(fits);
+                  return some.length > 0 && <Act key={name} run={() => run(some)}>{name} {count(some.length)}</Act>;
+                })}
+                <button type="button" class="quiet" onClick={release}>Choose none</button>
+              </div>
+            ) : (
+              jobs.length > 0 && (
+                <div class="chosen none">
+                  {actions.length > 0 && <button type="button" onClick={() => setChosen({ jobs })}>Choose these {count(jobs.length)}</button>}
+                  {actions.length > 0 && next && <Act run={() => gather(request, MOST, CALLS_FOR_ALL).then(setChosen, complain)}>Choose all that match</Act>}
+                  {longer && <button type="button" onClick={release}>Back to the newest</button>}
+                  <small>{held ? 'stands still while you work in it' : 'live'}</small>
+                </div>
+              )
+            )}
             {jobs.length > 0 ? (
-              <Choosable key={what} jobs={jobs} all={next ? all : undefined} />
+              <div onPointerMove={() => setPointed(true)} onPointerLeave={() => setPointed(false)} onKeyUp={() => setWalked(true)} onFocusOut={() => setWalked(false)}>
+                <Table rows={jobs} columns={actions.length ? [box, ...COLUMNS] : COLUMNS} id={(job) => job.id} />
+              </div>
             ) : next ? (
               <Empty title="None among the newest jobs">Older ones may match.</Empty>
             ) : (
               none
             )}
-            {next && (
-              <div class="foot">
-                <Act run={more}>Show older ones</Act>
-              </div>
-            )}
+            {next && <div class="foot"><Act run={more}>Show older ones</Act></div>}
           </>
         );
       }}
@@ -159,55 +137,41 @@ export const JobList = ({ request, none }: { request: Request; none: ComponentCh
   );
 };
 
-const FILTERS = { kind: 'Kind', queue: 'Queue', tag: 'Tag' };
+/** The jobs that a request of `ListJobs` finds, and what can be done with several. */
+export const JobList = (listed: Listed) => <List key={JSON.stringify(listed.request)} {...listed} />;
 
 export const JobsPage = () => {
-  const states = param('state').split(',').filter(Boolean);
-  const toggle = (state: string) => {
-    const next = states.includes(state) ? states.filter((one) => one !== state) : [...states, state];
-    refine({ state: next.join(',') });
-  };
-  const named = Object.keys(FILTERS).concat('correlation').some(param);
+  // A span of time begins when it is chosen: the pages of one list must be of one request.
+  const wanted = useMemo(request, [route.value]);
+  const set = Object.entries(FILTERS).filter(([name]) => param(name));
   return (
     <>
       <Title side={<May right="ENQUEUE"><button type="button" onClick={() => enqueue()}>Enqueue a job</button></May>}>Jobs</Title>
-      <Card>
-        <div class="filters">
-          {Object.entries(FILTERS).map(([name, label]) => (
-            <input key={name} type="search" placeholder={label} aria-label={label} value={param(name)} onChange={(event) => refine({ [name]: event.currentTarget.value.trim() })} />
-          ))}
-          {param('correlation') && (
-            <button type="button" aria-label="Take this filter away" onClick={() => refine({ correlation: '' })}>
-              correlation id {param('correlation')} ×
-            </button>
-          )}
-          <div class="chips" role="group" aria-label="State">
-            {STATES.map((state) => (
-              <button key={state} type="button" aria-pressed={states.includes(state)} onClick={() => toggle(state)}>
-                {state}
-              </button>
+      <div class="faceted">
+        <Facets />
+        <Card>
+          <div class="filters">
+            <Filter name="queue" label="Queue" />
+            <Filter name="tag" label="Tag" />
+            <Filter name="correlation" label="Correlation id" />
+            {set.map(([name, label]) => (
+              <button key={name} type="button" class="chip" title="Take this filter away" onClick={() => refine({ [name]: '' })}>{label}: {param(name)} ×</button>
             ))}
           </div>
-        </div>
-        <JobList
-          request={{
-            queue: param('queue'),
-            kind: param('kind'),
-            tag: param('tag'),
-            correlationId: param('correlation'),
-            states: states.map((state) => `JOB_STATE_${state.toUpperCase()}` as JobState),
-          }}
-          none={
-            named || states.length ? (
-              <Empty title="No job matches">Take a filter away, or look at another tenant.</Empty>
-            ) : (
-              <Empty title="No jobs yet">
-                Enqueue one: <code>muster job enqueue echo --payload '{'{"hello": "world"}'}'</code>
-              </Empty>
-            )
-          }
-        />
-      </Card>
+          <JobList
+            request={wanted}
+            none={
+              set.length ? (
+                <Empty title="No job matches">Take a filter away, or look at another tenant.</Empty>
+              ) : (
+                <Empty title="No jobs yet">
+                  Enqueue one: <code>muster job enqueue echo --payload '{'{"hello": "world"}'}'</code>
+                </Empty>
+              )
+            }
+          />
+        </Card>
+      </div>
     </>
   );
 };

@@ -1,11 +1,22 @@
 // The kinds of jobs that a tenant has.
 
-import { pause, resume } from '../actions';
-import { may, read } from '../api';
+import { Pause } from '../actions';
+import { read } from '../api';
 import { count, millis, number, span } from '../format';
 import { useLive } from '../live';
-import { Act, Card, Empty, Long, Pill, Shown, Table, Title, To } from '../parts';
+import { Card, Empty, Long, Pill, Shown, Table, Title, To } from '../parts';
 import type { Kind } from '../types';
+import { Named } from './named';
+
+export const KindPage = () => (
+  <Named<Kind>
+    what="kind"
+    facts={(kind) => [
+      ['Usual run', kind.meanRun && span(millis(kind.meanRun))],
+      ['Workers', count(kind.workers)],
+    ]}
+  />
+);
 
 export const KindsPage = () => {
   const live = useLive('kinds', () => read<{ kinds?: Kind[] }>('KindService/ListKinds', { pageSize: 1000 }));
@@ -26,7 +37,7 @@ export const KindsPage = () => {
                         head: 'Kind',
                         cell: (kind) => (
                           <>
-                            <To page="jobs" query={{ kind: kind.name }}>{kind.name}</To>{' '}
+                            <To page="kind" query={{ name: kind.name }}>{kind.name}</To>{' '}
                             {kind.paused && <Pill tone="warn">paused</Pill>} {kind.note && <small>{kind.note}</small>}
                           </>
                         ),
@@ -35,13 +46,7 @@ export const KindsPage = () => {
                       { head: 'Waiting', cell: (kind) => count(kind.available), n: true },
                       { head: 'Usual run', cell: (kind) => (kind.meanRun ? span(millis(kind.meanRun)) : ''), n: true, wide: true },
                       { head: 'Workers', cell: (kind) => (number(kind.workers) ? count(kind.workers) : <Pill tone="warn">none</Pill>), n: true },
-                      {
-                        head: '',
-                        n: true,
-                        cell: (kind) =>
-                          may('OPERATE') &&
-                          (kind.paused ? <Act run={() => resume('kind', kind.name)}>Resume</Act> : <button type="button" onClick={() => pause('kind', kind.name)}>Pause</button>),
-                      },
+                      { head: '', cell: (kind) => <Pause what="kind" of={kind} />, n: true },
                     ]}
                   />
                 )}

@@ -1,18 +1,19 @@
 // The rule book, and what one limit lets through.
 
 import { ask, change } from '../actions';
-import { call, may } from '../api';
+import { may, readFresh } from '../api';
 import { ago, count, counted, number, perTime, plain } from '../format';
 import { useLive } from '../live';
-import { Act, Card, Empty, JobLink, May, Pill, Shown, Table, Title, To } from '../parts';
-import { param, tenant } from '../route';
+import { Act, Card, Empty, Filter, JobLink, May, Pill, Shown, Table, Title, To } from '../parts';
+import { param } from '../route';
 import type { Limit, LimitState } from '../types';
 
-const LEVELS = ['key', 'kind', 'queue', 'tenant', 'cluster'];
+const HAVE_NAMES = ['key', 'kind', 'queue'];
+const LEVELS = [...HAVE_NAMES, 'tenant', 'cluster'];
 
 const level = (name: string): string => `LIMIT_LEVEL_${name.toUpperCase()}`;
 
-const allows = (limit: Limit): string =>
+export const allows = (limit: Limit): string =>
   [limit.unlimited && 'all', limit.rate && perTime(limit.rate), limit.concurrency && `${count(limit.concurrency)} running at once`].filter(Boolean).join(', ');
 
 const named = (limit: Limit): string => [plain(limit.level), limit.names].filter(Boolean).join(' ');
@@ -29,9 +30,9 @@ const edit = (limit?: Limit) =>
             { name: 'level', label: 'For each', options: LEVELS, value: 'key' },
             { name: 'names', label: 'Name', hint: 'A queue, kind or key, or its beginning and *' },
           ]),
-      { name: 'concurrency', label: 'Most that run at once', value: String(limit?.concurrency ?? ''), hint: 'Empty: any number' },
-      { name: 'rate', label: 'Most that start in a time', value: String(limit?.rate?.count ?? ''), hint: 'Empty: any number' },
-      { name: 'period', label: 'That time, in seconds', value: String(Number.parseFloat(limit?.rate?.period ?? '1')) },
+      { name: 'concurrency', least: 1, label: 'Most that run at once', value: String(limit?.concurrency ?? ''), hint: 'Empty: any number' },
+      { name: 'rate', least: 1, label: 'Most that start in a time', value: String(limit?.rate?.count ?? ''), hint: 'Empty: any number' },
+      { name: 'period', least: 0.001, label: 'That time, in seconds', value: String(Number.parseFloat(limit?.rate?.period ?? '1')) },
       { name: 'note', label: 'Why, for the next one who looks', value: limit?.note },
     ],
     run: ({ level: chosen, names, concurrency, rate, period, note }) =>
@@ -40,7 +41,7 @@ const edit = (limit?: Limit) =>
         {
           limit: {
             level: limit?.level ?? level(chosen ?? 'key'),
-            tenants: limit?.tenants ?? tenant.value,
+            tenants: limit?.tenants,
             names: limit?.names ?? names,
             concurrency: Number(concurrency) || 0,
             rate: Number(rate) ? { count: Number(rate), period: `${Number(period) || 1}s`, burst: limit?.rate?.burst } : undefined,
@@ -60,7 +61,7 @@ const remove = (limit: Limit) =>
   });
 
 export const LimitsPage = () => {
-  const live = useLive('limits', () => call<{ limits?: Limit[] }>('LimitService/ListLimits'));
+  const live = useLive('limits', () => readFresh<{ limits?: Limit[] }>('LimitService/ListLimits'));
   return (
     <>
       <Title side={<May right="LIMIT"><button type="button" onClick={() => edit()}>Set a limit</button></May>}>Limits</Title>
@@ -75,7 +76,7 @@ export const LimitsPage = () => {
                   {
                     head: 'For each',
                     cell: (limit) =>
-                      limit.names?.includes('*') || !limit.names ? named(limit) : <To page="limit" query={{ level: plain(limit.level), name: limit.names }}>{named(limit)}</To>,
+                      <To page="limit" query={{ level: plain(limit.level), name: HAVE_NAMES.includes(plain(limit.level)) ? limit.names : '' }}>{named(limit)}</To>,
                   },
                   { head: 'Tenants', cell: (limit) => limit.tenants || '*', wide: true },
                   { head: 'Allows', cell: allows },
@@ -131,11 +132,23 @@ const Jobs = ({ title, ids = [] }: { title: string; ids?: string[] }) =>
     </Card>
   ) : null;
 
-export const LimitPage = () => {
+/** A rule with a pattern is a limit for each name that fits. */
+const Which = () => (
+  <>
+    <Title>{param('level')} {param('name')}</Title>
+    <Card title={`Each ${param('level')} that fits has a limit of its own. Which one?`}>
+      <div class="filters"><Filter name="name" label="Its whole name" /></div>
+    </Card>
+  </>
+);
+
+export const LimitPage = () => (HAVE_NAMES.includes(param('level')) && /^$|\*/.test(param('name')) ? <Which /> : <One />);
+
+const One = () => {
   const wanted = param('level') || 'key';
   const name = param('name');
   const request = { level: level(wanted), name };
-  const live = useLive(`limit ${wanted} ${name}`, () => call<LimitState>('LimitService/ExplainLimit', request));
+  const live = useLive(`limit ${wanted} ${name}`, () => readFresh<LimitState>('LimitService/ExplainLimit', request));
   return (
     <>
       <div class="crumbs">

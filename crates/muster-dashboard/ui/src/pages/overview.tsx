@@ -1,22 +1,26 @@
 // What needs attention, then who gets the workers, the queues and the kinds.
 
 import type { ComponentChildren } from 'preact';
+import { useState } from 'preact/hooks';
 import { redriveGroup, resume, resumeTenant } from '../actions';
-import { asked, call, may, read, status } from '../api';
-import { Day } from '../day';
+import { may, read, readFresh, status } from '../api';
+import { Day, Figures } from '../day';
 import { findDead } from '../dead';
 import { elsewhere } from '../elsewhere';
-import { lack, reasons, words } from '../explain';
-import { ago, count, counted, failure, millis, number, percent, rate, span } from '../format';
+import { lack, Why } from '../explain';
+import { ago, count, counted, failure, millis, number, percent, span } from '../format';
 import { faults } from '../health';
 import { useLive } from '../live';
-import { Act, Bar, Card, Empty, Pill, Shown, Table, Title, To, Trend } from '../parts';
-import { param, refine, tenant } from '../route';
-import { flows, measure, remember, shares, totals } from '../shares';
-import type { Explanation, JobPage, Kind, Queue, Schedule, Tenant, Unroutable, Worker } from '../types';
+import { Act, Bar, Card, Choice, Empty, Pill, Problem, Shown, Table, Title, To } from '../parts';
+import { findQueues } from '../queues';
+import { param, tenant } from '../route';
+import { findShares, type Share } from '../shares';
+import type { JobPage, Kind, Queue, Schedule, Tenant, Unroutable } from '../types';
 
-/** Lines of one sort; the others are behind a link. */
-const LINES = 5;
+/** Lines of one sort; the others are behind a button. */
+const LINES = 3;
+/** Slow jobs that are counted. */
+const SLOW = 100;
 /** Letters of an error in a line. */
 const ERROR = 200;
 
@@ -33,11 +37,13 @@ const Line = ({ bad, label, title, more, children }: { bad?: boolean; label: str
   </li>
 );
 
-const Attention = ({ queues, kinds, tenants }: { queues?: Queue[]; kinds?: Kind[]; tenants?: Tenant[] }) => {
+const Attention = ({ queues, kinds, own }: { queues?: Queue[]; kinds?: Kind[]; own?: Tenant }) => {
+  const [most, setMost] = useState(LINES);
+  const slow = useLive('slow', () => read<JobPage>('JobService/ListJobs', { suspectedStuck: true, pageSize: SLOW }), { pause: 15_000 }).value?.jobs ?? [];
   const dead = useLive('dead', findDead, { pause: 4000 });
   const stuck = useLive('unroutable', () => read<{ groups?: Unroutable[] }>('JobService/ListUnroutable'), { pause: 4000 });
-  const others = useLive(`elsewhere ${Boolean(tenants)}`, () => elsewhere(tenants ?? []), { pause: 15_000 });
-  const schedules = useLive('paused', () => call<{ schedules?: Schedule[] }>('ScheduleService/ListSchedules', { pageSize: 1000 }), { pause: 15_000 });
+  const others = useLive('elsewhere', elsewhere, { pause: 15_000 });
+  const schedules = useLive('paused', () => readFresh<{ schedules?: Schedule[] }>('ScheduleService/ListSchedules', { pageSize: 1000 }), { pause: 15_000 });
   const died = dead.value?.groups ?? [];
   const lost = stuck.value?.groups ?? [];
   const paused = [
@@ -46,10 +52,11 @@ const Attention = ({ queues, kinds, tenants }: { queues?: Queue[]; kinds?: Kind[
     ...(schedules.value?.schedules ?? []).filter((one) => one.paused).map(({ name, note }) => ({ what: 'schedule' as const, name, note, available: undefined })),
   ];
   const wrong = faults(status.value);
-  const stopped = tenants?.find((one) => one.name === tenant.value && one.suspended !== undefined);
-  const total = wrong.length + (stopped ? 1 : 0) + died.length + lost.length + paused.length + (others.value?.length ?? 0);
-  const known = dead.value && stuck.value && queues && kinds && tenants && others.value;
-  const error = dead.error ?? stuck.error;
+  const stopped = own?.suspended !== undefined && own;
+  const troubles = others.value ?? [];
+  const total = wrong.length + (stopped ? 1 : 0) + died.length + lost.length + paused.length + Math.sign(slow.length) + troubles.length;
+  const known = dead.value && stuck.value && queues && kinds && own && others.value;
+  const error = dead.error ?? stuck.error ?? others.error;
   return (
     <Card title="Needs attention" note={total || ''}>
       <ul class="attention">
@@ -63,7 +70,7 @@ const Attention = ({ queues, kinds, tenants }: { queues?: Queue[]; kinds?: Kind[
             {may('MANAGE_TENANTS') && <Act run={() => resumeTenant(stopped.name)}>Resume</Act>}
           </Line>
         )}
-        {died.slice(0, LINES).map((group) => (
+        {died.slice(0, most).map((group) => (
           <Line
             key={group.id}
             bad
@@ -75,7 +82,7 @@ const Attention = ({ queues, kinds, tenants }: { queues?: Queue[]; kinds?: Kind[
             {may('OPERATE') && <Act run={() => redriveGroup(group)}>Redrive</Act>}
           </Line>
         ))}
-        {lost.slice(0, LINES).map((group) => (
+        {lost.slice(0, most).map((group) => (
           <Line
             key={JSON.stringify([group.queue, group.kind, group.schemaVersion, group.requiredLabels, group.slots])}
             label="no worker"
@@ -86,25 +93,30 @@ const Attention = ({ queues, kinds, tenants }: { queues?: Queue[]; kinds?: Kind[
             <To page="workers" class="button wide">See the workers</To>
           </Line>
         ))}
-        {paused.slice(0, LINES).map((one) => (
+        {paused.slice(0, most).map((one) => (
           <Line
             key={`${one.what} ${one.name}`}
             label="paused"
             title={<>The {one.what} <b>{one.name}</b> is paused{one.note ? `: “${one.note}”` : ''}</>}
-            more={one.what === 'schedule' ? 'it makes no jobs' : `${counted(one.available, 'job')} wait in it`}
+            more={one.what === 'schedule' ? 'it makes no jobs' : `${counted(one.available, 'job')} waiting`}
           >
             {may('OPERATE') && <Act run={() => resume(one.what, one.name)}>Resume</Act>}
           </Line>
         ))}
-        {others.value?.map((trouble) => (
+        {slow[0] && (
+          <Line label="slow" title={<><b>{counted(slow.length, 'job')}</b>{slow.length === SLOW && ' or more'} running far longer than usual</>} more={`such as one of ${slow[0].kind}, started ${ago(slow[0].startedAt)}`}>
+            <To page="jobs" query={{ stuck: 'yes' }} class="button">See the jobs</To>
+          </Line>
+        )}
+        {troubles.slice(0, most).map((trouble) => (
           <Line key={trouble.tenant} label="elsewhere" title={<>Tenant <b>{trouble.tenant}</b> has {trouble.what}</>}>
             <To page="" query={{ tenant: trouble.tenant }} class="button">Look at it</To>
           </Line>
         ))}
       </ul>
-      {(died.length > LINES || lost.length > LINES) && (
+      {[died, lost, paused, troubles].some((lines) => lines.length > most) && (
         <div class="foot">
-          <To page="dead">{counted(died.length, 'group')} of dead jobs</To>
+          <button type="button" onClick={() => setMost(most + 100)}>Show more of {count(total)}</button>
         </div>
       )}
       {total === 0 && (
@@ -116,54 +128,11 @@ const Attention = ({ queues, kinds, tenants }: { queues?: Queue[]; kinds?: Kind[
   );
 };
 
-const Figure = ({ name, value, unit, values, tone }: { name: string; value: string; unit: string; values?: number[]; tone?: string }) => (
-  <div class="card figure">
-    <span>{name}</span>
-    <b>{value}</b>
-    <small>{unit}</small>
-    {values && <Trend values={values} tone={tone ?? 'run'} />}
-  </div>
-);
-
-const Figures = ({ queues, tenants }: { queues?: Queue[]; tenants?: Tenant[] }) => {
-  const workers = useLive('workers', () => read<{ workers?: Worker[] }>('WorkerService/ListWorkers'), { pause: 5000 });
-  const all = workers.value?.workers ?? [];
-  const slots = all.reduce((sum, worker) => sum + (worker.slots ?? 1), 0);
-  const now = flows.at(-1);
-  const stands = tenants && totals(tenants);
-  const [slowest] = [...(queues ?? [])].sort((one, other) => millis(other.oldestWait) - millis(one.oldestWait));
-  const wait = millis(slowest?.oldestWait);
-  return (
-    <section class="figures">
-      <Figure name="Finished" value={now ? rate(now.finished) : '–'} unit="per second, all tenants" values={flows.map((flow) => flow.finished)} tone="good" />
-      <Figure name="Failed" value={now ? percent(now.failed) : '–'} unit="of attempts, all tenants" values={flows.map((flow) => flow.failed)} tone="bad" />
-      <Figure name="Waiting" value={stands ? count(stands.waiting) : '–'} unit="jobs, all tenants" values={flows.map((flow) => flow.waiting)} tone="warn" />
-      <Figure name="Busy slots" value={stands && slots ? `${count(stands.busy)} of ${count(slots)}` : '–'} unit={counted(all.length, 'worker')} values={flows.map((flow) => flow.busy)} />
-      <Figure name="Longest wait" value={wait ? span(wait) : 'none'} unit={wait ? `queue ${slowest?.name}` : `tenant ${tenant.value}`} />
-    </section>
-  );
-};
-
 /** Jobs that wait for less than this need no reason. */
 const PATIENCE = 5000;
 
-/** Why the jobs of a queue wait: what keeps one of them, with the way to it. */
-const Why = ({ queue }: { queue: string }) => {
-  const live = useLive(
-    `why ${queue}`,
-    async () => {
-      const { jobs = [] } = await read<JobPage>('JobService/ListJobs', { queue, states: ['JOB_STATE_AVAILABLE'], pageSize: 1 });
-      return jobs[0] && read<Explanation>('JobService/ExplainJob', { id: jobs[0].id });
-    },
-    { pause: 10_000 },
-  );
-  const told = live.value;
-  return told ? <To page="job" query={{ id: told.job.id }} class="reason">{words(reasons(told)[0]?.title)}</To> : null;
-};
-
-const Shares = ({ tenants }: { tenants: Tenant[] }) => {
-  const all = shares(tenants);
-  const shown = all.slice(0, 8);
+const Shares = ({ all, tenants }: { all: Share[]; tenants: number }) => {
+  const shown = all.slice(0, 5);
   if (!all.length) return <Empty title="Nobody">No job runs or waits.</Empty>;
   return (
     <>
@@ -177,9 +146,9 @@ const Shares = ({ tenants }: { tenants: Tenant[] }) => {
           { head: 'Waiting', cell: (share) => count(share.waiting), n: true },
         ]}
       />
-      {all.length > shown.length && (
+      {tenants > shown.length && (
         <div class="foot">
-          <To page="tenants">{counted(all.length - shown.length, 'other tenant')}</To>
+          <To page="tenants">{counted(tenants - shown.length, 'other tenant')}</To>
         </div>
       )}
     </>
@@ -200,79 +169,71 @@ const Without = () => (
 );
 
 /** Calls that would be denied are not made: each leaves a record. */
-export const Overview = () => {
-  if (!asked.value) return <Title>Overview</Title>;
-  return may('FIND') && !may('READ') ? <Without /> : <Whole />;
-};
+export const Overview = () => (may('FIND') && !may('READ') ? <Without /> : <Whole />);
 
 const Whole = () => {
-  const queues = useLive('queues', () => read<{ queues?: Queue[] }>('QueueService/ListQueues'));
+  const queues = useLive('queues', findQueues);
   const kinds = useLive('kinds', () => read<{ kinds?: Kind[]; more?: boolean }>('KindService/ListKinds', { pageSize: 1000 }));
-  const tenants = useLive('tenants', async () => {
-    const { tenants: all = [] } = await read<{ tenants?: Tenant[] }>('TenantService/ListTenants');
-    remember(all);
-    measure(all);
-    const [first] = all;
-    // A key may be good for other tenants alone.
-    if (first && !param('tenant') && !all.some((one) => one.name === tenant.value)) refine({ tenant: first.name });
-    return all;
-  });
+  const tenants = useLive('shares', findShares);
+  const own = useLive('tenant', () => read<{ tenant: Tenant }>('TenantService/GetTenant', { name: tenant.value }));
+  // Every cluster has `default` and `_system`.
+  const several = number(tenants.value?.sums.tenants) > 2 && may('READ_CLUSTER');
+  // Who has chosen no tenant wants to know how the cluster is doing.
+  const scope = param('figures') || (param('tenant') ? 'own' : 'all');
+  const all = scope === 'all' && may('READ_CLUSTER');
+  if (own.error && !own.value) return <><Title>Overview</Title><Card><Problem error={own.error} again={own.again} /></Card></>;
   const busiest = [...(queues.value?.queues ?? [])].sort((one, other) => weight(other) - weight(one));
   const workers = [...(kinds.value?.kinds ?? [])].sort((one, other) => work(other) - work(one));
   return (
     <>
-      <Title side={`tenant ${tenant.value}`}>Overview</Title>
-      <Attention queues={queues.value && (queues.value.queues ?? [])} kinds={kinds.value && (kinds.value.kinds ?? [])} tenants={tenants.value} />
-      <Figures queues={queues.value?.queues} tenants={tenants.value} />
-      <Day />
-      <div class="two">
-        <div class="column">
-          <Card title="Queues" note={busiest.length > 8 ? <To page="queues">all {count(busiest.length)}</To> : ''}>
-            <Shown live={queues}>
-              {() =>
-                busiest.length ? (
-                  <Table
-                    rows={busiest.slice(0, 8)}
-                    id={(queue) => queue.name}
-                    columns={[
-                      { head: 'Queue', cell: (queue) => <To page="jobs" query={{ queue: queue.name }}>{queue.name}</To> },
-                      { head: 'Running', cell: (queue) => count(queue.running), n: true },
-                      { head: 'Waiting', cell: (queue) => count(queue.available), n: true },
-                      { head: 'Later', cell: (queue) => count(number(queue.scheduled) + number(queue.retrying)), n: true, wide: true },
-                      { head: 'Oldest wait', cell: (queue) => (queue.oldestWait ? span(millis(queue.oldestWait)) : ''), n: true },
-                      { head: 'Why', cell: (queue) => millis(queue.oldestWait) > PATIENCE && <Why queue={queue.name} /> },
-                    ]}
-                  />
-                ) : (
-                  <Empty title="No queues yet">A queue appears with its first job.</Empty>
-                )
-              }
-            </Shown>
-          </Card>
-          <Card title="Kinds" note={workers.length > 8 ? <To page="kinds">all {count(workers.length)}</To> : ''}>
-            <Shown live={kinds}>
-              {() =>
-                workers.length ? (
-                  <Table
-                    rows={workers.slice(0, 8)}
-                    id={(kind) => kind.name}
-                    columns={[
-                      { head: 'Kind', cell: (kind) => <To page="jobs" query={{ kind: kind.name }}>{kind.name}</To> },
-                      { head: 'Running', cell: (kind) => count(kind.running), n: true },
-                      { head: 'Waiting', cell: (kind) => count(kind.available), n: true },
-                      { head: 'Usual run', cell: (kind) => (kind.meanRun ? span(millis(kind.meanRun)) : ''), n: true },
-                      { head: 'Workers', cell: (kind) => count(kind.workers), n: true, wide: true },
-                    ]}
-                  />
-                ) : (
-                  <Empty title="No kinds yet">A kind appears with its first job.</Empty>
-                )
-              }
-            </Shown>
-          </Card>
-        </div>
-        <Card title="Who gets the workers" note="bar: has · mark: due by weight">
-          <Shown live={tenants}>{(all) => <Shares tenants={all} />}</Shown>
+      <Title side={several && <>Figures of <Choice name="figures" chosen={scope} options={{ own: tenant.value, all: 'all tenants' }} /></>}>Overview</Title>
+      <Attention queues={queues.value?.queues} kinds={kinds.value && (kinds.value.kinds ?? [])} own={own.value?.tenant} />
+      <Figures key={all} all={all} queues={queues.value?.queues} busy={tenants.value && number(tenants.value.sums.runningSlots)} />
+      <div class="two level">
+        <Day all={all} />
+        <Card title="Who gets the workers" note="bar: has · mark: due">
+          <Shown live={tenants}>{({ shares, sums }) => <Shares all={shares} tenants={number(sums.tenants)} />}</Shown>
+        </Card>
+        <Card title="Queues" note={busiest.length > 8 ? <To page="queues">all {count(busiest.length)}</To> : ''}>
+          <Shown live={queues}>
+            {() =>
+              busiest.length ? (
+                <Table
+                  rows={busiest.slice(0, 8)}
+                  id={(queue) => queue.name}
+                  columns={[
+                    { head: 'Queue', cell: (queue) => <To page="queue" query={{ name: queue.name }}>{queue.name}</To> },
+                    { head: 'Running', cell: (queue) => count(queue.running), n: true },
+                    { head: 'Waiting', cell: (queue) => count(queue.available), n: true },
+                    { head: 'Oldest wait', cell: (queue) => (queue.oldestWait ? span(millis(queue.oldestWait)) : ''), n: true },
+                    { head: 'Why', cell: (queue) => millis(queue.oldestWait) > PATIENCE && <Why queue={queue.name} /> },
+                  ]}
+                />
+              ) : (
+                <Empty title="All queues are empty">A queue is listed while it has live jobs or settings.</Empty>
+              )
+            }
+          </Shown>
+        </Card>
+        <Card title="Kinds" note={workers.length > 8 ? <To page="kinds">all {count(workers.length)}</To> : ''}>
+          <Shown live={kinds}>
+            {() =>
+              workers.length ? (
+                <Table
+                  rows={workers.slice(0, 8)}
+                  id={(kind) => kind.name}
+                  columns={[
+                    { head: 'Kind', cell: (kind) => <To page="kind" query={{ name: kind.name }}>{kind.name}</To> },
+                    { head: 'Running', cell: (kind) => count(kind.running), n: true },
+                    { head: 'Waiting', cell: (kind) => count(kind.available), n: true },
+                    { head: 'Usual run', cell: (kind) => (kind.meanRun ? span(millis(kind.meanRun)) : ''), n: true },
+                  ]}
+                />
+              ) : (
+                <Empty title="No kinds yet">A kind appears with its first job.</Empty>
+              )
+            }
+          </Shown>
         </Card>
       </div>
     </>

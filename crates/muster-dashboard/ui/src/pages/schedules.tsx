@@ -1,11 +1,11 @@
 // Schedules: when they run next, what became of their last ticks, and what can be done with them.
 
 import { useState } from 'preact/hooks';
-import { act, ask, change, pause, resume } from '../actions';
-import { call, exact } from '../api';
+import { act, ask, change, Pause } from '../actions';
+import { exact, readFresh, write } from '../api';
 import { ago, clock, count, counted, millis, plain, span } from '../format';
 import { useLive } from '../live';
-import { Act, Card, Empty, JobLink, Long, May, Pill, Shown, State, Table, Title, To } from '../parts';
+import { Act, Card, Empty, type Fact, Facts, JobLink, Long, May, Pill, Shown, State, Table, Title, To } from '../parts';
 import { address, go, param } from '../route';
 import type { Schedule, ScheduleTick } from '../types';
 
@@ -15,7 +15,7 @@ const next = (schedule: Schedule): string => (schedule.paused ? 'paused' : sched
 
 const trigger = (name: string) =>
   act(async () => {
-    const { job } = await call<{ job: { id: string } }>('ScheduleService/TriggerSchedule', { name });
+    const { job } = await write<{ job: { id: string } }>('ScheduleService/TriggerSchedule', { name });
     go(address('job', { id: job.id }));
     return `The schedule ${name} has enqueued this job.`;
   });
@@ -34,7 +34,7 @@ const create = () =>
     run: ({ name, kind, cron, zone, payload }) =>
       act(async () => {
         const job = { kind, payload: payload?.trim() ? { json: JSON.parse(payload, exact) } : undefined };
-        await call('ScheduleService/CreateSchedule', { schedule: { name, cron, zone, job } });
+        await write('ScheduleService/CreateSchedule', { schedule: { name, cron, zone, job } });
         go(address('schedule', { name }));
         return `The schedule ${name} is there.`;
       }),
@@ -76,12 +76,12 @@ const Try = () => {
   const [wanted, setWanted] = useState({ cron: '0 2 * * MON-FRI', zone: 'Europe/Berlin' });
   const [open, setOpen] = useState(false);
   const ask = async (): Promise<{ instants?: Instant[] }> =>
-    open ? call('ScheduleService/PreviewSchedule', { schedule: { name: 'preview', ...wanted, job: { kind: 'preview' } }, count: 5 }) : {};
+    open ? readFresh('ScheduleService/PreviewSchedule', { schedule: { name: 'preview', ...wanted, job: { kind: 'preview' } }, count: 5 }) : {};
   const live = useLive(`preview ${open} ${JSON.stringify(wanted)}`, ask, { pause: 60_000 });
   const field = (name: 'cron' | 'zone', label: string) => (
     <input
       aria-label={label}
-      value={wanted[name]}
+      defaultValue={wanted[name]}
       onChange={(event) => {
         setWanted({ ...wanted, [name]: event.currentTarget.value });
         setOpen(true);
@@ -102,11 +102,7 @@ const Try = () => {
 
 const Change = ({ schedule }: { schedule: Schedule }) => (
   <May right="OPERATE">
-    {schedule.paused ? (
-      <Act run={() => resume('schedule', schedule.name)}>Resume</Act>
-    ) : (
-      <button type="button" onClick={() => pause('schedule', schedule.name)}>Pause</button>
-    )}
+    <Pause what="schedule" of={schedule} />
     <Act run={() => trigger(schedule.name)}>Run now</Act>
   </May>
 );
@@ -115,7 +111,7 @@ const Change = ({ schedule }: { schedule: Schedule }) => (
 const MOST = 1000;
 
 export const SchedulesPage = () => {
-  const live = useLive('schedules', () => call<{ schedules?: Schedule[]; more?: boolean }>('ScheduleService/ListSchedules', { pageSize: MOST }));
+  const live = useLive('schedules', () => readFresh<{ schedules?: Schedule[]; more?: boolean }>('ScheduleService/ListSchedules', { pageSize: MOST }));
   return (
     <>
       <Title side={<May right="ENQUEUE"><button type="button" onClick={create}>Create a schedule</button></May>}>Schedules</Title>
@@ -192,7 +188,7 @@ const Became = ({ tick }: { tick: ScheduleTick }) => {
   );
 };
 
-const facts = (schedule: Schedule): [string, preact.ComponentChildren][] => [
+const facts = (schedule: Schedule): Fact[] => [
   ['Times', <span class="id">{times(schedule)}</span>],
   ['Zone', schedule.zone || 'UTC'],
   ['Not before', clock(schedule.startsAt)],
@@ -214,8 +210,8 @@ const catchUp = ({ catchUp }: Schedule): string => {
 
 export const SchedulePage = () => {
   const name = param('name');
-  const live = useLive(`schedule ${name}`, () => call<{ schedule: Schedule }>('ScheduleService/GetSchedule', { name }));
-  const coming = useLive(`instants ${name}`, () => call<{ instants?: Instant[] }>('ScheduleService/PreviewSchedule', { name }), { pause: 10_000 });
+  const live = useLive(`schedule ${name}`, () => readFresh<{ schedule: Schedule }>('ScheduleService/GetSchedule', { name }));
+  const coming = useLive(`instants ${name}`, () => readFresh<{ instants?: Instant[] }>('ScheduleService/PreviewSchedule', { name }), { pause: 10_000 });
   const schedule = live.value?.schedule;
   return (
     <>
@@ -265,14 +261,7 @@ export const SchedulePage = () => {
                   <Shown live={coming}>{({ instants = [] }) => <Instants of={instants} />}</Shown>
                 </Card>
                 <Card title="Schedule">
-                  <dl>
-                    {facts(schedule).filter(([, value]) => value).map(([name, value]) => (
-                      <div key={name}>
-                        <dt>{name}</dt>
-                        <dd>{value}</dd>
-                      </div>
-                    ))}
-                  </dl>
+                  <Facts of={facts(schedule)} />
                 </Card>
               </div>
             </div>

@@ -1,6 +1,7 @@
 // The connected workers.
 
-import { read } from '../api';
+import { ask, change } from '../actions';
+import { may, read } from '../api';
 import { ago, count, counted, pairs } from '../format';
 import { useLive } from '../live';
 import { Bar, Card, Empty, Long, Pill, Shown, Table, Title } from '../parts';
@@ -11,6 +12,14 @@ const Names = ({ of = [] }: { of?: string[] }) => {
   const names = of.length && !of.includes('*') ? of.join(', ') : 'all';
   return <span class="cut" title={names}>{names}</span>;
 };
+
+const drain = ({ name = 'the worker', running, sessionId }: Worker) =>
+  ask({
+    title: `Drain ${name}?`,
+    text: `It finishes the ${counted(running, 'job')} that it runs, and gets no more until it connects again.`,
+    button: 'Drain it',
+    run: () => change('WorkerService/DrainWorker', { sessionId }, `No more jobs go to ${name}.`),
+  });
 
 export const WorkersPage = () => {
   const live = useLive('workers', () => read<{ workers?: Worker[] }>('WorkerService/ListWorkers'));
@@ -27,28 +36,29 @@ export const WorkersPage = () => {
                     rows={rows}
                     id={(worker) => worker.sessionId}
                     columns={[
-                      { head: 'Worker', cell: (worker) => <>{worker.name || 'unnamed'} {worker.quiet && <Pill tone="warn">leaving</Pill>}</> },
-                      { head: 'Node', cell: (worker) => count(worker.nodeId), n: true, wide: true },
+                      { head: 'Worker', cell: (worker) => <>{worker.name || 'unnamed'} {worker.nodeId && (worker.drained || worker.quiet) && <Pill tone="warn">{worker.drained ? 'drained' : 'leaving'}</Pill>}<span class="line faint">{pairs(worker.labels)}</span></> },
+                      { head: 'Node', cell: (worker) => worker.nodeId ?? 'any', n: true, wide: true },
                       {
                         head: 'Slots',
                         cell: (worker) => {
                           const slots = worker.slots ?? 1;
-                          const busy = Math.max(0, slots - (worker.credits ?? 0));
+                          const busy = worker.quiet || worker.drained ? (worker.running ?? 0) : Math.max(0, slots - (worker.credits ?? 0));
                           return <Bar part={busy / slots} label={`${counted(busy, 'slot')} of ${slots} busy`} />;
                         },
                       },
-                      { head: 'Free', cell: (worker) => `${count(worker.credits)} of ${count(worker.slots ?? 1)}`, n: true },
+                      { head: 'Running', cell: (worker) => `${count(worker.running)} of ${count(worker.slots ?? 1)}`, n: true },
                       { head: 'Kinds', cell: (worker) => <Names of={worker.kinds?.map((one) => one.kind)} />, wide: true },
                       { head: 'Queues', cell: (worker) => <Names of={worker.queues} />, wide: true },
                       { head: 'Tenants', cell: (worker) => <Names of={worker.tenants} />, wide: true },
-                      { head: 'Labels', cell: (worker) => pairs(worker.labels), wide: true },
                       { head: 'Connected', cell: (worker) => ago(worker.openedAt), n: true, wide: true },
+                      // One that fetches its jobs is a new worker with each call.
+                      { head: '', cell: (worker) => may('OPERATE') && worker.nodeId && !worker.drained && <button type="button" onClick={() => drain(worker)}>Drain</button>, n: true },
                     ]}
                   />
                 )}
               </Long>
             ) : (
-              <Empty title="No worker is connected">Jobs wait until one is. A worker is a program of yours with the Rust client, or an HTTP endpoint that the nodes call.</Empty>
+              <Empty title="No worker is connected">Jobs wait until one is. A worker is a program of yours with the Rust client or plain HTTP, or an endpoint that the nodes call.</Empty>
             )
           }
         </Shown>

@@ -1,0 +1,108 @@
+// What a text may mean: a job, a tag, an error, or something by its name.
+
+import type { ComponentChildren } from 'preact';
+import { useEffect } from 'preact/hooks';
+import { read, readFresh } from '../api';
+import { findDead } from '../dead';
+import { counted, failure, isId } from '../format';
+import { useLive } from '../live';
+import { Card, Empty, Shown, Table, Title } from '../parts';
+import { findQueues } from '../queues';
+import type { CallError } from '../refusal';
+import { address, param, replace, tenant } from '../route';
+import { findTenants } from '../shares';
+import type { JobPage, Kind, Schedule } from '../types';
+
+interface Hit {
+  sort: string;
+  name: string;
+  to: string;
+  more?: ComponentChildren;
+}
+
+/** Hits of one sort, and other tenants in which an id is looked for. */
+const MOST = 20;
+
+const exists = (asked: Promise<unknown>): Promise<boolean> =>
+  asked.then(
+    () => true,
+    (error: CallError) => {
+      if (['not_found', 'invalid_argument'].includes(error.code)) return false;
+      throw error;
+    },
+  );
+
+/** The page of what has this id. Who copies one from a log seldom knows its tenant. */
+const byId = async (id: string): Promise<string | undefined> => {
+  const isJob = (owner?: string) => exists(read('JobService/ExplainJob', { id }, owner));
+  if (await isJob()) return address('job', { id });
+  for (const { name } of (await findTenants({ pageSize: MOST })).tenants) {
+    if (name !== tenant.value && (await isJob(name))) return address('job', { id, tenant: name });
+  }
+  if (await exists(readFresh('WorkflowService/GetWorkflow', { id }))) return address('workflow', { id });
+  return undefined;
+};
+
+const byText = async (text: string): Promise<Hit[]> => {
+  const has = (name: string) => name.toLowerCase().includes(text.toLowerCase());
+  const named = (sort: string, all: { name: string }[] = []): Hit[] => all.filter(({ name }) => has(name)).map(({ name }) => ({ sort, name, to: address(sort, { name }) }));
+  const marked = async (sort: string, field: string, filter: string): Promise<Hit[]> => {
+    const { jobs, nextPageToken } = await read<JobPage>('JobService/ListJobs', { [field]: text, pageSize: MOST });
+    const more = jobs ? `${counted(jobs.length, 'job')}${nextPageToken ? ' or more' : ''}` : 'none among the newest jobs; older ones may have it';
+    return jobs || nextPageToken ? [{ sort, name: text, to: address('jobs', { [filter]: text }), more }] : [];
+  };
+  const sorts = await Promise.all([
+    read<{ kinds?: Kind[] }>('KindService/ListKinds', { pageSize: 1000 }).then(({ kinds }) => named('kind', kinds)),
+    findQueues().then(({ queues }) => named('queue', queues)),
+    findDead().then(({ groups }) =>
+      groups
+        .filter((group) => has(`${group.kind} ${failure(group.error)}`))
+        .map((group) => ({ sort: 'error', name: failure(group.error), to: address('dead', { group: group.id }), more: `${counted(group.jobs, 'dead job')} of ${group.kind}` })),
+    ),
+    // Without a leader the others are still worth showing.
+    readFresh<{ schedules?: Schedule[] }>('ScheduleService/ListSchedules', { pageSize: 1000 }).then(({ schedules }) => named('schedule', schedules), () => []),
+    /^[\w.-]{1,128}$/.test(text)
+      ? findTenants({ nameContains: text, pageSize: MOST }).then(({ tenants }) => tenants.map(({ name }) => ({ sort: 'tenant', name, to: address('', { tenant: name }) })))
+      : [],
+    marked('tag', 'tag', 'tag'),
+    marked('correlation id', 'correlationId', 'correlation'),
+  ]);
+  return sorts.flatMap((hits: Hit[]) => hits.slice(0, MOST));
+};
+
+export const FindPage = () => {
+  const text = param('text');
+  const find = async (): Promise<Hit[]> => {
+    const to = isId(text) && (await byId(text));
+    return to ? [{ sort: 'id', name: text, to }] : text ? byText(text) : [];
+  };
+  const live = useLive(`find ${text}`, find, { held: true });
+  const only = live.value?.length === 1 && live.value[0]?.to;
+  useEffect(() => {
+    if (only) replace(only);
+  }, [only]);
+  return (
+    <>
+      <Title side={`tenant ${tenant.value}`}>Found for “{text}”</Title>
+      <Card>
+        <Shown live={live}>
+          {(hits) =>
+            hits.length ? (
+              <Table
+                rows={hits}
+                id={(hit) => hit.to}
+                columns={[
+                  { head: 'What', cell: (hit) => hit.sort },
+                  { head: 'Name', cell: (hit) => <a class="reason" href={hit.to}>{hit.name}</a> },
+                  { head: '', cell: (hit) => hit.more },
+                ]}
+              />
+            ) : (
+              <Empty title="Nothing">Ids, tags and correlation ids must be whole; of names and errors a part will do. Check the tenant at the top right.</Empty>
+            )
+          }
+        </Shown>
+      </Card>
+    </>
+  );
+};

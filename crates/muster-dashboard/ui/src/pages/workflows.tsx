@@ -1,0 +1,131 @@
+// Workflows: how far each is, its graph, and where it failed.
+
+import { ask, change } from '../actions';
+import { may, readFresh } from '../api';
+import { ago, between, count, counted, failure, plain, sum } from '../format';
+import { Graph } from '../graph';
+import { useLive } from '../live';
+import { Card, Empty, Long, Pages, Shown, State, Table, Tally, Title, To } from '../parts';
+import { param } from '../route';
+import type { Workflow, WorkflowMember } from '../types';
+
+const ends = ({ succeeded, dead, expired, cancelled, skipped }: Workflow) => ({ succeeded, dead, expired, cancelled, skipped });
+
+export const WorkflowsPage = () => {
+  const after = param('after');
+  const live = useLive(`workflows ${after}`, () => readFresh<{ workflows?: Workflow[]; more?: boolean }>('WorkflowService/ListWorkflows', { after }));
+  return (
+    <>
+      <Title side="the newest first">Workflows</Title>
+      <Card>
+        <Shown live={live}>
+          {({ workflows = [], more }) => (
+            <>
+              {workflows.length ? (
+                <Table
+                  rows={workflows}
+                  id={(one) => one.id}
+                  columns={[
+                    { head: 'Workflow', cell: (one) => <To page="workflow" query={{ id: one.id }}>{one.name || one.id}</To> },
+                    { head: 'State', cell: (one) => <State of={one.state} /> },
+                    { head: 'Jobs', cell: (one) => <Tally all={one.jobs} ends={ends(one)} /> },
+                    { head: 'Begun', cell: (one) => ago(one.createdAt), n: true, wide: true },
+                    { head: 'Took', cell: (one) => between(one.createdAt, one.endedAt), n: true, wide: true },
+                  ]}
+                />
+              ) : (
+                <Empty title="No workflows">A workflow is a graph of jobs that wait for each other: <code>muster workflow run FILE</code></Empty>
+              )}
+              <Pages next={more && workflows.at(-1)?.id} />
+            </>
+          )}
+        </Shown>
+      </Card>
+    </>
+  );
+};
+
+const cancel = (workflow: Workflow) => {
+  const left = counted((workflow.jobs ?? 0) - sum(Object.values(ends(workflow)), (jobs) => jobs), 'job');
+  ask({
+    title: 'Cancel the workflow?',
+    text: 'Jobs that wait end at once. Workers are told to stop those that run.',
+    button: `Cancel ${left}`,
+    run: () => change('WorkflowService/CancelWorkflow', { id: workflow.id }, 'The workflow is cancelled.'),
+  });
+};
+
+const retry = ({ id, dead = 0, expired = 0, cancelled = 0 }: Workflow) =>
+  ask({
+    title: 'Retry the workflow?',
+    text: `${counted(dead + expired + cancelled, 'job')} without success will run again, and so will all that depend on them. The others keep their results.`,
+    button: 'Retry it',
+    run: () => change('WorkflowService/RetryWorkflow', { id }, 'The workflow runs again.'),
+  });
+
+/** Parents that are named in a row. */
+const NAMED = 3;
+
+const NEEDS: Record<string, string> = { PARENT_NEED_ENDED: ' (however it ends)', PARENT_NEED_FAILED: ' (if it fails)' };
+
+const parents = ({ after = [] }: WorkflowMember): string =>
+  after.length > NAMED ? counted(after.length, 'job') : after.map(({ name, need = '' }) => name + (NEEDS[need] ?? '')).join(', ');
+
+const Members = ({ of }: { of: Workflow }) => {
+  const kind = param('kind');
+  const members = (of.members ?? []).filter((member) => !kind || member.kind === kind);
+  return (
+    <Card title={kind ? `Jobs of the kind ${kind}` : 'Jobs'} note={kind && <To page="workflow" query={{ id: of.id }}>all {count(of.jobs)}</To>}>
+      <Long rows={members} name={(member) => `${member.name} ${plain(member.state)}`}>
+        {(rows) => (
+          <Table
+            rows={rows}
+            id={(member) => member.name}
+            columns={[
+              { head: 'Name', cell: (member) => <To page="job" query={{ id: member.jobId }}>{member.name}</To> },
+              { head: 'State', cell: (member) => (member.state ? <State of={member.state} /> : 'left the history') },
+              { head: 'Kind', cell: (member) => member.kind, wide: true },
+              { head: 'After', cell: parents, wide: true },
+              { head: 'Error', cell: (member) => <span class="cut" title={failure(member.error)}>{failure(member.error)}</span>, wide: true },
+              { head: 'Took', cell: (member) => between(member.startedAt, member.endedAt), n: true },
+            ]}
+          />
+        )}
+      </Long>
+    </Card>
+  );
+};
+
+export const WorkflowPage = () => {
+  const id = param('id');
+  const live = useLive(`workflow ${id}`, () => readFresh<{ workflow: Workflow }>('WorkflowService/GetWorkflow', { id }));
+  const now = live.value?.workflow;
+  const dead = now?.members?.find((member) => member.state === 'JOB_STATE_DEAD');
+  return (
+    <>
+      <div class="crumbs"><To page="workflows">Workflows</To></div>
+      <Title
+        side={
+          now &&
+          (now.endedAt
+            ? plain(now.state) !== 'succeeded' && may('OPERATE') && <button type="button" class="first" onClick={() => retry(now)}>Retry from where it failed</button>
+            : may('CANCEL') && <button type="button" onClick={() => cancel(now)}>Cancel</button>)
+        }
+      >
+        {now?.name || 'Workflow'} {now && <State of={now.state} />} <span class="id">{id}</span>
+      </Title>
+      {dead && <p class="aside bad"><To page="job" query={{ id: dead.jobId }}>{dead.name}</To> is dead: <code class="text">{failure(dead.error)}</code></p>}
+      <Shown live={live}>
+        {({ workflow }) => (
+          <>
+            <Card title={`Begun ${ago(workflow.createdAt)}${workflow.retries ? `, retried ${counted(workflow.retries, 'time')}` : ''}`} note="dashed: only after a failure · dotted: after any end">
+              <div class="why"><Tally all={workflow.jobs} ends={ends(workflow)} /></div>
+              <Graph of={workflow} />
+            </Card>
+            <Members of={workflow} />
+          </>
+        )}
+      </Shown>
+    </>
+  );
+};
