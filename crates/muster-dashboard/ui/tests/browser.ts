@@ -2,31 +2,22 @@
 // Nothing may be refused by the content policy, the console stays empty, and axe-core has no complaint.
 
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
-import { createRequire } from 'node:module';
-import { type Browser, chromium, type Page, type Route } from 'playwright-core';
+import type { Page } from 'playwright-core';
+import type { Job } from '../src/types';
+import { barriers, launch, open, visit } from './chromium';
 import { start } from './cluster';
+import { answerLost, leaderKilled, majorityLost } from './failover';
+import { halfDone } from './load';
+import { logins } from './logins';
 
-const program = ['chromium', 'chromium-browser', 'google-chrome'].find((name) => {
-  try {
-    execFileSync('which', [name], { stdio: 'ignore' });
-    return true;
-  } catch {
-    return false;
-  }
-});
-if (!program) {
-  console.log('skipped: Chromium is not installed (Debian: apt-get install chromium)');
-  process.exit(0);
-}
+const muster = process.argv[2] ?? 'muster';
 
 /** Text that would show itself if it were taken for more than text. */
 const MARKUP = '<img src="x" onerror="document.title=1"><b>bold</b>';
 
 let mended = false;
 let broken = true;
-const cluster = await start(process.argv[2] ?? 'muster', {
+const cluster = await start(muster, {
   greet: (payload, answer) => {
     if (mended) answer.end(JSON.stringify({ greeted: payload }));
     else answer.writeHead(422).end(`no such person ${MARKUP}`);
@@ -37,15 +28,17 @@ const cluster = await start(process.argv[2] ?? 'muster', {
   },
 });
 
-/** Every complaint of the browser. */
-const complaints: string[] = [];
+/** Pages of single things, which steps leave behind. */
+const made = ['schedule?name=nightly', 'limit?level=queue&name=slow', 'queue?name=slow', 'limit?level=key&name=a*', 'limit?level=cluster', 'find?text=s'];
 
-const open = async (browser: Browser): Promise<Page> => {
-  const page = await browser.newPage();
-  page.setDefaultTimeout(20_000);
-  page.on('console', (said) => complaints.push(`${said.type()}: ${said.text()}`));
-  page.on('pageerror', (error) => complaints.push(String(error)));
-  return page;
+const keep = (page: Page) => made.push(page.url().slice(cluster.url.length + 1));
+
+const press = (page: Page, name: string) => page.getByRole('button', { name, exact: true }).click();
+
+const search = async (page: Page, text: string) => {
+  await page.keyboard.press('/');
+  await page.keyboard.insertText(text);
+  await page.keyboard.press('Enter');
 };
 
 const enqueue = async (job: object | string): Promise<string> => {
@@ -56,15 +49,7 @@ const enqueue = async (job: object | string): Promise<string> => {
 
 const firstPage = async (page: Page) => {
   await page.goto(`${cluster.url}/`);
-  await page.getByText('Nothing is paused, and all nodes are well').or(page.getByText('nothing is paused, and all nodes are well')).waitFor();
-  const loaded = await page.evaluate(() => {
-    const files = performance.getEntriesByType('resource') as PerformanceResourceTiming[];
-    const [page] = performance.getEntriesByType('navigation') as PerformanceNavigationTiming[];
-    const sent = [...files.filter((file) => file.name.includes('/assets/')), page].reduce((sum, file) => sum + (file?.transferSize ?? 0), 0);
-    return { sent, took: Math.round(performance.getEntriesByName('first-contentful-paint')[0]?.startTime ?? 0) };
-  });
-  assert(loaded.sent > 0 && loaded.sent < 60_000, `the first page takes ${loaded.sent} bytes`);
-  console.log(`first page: ${loaded.sent} bytes, drawn after ${loaded.took} ms`);
+  await page.getByText('nothing is paused, and all nodes are well').waitFor();
 };
 
 /** A job that no worker takes is found by its id, explained and cancelled. */
@@ -72,9 +57,7 @@ const findExplainCancel = async (page: Page) => {
   // JavaScript has no such numbers.
   const json = `{"text": ${JSON.stringify(MARKUP)}, "order": 12345678901234567890, "price": 12.10}`;
   const id = await enqueue(`{"kind": "unknown-kind", "payload": {"json": ${json}}}`);
-  await page.keyboard.press('/');
-  await page.keyboard.type(id);
-  await page.keyboard.press('Enter');
+  await search(page, id);
   await page.getByText('No connected worker accepts it').waitFor();
   await page.getByText('no worker has a handler for unknown-kind').waitFor();
   const shown = await page.locator('pre').innerText();
@@ -154,7 +137,7 @@ const schedule = async (page: Page) => {
   await page.getByLabel('Time zone').press('Enter');
   await page.getByText(' 02:00:00+05:30').nth(4).waitFor();
   await page.getByRole('button', { name: 'Create a schedule' }).click();
-  await page.getByLabel('Name').fill('nightly');
+  await page.getByLabel('Name', { exact: true }).fill('nightly');
   await page.getByLabel('Kind of its jobs').fill('greet');
   await page.getByLabel('When').fill('0 2 * * *');
   await page.getByLabel('By the clocks of').fill('Europe/Berlin');
@@ -195,42 +178,101 @@ const whyStuck = async (page: Page) => {
   await page.getByRole('link', { name: 'The queue slow is paused' }).click();
   await page.locator('.why').getByText('“until noon”').waitFor();
   assert(page.url().includes(id));
+  keep(page);
 };
 
-/** What a handler says while it runs, and what it has done, is told. HTTP workers say nothing, so the node's answer is made up. */
+/** What a handler says while it runs, and what it has done, is told. */
 const running = async (page: Page) => {
-  const id = '01a29ce3-4f6c-7fe3-b792-f29b53618e1c';
-  const job = {
-    id, tenant: 'default', queue: 'default', kind: 'import', state: 'JOB_STATE_RUNNING', maxAttempts: 20, attempts: 2,
-    progress: { done: '40', total: '100', unit: 'rows', message: MARKUP }, cancelAsked: true, cancelUntil: new Date(Date.now() + 60_000).toISOString(),
-    attemptHistory: [
-      { number: 1, worker: 'importer', nodeId: '1', startedAt: '2026-01-31T08:00:00Z', endedAt: '2026-01-31T08:00:05Z', end: 'ATTEMPT_END_TIMED_OUT' },
-      { number: 2, worker: 'importer', nodeId: '2', startedAt: '2026-01-31T08:00:09Z' },
-    ],
-    steps: [{ name: 'download', result: btoa('17 files') }],
-  };
-  const answer = (json: object) => (route: Route) => route.fulfill({ json });
-  await page.route('**/muster.v1.JobService/GetJob', answer({ job }));
-  await page.route('**/muster.v1.JobService/WatchJob', answer({ job }));
-  await page.route('**/muster.v1.JobService/ExplainJob', answer({ job, holder: { worker: 'importer', nodeId: '2' } }));
-  await page.goto(`${cluster.url}/job?id=${id}`);
-  for (const said of ['It runs on importer', '40 of 100 rows (40 %)', MARKUP, 'took too long, and was given up after 5 s', 'was asked to stop', '17 files']) {
-    await page.getByText(said).waitFor();
-  }
-  assert.equal(await page.getByRole('button', { name: 'Cancel', exact: true }).count(), 0);
-  await page.unrouteAll();
+  await halfDone(cluster, 'default', MARKUP);
+  await search(page, 'supplier-12');
+  await page.locator('tr').filter({ hasText: '4,000 of 10,000 rows' }).waitFor();
+  await page.keyboard.press('ArrowDown');
+  await page.keyboard.press('Enter');
+  for (const said of ['It runs on importer-2', `4,000 of 10,000 rows (40 %): ${MARKUP}`, 'deadlock detected', '17 files']) await page.getByText(said).waitFor();
+  await page.locator('.log').getByText(MARKUP).waitFor();
+  await page.getByText('Log, 1 line').click();
+  await page.getByText('fetching spring.csv').waitFor();
+  keep(page);
+};
+
+/** A job for later is found by facets, run now and deleted. */
+const runNowAndDelete = async (page: Page) => {
+  const id = await enqueue({ kind: 'greet', queue: 'later', delay: '3600s' });
+  await enqueue({ kind: 'ship', delay: '3600s' });
+  await visit(page, `${cluster.url}/jobs`);
+  await press(page, 'scheduled 2');
+  await press(page, 'later 1');
+  await page.getByRole('button', { name: 'Choose these 1' }).waitFor();
+  assert.equal(new URL(page.url()).search, '?state=scheduled&queue=later');
+  await page.locator('tbody').getByRole('link').click();
+  await press(page, 'Run now');
+  await press(page, 'Run 1 job');
+  await page.locator('h1').getByText('succeeded').waitFor();
+  await press(page, 'Delete');
+  await press(page, 'Delete 1 job');
+  await page.getByText('1 job deleted.').waitFor();
+  await assert.rejects(cluster.call('JobService/GetJob', { id }), /JOB_NOT_FOUND/);
+};
+
+/** Defaults are set and taken away, and the next job has them. */
+const defaults = async (page: Page) => {
+  await cluster.call('KindService/SetKindDefaults', { kind: 'several', set: { slots: 2 } });
+  await search(page, 'SEVER');
+  await press(page, 'Change');
+  await page.getByLabel('Attempts').fill('3');
+  await page.getByLabel('Longest attempt').fill('1.5');
+  await page.getByLabel('Slots').fill('');
+  await page.getByLabel('Needs labels').fill('gpu');
+  await press(page, 'Save');
+  await page.getByText('is not of the form name=value').waitFor();
+  assert.deepEqual(await barriers(page), []);
+  await page.getByLabel('Needs labels').fill('gpu=a100');
+  await press(page, 'Save');
+  await page.locator('dd').getByText('gpu=a100').waitFor();
+  const { job } = await cluster.call<{ job: Job }>('JobService/GetJob', { id: await enqueue({ kind: 'several' }) });
+  assert.deepEqual([job.maxAttempts, job.attemptTimeout, job.slots], [3, '1.500s', 1]);
+  keep(page);
+};
+
+/** The graph shows where a workflow failed, and follows its retry. */
+const workflow = async (page: Page) => {
+  broken = true;
+  const many = Array.from({ length: 8 }, (_, at) => ({ name: `hello-${at}`, job: { kind: 'greet' } }));
+  const jobs = [...many, { name: 'sail', job: { kind: 'ship' }, after: many.map(({ name }) => ({ name })) }, { name: 'wave', job: { kind: 'greet' }, after: [{ name: 'sail' }, { name: 'hello-0' }] }];
+  await cluster.call('WorkflowService/RunWorkflow', { name: MARKUP, jobs });
+  await page.locator('nav').getByRole('link', { name: 'Workflows' }).click();
+  await page.getByRole('link', { name: MARKUP }).click();
+  const box = (name: string) => page.locator('.graph').getByRole('link', { name });
+  await box('greet 8 of 8 succeeded').waitFor();
+  await box('sail dead').click();
+  await page.getByRole('link', { name: 'its workflow' }).click();
+  broken = false;
+  await press(page, 'Retry from where it failed');
+  await press(page, 'Retry it');
+  await box('wave succeeded').waitFor();
+  keep(page);
+};
+
+const drain = async (page: Page) => {
+  await visit(page, `${cluster.url}/workers`);
+  await page.getByRole('button', { name: 'Drain' }).first().click();
+  await press(page, 'Drain it');
+  await page.locator('tbody').getByText('drained').waitFor();
 };
 
 /** Who may only look is offered nothing else. */
 const viewer = async (page: Page) => {
+  // This cluster asks for no key, so there is no form for one.
+  const show = (token: string) => page.evaluate((token) => sessionStorage.setItem(`proof ${location.origin}/`, JSON.stringify({ token })), token);
   const grants = [{ tenant: 'default', role: 'ROLE_VIEWER' }];
   const { secret } = await cluster.call<{ secret: string }>('KeyService/CreateKey', { name: 'guest', grants });
-  await page.addInitScript((secret) => sessionStorage.setItem('muster-key', secret), secret);
+  await show(secret);
   for (const [address, button] of [
     ['jobs?kind=greet', 'Enqueue a job'],
     ['queues', 'Pause'],
     ['schedules', 'Run now'],
     ['tenants', 'Suspend'],
+    ['workers', 'Drain'],
     ['cluster', 'Drain'],
   ] as const) {
     await page.goto(`${cluster.url}/${address}`);
@@ -242,84 +284,52 @@ const viewer = async (page: Page) => {
   // The only tenant of a key need not be named.
   const own = [{ tenant: 'shop', role: 'ROLE_OPERATOR' }];
   const { secret: other } = await cluster.call<{ secret: string }>('KeyService/CreateKey', { name: 'night shift', grants: own });
-  await page.addInitScript((secret) => sessionStorage.setItem('muster-key', secret), other);
+  await show(other);
   await page.goto(`${cluster.url}/schedules`);
   await page.getByRole('button', { name: 'tenant shop' }).waitFor();
   await page.locator('nav').getByRole('link', { name: 'Dead jobs' }).waitFor();
 };
 
-interface Finding {
-  id: string;
-  impact?: string;
-  nodes: { html: string; failureSummary?: string }[];
-}
-
-/** What axe-core finds on each page, in light and in dark. */
-const accessible = async (page: Page) => {
-  const axe = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
-  const dead = await enqueue({ kind: 'greet', maxAttempts: 1, payload: { json: 'nobody' } });
-  const waits = await enqueue({ kind: 'unknown-kind', unique: { key: 'one' }, metadata: { tags: 'a,b' } });
-  const menu = await page.locator('nav a').evaluateAll((all) => all.map((link) => (link as HTMLAnchorElement).href));
-  const others = [`job?id=${dead}`, `job?id=${waits}`, 'schedule?name=nightly', 'limit?level=queue&name=slow'];
+/** Each page loads by its address, has no barriers, and fits on a phone. */
+const everyPage = async (page: Page) => {
+  const menu = await page.locator('nav a').evaluateAll((all) => all.map((link) => link.getAttribute('href')));
   const found: string[] = [];
-  for (const link of [...menu, ...others.map((other) => `${cluster.url}/${other}`)]) {
-    await page.goto(link);
-    await page.locator('main .card').first().waitFor();
-    await page.locator('.loading').first().waitFor({ state: 'detached' });
-    for (const colorScheme of ['light', 'dark'] as const) {
-      await page.emulateMedia({ colorScheme, reducedMotion: 'reduce' });
-      await page.evaluate(axe);
-      const findings = await page.evaluate(async () => {
-        const { axe } = window as unknown as { axe: { run: (options: object) => Promise<{ violations: Finding[] }> } };
-        return (await axe.run({ preload: false })).violations;
-      });
-      for (const { id, impact, nodes } of findings) {
-        found.push(`${link} ${colorScheme}: ${id} (${impact}) ${nodes.map((node) => `${node.html} ${node.failureSummary}`).join('\n  ')}`);
-      }
-    }
+  for (const path of [...menu, ...made]) {
+    await visit(page, `${cluster.url}/${path}`);
+    found.push(...(await page.getByRole('alert').allInnerTexts()), ...(await barriers(page)));
+    await page.setViewportSize({ width: 360, height: 720 });
+    if (await page.evaluate(() => document.documentElement.scrollWidth > innerWidth)) found.push(`${path} is wider than a phone`);
+    await page.setViewportSize({ width: 1280, height: 720 });
   }
   assert.deepEqual(found, []);
 };
 
-const everyPage = async (page: Page) => {
-  const links = await page.locator('nav a').evaluateAll((all) => all.map((link) => (link as HTMLAnchorElement).href));
-  assert.equal(links.length, 12);
-  for (const link of links) {
-    await page.goto(link);
-    await page.locator('.loading').first().waitFor({ state: 'detached' });
-    await page.locator('nav .here').waitFor();
-    assert.equal(await page.getByRole('alert').count(), 0, `${link} tells of a fault`);
-  }
-};
+const browser = await launch();
 
-/** A cluster that wants a key asks for it once, and the calls carry it. */
-const key = async (page: Page) => {
-  const grants = [{ tenant: 'default', role: 'ROLE_VIEWER' }];
-  const { secret } = await cluster.call<{ secret: string }>('KeyService/CreateKey', { name: 'ops', grants });
-  const refusal = { status: 401, json: { code: 'unauthenticated', message: 'a key is needed' } };
-  await page.route('**/muster.v1.**', (route) =>
-    route.request().headers().authorization === `Bearer ${secret}` ? route.continue() : route.fulfill(refusal),
-  );
-  await page.goto(`${cluster.url}/kinds`);
-  await page.getByLabel('This cluster wants an API key').fill(secret);
-  await page.getByRole('button', { name: 'Use it' }).click();
-  await page.locator('tbody').getByText('greet').waitFor();
-  assert.equal(await page.getByLabel('This cluster wants an API key').count(), 0);
-};
-
-const browser = await chromium.launch({ executablePath: execFileSync('which', [program]).toString().trim(), args: ['--no-sandbox'] });
-try {
+/** Takes steps in one tab. Answers what the browser complained of. */
+const take = async (...steps: ((page: Page, of: typeof cluster) => Promise<void>)[]): Promise<string[]> => {
   const page = await open(browser);
-  for (const step of [firstPage, findExplainCancel, redrive, bring, cancelSeveral, deadGroup, schedule, suspend, whyStuck, running, everyPage, accessible]) {
-    await step(page);
+  const complaints: string[] = [];
+  page.on('console', (said) => complaints.push(`${said.text()} ${said.location().url}`));
+  page.on('pageerror', (error) => complaints.push(String(error)));
+  for (const step of steps) {
+    await step(page, cluster).catch(async (error) => {
+      console.error(`${step.name} failed at ${page.url()}:\n${await page.locator('body').innerText()}`, complaints);
+      throw error;
+    });
     console.log(`ok: ${step.name}`);
   }
-  assert.deepEqual(complaints, []);
-  await viewer(await open(browser));
-  console.log('ok: viewer');
-  // Chromium itself complains of each refusal.
-  await key(await open(browser));
-  console.log('ok: key');
+  await page.context().close();
+  return complaints;
+};
+
+try {
+  const steps = [firstPage, findExplainCancel, redrive, bring, cancelSeveral, deadGroup, schedule, suspend, whyStuck, running, runNowAndDelete, defaults, workflow, drain];
+  assert.deepEqual(await take(...steps, everyPage, viewer), []);
+  // Chromium itself complains of each call that fails.
+  assert.deepEqual((await take(leaderKilled, answerLost, majorityLost)).filter((said) => !said.startsWith('Failed to load resource')), []);
+  await logins(muster, browser);
+  console.log('ok: logins');
 } finally {
   await browser.close();
   await cluster.stop();

@@ -1,12 +1,13 @@
 // Three real nodes on this machine, with handlers that an HTTP worker calls.
 
-import { type ChildProcess, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
+import { createServer, type Server, type ServerResponse } from 'node:http';
 import { type AddressInfo, createServer as listener } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
 
 /** Answers a job of a kind: as HTTP workers do. */
 export type Handler = (payload: unknown, answer: ServerResponse) => void;
@@ -16,6 +17,11 @@ export interface Cluster {
   url: string;
   /** The request may be the text of its JSON. */
   call: <T = object>(name: string, request?: object | string, tenant?: string) => Promise<T>;
+  /** Gives a node the lead, as soon as it can take it. */
+  lead: (id: number) => Promise<void>;
+  /** With SIGKILL. */
+  kill: (id: number) => Promise<void>;
+  revive: (id: number) => void;
   stop: () => Promise<void>;
 }
 
@@ -31,12 +37,6 @@ const freePorts = async (count: number): Promise<number[]> => {
   const ports = held.map((server) => (server.address() as AddressInfo).port);
   await Promise.all(held.map((server) => new Promise((closed) => server.close(closed))));
   return ports;
-};
-
-const text = async (asked: IncomingMessage): Promise<string> => {
-  const parts: Buffer[] = [];
-  for await (const part of asked) parts.push(part as Buffer);
-  return Buffer.concat(parts).toString();
 };
 
 const serve = async (handlers: Record<string, Handler>): Promise<Server> => {
@@ -61,8 +61,8 @@ const eventually = async <T>(what: string, lost: () => boolean, attempt: () => P
   }
 };
 
-/** Starts the program `muster` and waits until a leader answers. */
-export const start = async (muster: string, handlers: Record<string, Handler>, concurrency = 10): Promise<Cluster> => {
+/** Starts the program `muster` and waits until a leader answers. `config`: more of `cluster.toml`. `key`: what calls show. */
+export const start = async (muster: string, handlers: Record<string, Handler>, { config = '', key = '' } = {}): Promise<Cluster> => {
   const dir = mkdtempSync(join(tmpdir(), 'muster-dashboard-'));
   const worker = await serve(handlers);
   const ports = await freePorts(6);
@@ -74,42 +74,49 @@ export const start = async (muster: string, handlers: Record<string, Handler>, c
   writeFileSync(
     join(dir, 'cluster.toml'),
     `cluster = "dashboard"\n${nodes.join('')}[[server.http_worker]]\nname = "app"\nkinds = ${kinds}\nurl = "${url}"\nsecret = "secret"\n` +
-      `concurrency = ${concurrency}\nallow_private = true\n[backup]\nurl = "file://${dir}/backups"\nunsigned = true\n`,
+      `allow_private = true\n[backup]\nurl = "file://${dir}/backups"\nunsigned = true\n${config}`,
   );
   const log = join(dir, 'log');
   const out = openSync(log, 'a');
-  const processes: ChildProcess[] = [1, 2, 3].map((id) =>
-    spawn(muster, ['server', '--config', 'cluster.toml', '--node', String(id)], { cwd: dir, stdio: ['ignore', out, out] }),
-  );
+  const run = (id: number) => spawn(muster, ['server', '--config', 'cluster.toml', '--node', String(id)], { cwd: dir, stdio: ['ignore', out, out] });
+  const processes = [1, 2, 3].map(run);
   // Also when this program ends by a mistake of its own.
   process.once('exit', () => processes.forEach((one) => one.kill('SIGKILL')));
   const node = `http://127.0.0.1:${ports[0]}`;
   const call: Cluster['call'] = async (name, request = {}, tenant = 'default') => {
-    const headers = { 'content-type': 'application/json', 'muster-tenant': tenant };
+    const headers = { 'content-type': 'application/json', 'muster-tenant': tenant, ...(key && { authorization: `Bearer ${key}` }) };
     const body = typeof request === 'string' ? request : JSON.stringify(request);
     const answer = await fetch(`${node}/muster.v1.${name}`, { method: 'POST', headers, body });
     const said = await answer.text();
     if (!answer.ok) throw new Error(`${name}: ${said}`);
-    return JSON.parse(said);
+    // Of a stream, the last answer.
+    return JSON.parse(said.trim().split('\n').at(-1) ?? '');
   };
+  const kill = async (id: number) => {
+    const one = processes[id - 1];
+    if (one?.kill('SIGKILL')) await once(one, 'exit');
+  };
+  const revive = (id: number) => {
+    processes[id - 1] = run(id);
+  };
+  const hasEnded = () => processes.some((one) => one.exitCode !== null);
+  const lead = (nodeId: number) =>
+    eventually(`node ${nodeId} does not lead`, hasEnded, async () => {
+      const leader = await call<{ nodeId?: string }>('ClusterService/GetLeader');
+      if (Number(leader.nodeId) !== nodeId) await call('ClusterService/TransferLeader', { nodeId });
+    });
   const stop = async () => {
-    const ends = processes.filter((one) => one.exitCode === null).map((one) => once(one, 'exit'));
-    for (const one of processes) one.kill('SIGTERM');
-    await Promise.all(ends);
+    await Promise.all([1, 2, 3].map(kill));
     worker.closeAllConnections();
     worker.close();
     rmSync(dir, { recursive: true, force: true });
   };
   try {
-    await eventually(
-      'no leader',
-      () => processes.some((one) => one.exitCode !== null),
-      () => call('TenantService/ListTenants'),
-    );
+    await eventually('no leader', hasEnded, () => call('TenantService/ListTenants'));
   } catch (error) {
     console.error(readFileSync(log, 'utf8'));
     await stop();
     throw error;
   }
-  return { url: node, call, stop };
+  return { url: node, call, lead, kill, revive, stop };
 };

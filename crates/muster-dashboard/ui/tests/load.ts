@@ -24,10 +24,13 @@ export const handlers: Record<string, Handler> = {
 
 const TENANTS = { shop: 300, 'atlas-maps': 200, northwind: 200, papermill: 100 };
 
+const jobs = (count: number, job: object) => ({ jobs: Array.from({ length: count }, () => job) });
+
 /** Settings, and the jobs that wait for a person. */
 export const prepare = async ({ call }: Cluster): Promise<void> => {
   for (const [name, weight] of Object.entries(TENANTS)) await call('TenantService/CreateTenant', { tenant: { name, weight } });
-  const jobs = (count: number, job: object) => ({ jobs: Array.from({ length: count }, () => job) });
+  await call('TenantService/UpdateTenant', { name: 'papermill', guaranteedSlots: 2 });
+  await call('TenantService/UpdateTenant', { name: 'northwind', jobsMax: 50_000 });
   await call('QueueService/PauseQueue', { queue: 'reports', note: 'until the ledger is closed' }, 'shop');
   await call('JobService/EnqueueMany', jobs(120, { kind: 'render-invoice', queue: 'reports' }), 'shop');
   await call('JobService/EnqueueMany', jobs(38, { kind: 'resize-video', queue: 'media', requiredLabels: { gpu: 'a100' } }), 'shop');
@@ -40,9 +43,55 @@ export const prepare = async ({ call }: Cluster): Promise<void> => {
     { name: 'dunning', cron: '0 9 * * MON-FRI', zone: 'Europe/Berlin', job: { kind: 'send-receipt', queue: 'mail' } },
   ];
   for (const schedule of schedules) await call('ScheduleService/CreateSchedule', { schedule }, 'shop');
-  await call('ScheduleService/PauseSchedule', { name: 'dunning', note: 'the text is being rewritten' }, 'shop');
+  await call('QueueService/SetQueueDefaults', { queue: 'billing', set: { maxAttempts: 5, attemptTimeout: '30s', priority: 'PRIORITY_HIGH' } }, 'shop');
+  await call('KindService/SetKindDefaults', { kind: 'send-receipt', set: { maxAttempts: 8, expiresIn: '86400s' } }, 'shop');
+  await call('LimitService/SetLimit', { limit: { level: 'LIMIT_LEVEL_QUEUE', names: 'mail', rate: { count: 50 }, note: 'what the relay takes' } }, 'shop');
+};
+
+/** A job in its second attempt at a worker that fetches its jobs, with progress, a step and logs. Answers its id. */
+export const halfDone = async ({ call }: Cluster, tenant: string, message: string): Promise<string> => {
+  const kind = 'import-catalogue';
+  await call('JobService/Enqueue', { job: { kind, queue: 'stock', tags: ['supplier-12'], payload: { json: { file: 'spring.csv' } } } }, tenant);
+  const attempt = async (name: string, lines: string[], progress?: object) => {
+    const { jobs: [{ id, fence }] } = await call<{ jobs: [{ id: string; fence: string }] }>('WorkerService/FetchJobs', { name, kinds: [{ kind }] }, tenant);
+    await call('WorkerService/Heartbeat', { note: { jobId: id, fence, progress, log: { lines: lines.map((text) => ({ text })) } } }, tenant);
+    return { jobId: id, fence };
+  };
+  const first = await attempt('importer-1', ['fetching spring.csv']);
+  await call('WorkerService/KeepStep', { ...first, step: { name: 'download', result: btoa('17 files') } }, tenant);
+  await call('WorkerService/ReportAttempt', { report: { ...first, failed: { error: { class: 'Database', message: 'deadlock detected' }, retryAfter: '0.1s' } } }, tenant);
+  await attempt('importer-2', ['the download is there already', 'row 212 has no price: skipped', message], { done: 4000, total: 10_000, unit: 'rows', message });
+  return first.jobId;
+};
+
+/** What is under way for a few minutes only. Answers the pages that show it. */
+export const stage = async (cluster: Cluster): Promise<Record<string, string>> => {
+  const { call } = cluster;
   const charge = { kind: 'charge-card', queue: 'billing', limitKeys: [{ key: 'stripe:acct_7' }] };
   await call('JobService/EnqueueMany', jobs(400, { ...charge, payload: { json: { order: 88121, amount: 12.1, currency: 'EUR' } } }), 'shop');
+  const member = (name: string, kind: string, after: (string | object)[], json = {}) => ({
+    name,
+    job: { kind, queue: 'orders', payload: { json } },
+    after: after.map((name) => (typeof name === 'string' ? { name } : name)),
+  });
+  const picks = Array.from({ length: 12 }, (_, at) => `pick-${at + 1}`);
+  const order = (number: number, invoice: object) => {
+    const jobs = [
+      member('reserve', 'sync-stock', []),
+      member('charge', 'charge-card', ['reserve']),
+      member('invoice', 'render-invoice', ['charge'], invoice),
+      member('receipt', 'send-receipt', ['invoice']),
+      member('tell-accounting', 'send-receipt', [{ name: 'invoice', need: 'PARENT_NEED_FAILED' }]),
+      ...picks.map((name) => member(name, 'sync-stock', ['reserve'])),
+      member('pack', 'sync-stock', picks),
+      member('ship', 'sync-stock', ['pack', 'charge']),
+    ];
+    return call<{ id: string }>('WorkflowService/RunWorkflow', { name: `order ${number}`, jobs }, 'shop');
+  };
+  for (const number of [88_118, 88_119, 88_120]) await order(number, {});
+  const workflow = await order(88_121, { template: 'invoice-de' });
+  await call('BackupService/CreateBackup');
+  return { running: `job?id=${await halfDone(cluster, 'shop', 'garden tools')}`, workflow: `workflow?id=${workflow.id}` };
 };
 
 /** Jobs of all tenants, a second's worth at a time, until it is told to end. */
@@ -54,12 +103,13 @@ export const produce = ({ call }: Cluster, perSecond: number): (() => Promise<vo
       const began = Date.now();
       for (const [tenant, weight] of Object.entries(TENANTS)) {
         const gone = tenant === 'shop' || tenant === 'papermill';
-        const count = Math.ceil((perSecond * weight) / 800);
+        // It comes in waves, and at their tops there is more than the workers can do.
+        const count = Math.ceil((perSecond * (1.2 + 0.5 * Math.sin(began / 50_000)) * weight) / 800);
         const jobs = Array.from({ length: count }, (_, at) => {
           order += 1;
           const kind = ['send-receipt', 'sync-stock', 'render-invoice'][at % 3];
           const queue = { 'send-receipt': 'mail', 'sync-stock': 'stock' }[kind as string] ?? 'invoices';
-          return { kind, queue, payload: { json: { order, to: `customer-${order % 900}@example.com`, mailbox: gone && order % 9 === 0 ? 'gone' : undefined } } };
+          return { kind, queue, payload: { json: { order, to: `customer-${order % 900}@example.com`, mailbox: gone && order % 29 === 0 ? 'gone' : undefined } } };
         });
         // Whoever stops nodes to see what the pages say wants the others to go on.
         await call('JobService/EnqueueMany', { jobs }, tenant).catch((error: Error) => console.error(error.message));

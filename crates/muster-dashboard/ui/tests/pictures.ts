@@ -1,46 +1,59 @@
-// Makes the pictures of docs/dashboard.md from a cluster under load.
+// Makes the pictures of the manual from a cluster that has been under load for MINUTES.
 
-import { execFileSync } from 'node:child_process';
-import { writeFileSync } from 'node:fs';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { chromium } from 'playwright-core';
+import { setTimeout as after } from 'node:timers/promises';
+import type { JobPage } from '../src/types';
+import { launch, open, visit } from './chromium';
 import { start } from './cluster';
-import { handlers, prepare, produce } from './load';
-
-/** So long the figures grow before they are drawn. */
-const GROW = 40_000;
+import { handlers, prepare, produce, stage } from './load';
 
 const [, , muster = 'muster', root = '.'] = process.argv;
+const folder = join(root, 'docs/images/dashboard');
+mkdirSync(folder, { recursive: true });
 const cluster = await start(muster, handlers);
+// The leader knows most of the nodes.
+await cluster.lead(1);
 await prepare(cluster);
 const end = produce(cluster, 40);
-const browser = await chromium.launch({ executablePath: execFileSync('which', ['chromium']).toString().trim(), args: ['--no-sandbox'] });
+// Charts have a point for each minute.
+await after(Number(process.env.MINUTES ?? 12) * 60_000);
+const browser = await launch();
+const page = await open(browser);
+const camera = await page.context().newCDPSession(page);
 
-const draw = async (name: string, path: string, colorScheme: 'light' | 'dark', width: number, height: number, wait: number) => {
-  const page = await browser.newPage({ viewport: { width, height }, colorScheme });
-  await page.goto(`${cluster.url}/${path}`);
-  await page.locator('.loading').first().waitFor({ state: 'detached' });
-  await page.waitForTimeout(wait);
-  const drawn = await page.context().newCDPSession(page);
-  const { data } = await drawn.send('Page.captureScreenshot', { format: 'webp', quality: 82 });
-  writeFileSync(join(root, 'docs/images', `${name}.webp`), data, 'base64');
-  await page.close();
+/** As high as its content, between the height of the menu and `most`. */
+const draw = async (name: string, path: string, most = 680, width = 1200) => {
+  await page.setViewportSize({ width, height: most });
+  await visit(page, `${cluster.url}/${path}${path.includes('?') ? '&' : '?'}tenant=shop`);
+  // Rates and shares are made of several answers.
+  await after(['', 'tenants'].includes(path) ? 15_000 : 500);
+  const bottom = await page.locator('main > *, nav a').evaluateAll((all) => Math.max(...all.map((one) => one.getBoundingClientRect().bottom)));
+  await page.setViewportSize({ width, height: Math.min(most, Math.ceil(bottom) + 16) });
+  for (const colorScheme of ['light', 'dark'] as const) {
+    await page.emulateMedia({ colorScheme });
+    const { data } = await camera.send('Page.captureScreenshot', { format: 'webp', quality: 55 });
+    writeFileSync(join(folder, `${name}-${colorScheme}.webp`), data, 'base64');
+  }
 };
 
 try {
-  const { jobs } = await cluster.call<{ jobs: { id: string }[] }>(
-    'JobService/ListJobs',
-    { kind: 'charge-card', states: ['JOB_STATE_AVAILABLE'], pageSize: 1 },
-    'shop',
-  );
-  await Promise.all([
-    draw('dashboard-light', '?tenant=shop', 'light', 1280, 940, GROW),
-    draw('dashboard-dark', '?tenant=shop', 'dark', 1280, 940, GROW),
-    draw('dashboard-job', `job?tenant=shop&id=${jobs[0]?.id}`, 'light', 1280, 560, 2000),
-    draw('dashboard-schedule', 'schedule?tenant=shop&name=stock-check', 'light', 1280, 620, GROW),
-    draw('dashboard-dead', 'dead?tenant=shop', 'light', 1280, 330, GROW),
-    draw('dashboard-phone', '?tenant=shop', 'dark', 400, 800, GROW),
-  ]);
+  const staged = await stage(cluster);
+  await draw('overview', '', 1240);
+  await draw('phone', '', 800, 400);
+  const { jobs } = await cluster.call<JobPage>('JobService/ListJobs', { kind: 'charge-card', states: ['JOB_STATE_AVAILABLE'], pageSize: 1 }, 'shop');
+  const single = {
+    ...staged,
+    job: `job?id=${jobs?.[0]?.id}`,
+    find: 'find?text=mail',
+    queue: 'queue?name=billing',
+    kind: 'kind?name=send-receipt',
+    schedule: 'schedule?name=stock-check',
+    limit: 'limit?level=key&name=stripe:acct_7',
+  };
+  for (const [name, path] of Object.entries(single)) await draw(name, path, 760);
+  const menu = await page.locator('nav a').evaluateAll((all) => all.map((link) => (link as HTMLAnchorElement).pathname.slice(1)));
+  for (const name of menu.filter(Boolean)) await draw(name, name);
 } finally {
   await browser.close();
   await end();
