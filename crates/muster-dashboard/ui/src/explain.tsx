@@ -4,9 +4,10 @@ import type { ComponentChildren, VNode } from 'preact';
 import { Pause } from './actions';
 import { read } from './api';
 import { ago, capital, count, counted, millis, number, pairs, perTime, plain, span } from './format';
+import { gather } from './gather';
 import { useLive } from './live';
 import { JobLink, To } from './parts';
-import type { Explanation, Job, JobPage, LimitWait, Unroutable, WaitReason, WorkerMatch } from './types';
+import type { Explanation, Job, LimitWait, Unroutable, WaitReason, WorkerMatch } from './types';
 
 export interface Sentence {
   title: ComponentChildren;
@@ -180,7 +181,7 @@ export const Why = (jobsOf: { queue?: string; kind?: string }) => {
   const live = useLive(
     `why ${jobsOf.queue} ${jobsOf.kind}`,
     async () => {
-      const { jobs = [] } = await read<JobPage>('JobService/ListJobs', { ...jobsOf, states: ['JOB_STATE_AVAILABLE'], pageSize: 1 });
+      const { jobs } = await gather({ ...jobsOf, states: ['JOB_STATE_AVAILABLE'] }, 1);
       return jobs[0] && read<Explanation>('JobService/ExplainJob', { id: jobs[0].id });
     },
     { pause: 10_000 },

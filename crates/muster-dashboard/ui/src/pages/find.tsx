@@ -5,13 +5,14 @@ import { useEffect } from 'preact/hooks';
 import { read, readFresh } from '../api';
 import { findDead } from '../dead';
 import { counted, failure, isId } from '../format';
+import { gather } from '../gather';
 import { useLive } from '../live';
 import { Card, Empty, Shown, Table, Title } from '../parts';
 import { findQueues } from '../queues';
 import type { CallError } from '../refusal';
 import { address, param, replace, tenant } from '../route';
 import { findTenants } from '../shares';
-import type { JobPage, Kind, Schedule } from '../types';
+import type { Kind, Schedule } from '../types';
 
 interface Hit {
   sort: string;
@@ -47,9 +48,9 @@ const byText = async (text: string): Promise<Hit[]> => {
   const has = (name: string) => name.toLowerCase().includes(text.toLowerCase());
   const named = (sort: string, all: { name: string }[] = []): Hit[] => all.filter(({ name }) => has(name)).map(({ name }) => ({ sort, name, to: address(sort, { name }) }));
   const marked = async (sort: string, field: string, filter: string): Promise<Hit[]> => {
-    const { jobs, nextPageToken } = await read<JobPage>('JobService/ListJobs', { [field]: text, pageSize: MOST });
-    const more = jobs ? `${counted(jobs.length, 'job')}${nextPageToken ? ' or more' : ''}` : 'none among the newest jobs; older ones may have it';
-    return jobs || nextPageToken ? [{ sort, name: text, to: address('jobs', { [filter]: text }), more }] : [];
+    const { jobs, next } = await gather({ [field]: text }, MOST);
+    const more = jobs.length ? `${counted(jobs.length, 'job')}${next ? ' or more' : ''}` : 'none among the newest jobs; older ones may have it';
+    return jobs.length || next ? [{ sort, name: text, to: address('jobs', { [filter]: text }), more }] : [];
   };
   const sorts = await Promise.all([
     read<{ kinds?: Kind[] }>('KindService/ListKinds', { pageSize: 1000 }).then(({ kinds }) => named('kind', kinds)),

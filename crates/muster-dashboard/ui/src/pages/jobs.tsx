@@ -3,19 +3,20 @@
 import type { ComponentChildren } from 'preact';
 import { useEffect, useMemo, useState } from 'preact/hooks';
 import { cancelJobs, complain, deleteJobs, enqueue, prioritise, redriveJobs, runJobsNow } from '../actions';
-import { may, read } from '../api';
+import { may } from '../api';
 import { Facets, FILTERS, request } from '../facets';
 import { ago, count, counted, early, ended, failure, far, priority, revivable } from '../format';
+import { type Found, gather } from '../gather';
 import { changes, useLive } from '../live';
 import { Act, Card, type Column, Empty, Filter, May, Pill, Shown, State, Table, Title, To } from '../parts';
 import { param, refine, route } from '../route';
-import type { Job, JobPage } from '../types';
+import type { Job } from '../types';
 
 const PAGE = 50;
 /** Most jobs that are chosen at once. */
 const MOST = 10_000;
-/** A node looks at only so many jobs for one call. Calls that are made until a page is full, and until all are chosen. */
-const [CALLS, CALLS_FOR_ALL] = [12, 200];
+/** Calls that are made to find them. */
+const CALLS = 200;
 
 /** When it came to where it is. */
 const since = (job: Job): string => {
@@ -53,22 +54,6 @@ const ACTIONS: [string, string, (job: Job) => boolean, (jobs: Job[]) => unknown]
   ['Delete', 'OPERATE', (job) => !isLive(job), deleteJobs],
 ];
 
-interface Found {
-  jobs: Job[];
-  /** Where more may be. */
-  next?: string;
-}
-
-const gather = async (request: object, wanted: number, calls: number, next?: string): Promise<Found> => {
-  const jobs: Job[] = [];
-  for (let made = 0; made < calls && jobs.length < wanted && (next || !made); made += 1) {
-    const page = await read<JobPage>('JobService/ListJobs', { ...request, pageSize: Math.min(1000, wanted - jobs.length), pageToken: next });
-    jobs.push(...(page.jobs ?? []));
-    next = page.nextPageToken;
-  }
-  return { jobs, next };
-};
-
 interface Listed {
   request: object;
   /** What is shown if there are none. */
@@ -82,7 +67,7 @@ const List = ({ request, none }: Listed) => {
   const [walked, setWalked] = useState(false);
   // Rows must not move away under a hand.
   const held = pointed || walked || chosen.jobs.length > 0 || longer !== undefined;
-  const live = useLive('jobs', () => gather(request, PAGE, CALLS), { held });
+  const live = useLive('jobs', () => gather(request, PAGE), { held });
   const release = () => {
     setChosen({ jobs: [] });
     setLonger(undefined);
@@ -98,7 +83,7 @@ const List = ({ request, none }: Listed) => {
     <Shown live={live}>
       {(first) => {
         const { jobs, next } = longer ?? first;
-        const more = () => gather(request, PAGE, CALLS, next).then((found) => setLonger({ ...found, jobs: [...jobs, ...found.jobs] }), complain);
+        const more = () => gather(request, PAGE, next).then((found) => setLonger({ ...found, jobs: [...jobs, ...found.jobs] }), complain);
         return (
           <>
             {ids.size > 0 ? (
@@ -114,7 +99,7 @@ const List = ({ request, none }: Listed) => {
               jobs.length > 0 && (
                 <div class="chosen none">
                   {actions.length > 0 && <button type="button" onClick={() => setChosen({ jobs })}>Choose these {count(jobs.length)}</button>}
-                  {actions.length > 0 && next && <Act run={() => gather(request, MOST, CALLS_FOR_ALL).then(setChosen, complain)}>Choose all that match</Act>}
+                  {actions.length > 0 && next && <Act run={() => gather(request, MOST, undefined, CALLS).then(setChosen, complain)}>Choose all that match</Act>}
                   {longer && <button type="button" onClick={release}>Back to the newest</button>}
                   <small>{held ? 'stands still while you work in it' : 'live'}</small>
                 </div>

@@ -9,13 +9,14 @@ import { findDead } from '../dead';
 import { elsewhere } from '../elsewhere';
 import { lack, Why } from '../explain';
 import { ago, count, counted, failure, millis, number, percent, span } from '../format';
+import { gather } from '../gather';
 import { faults } from '../health';
 import { useLive } from '../live';
 import { Act, Bar, Card, Choice, Empty, Pill, Problem, Shown, Table, Title, To } from '../parts';
 import { findQueues } from '../queues';
 import { param, tenant } from '../route';
 import { findShares, type Share } from '../shares';
-import type { JobPage, Kind, Queue, Schedule, Tenant, Unroutable } from '../types';
+import type { Kind, Queue, Schedule, Tenant, Unroutable } from '../types';
 
 /** Lines of one sort; the others are behind a button. */
 const LINES = 3;
@@ -39,7 +40,7 @@ const Line = ({ bad, label, title, more, children }: { bad?: boolean; label: str
 
 const Attention = ({ queues, kinds, own }: { queues?: Queue[]; kinds?: Kind[]; own?: Tenant }) => {
   const [most, setMost] = useState(LINES);
-  const slow = useLive('slow', () => read<JobPage>('JobService/ListJobs', { suspectedStuck: true, pageSize: SLOW }), { pause: 15_000 }).value?.jobs ?? [];
+  const slow = useLive('slow', () => gather({ suspectedStuck: true }, SLOW), { pause: 30_000 }).value?.jobs ?? [];
   const dead = useLive('dead', findDead, { pause: 4000 });
   const stuck = useLive('unroutable', () => read<{ groups?: Unroutable[] }>('JobService/ListUnroutable'), { pause: 4000 });
   const others = useLive('elsewhere', elsewhere, { pause: 15_000 });
