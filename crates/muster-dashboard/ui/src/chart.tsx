@@ -46,7 +46,7 @@ export const Chart = ({ times, series, show }: { times: Time[]; series: Series[]
       <div role="img" aria-label={series.map((one) => `${one.name}: ${one.whole}`).join(', ')} tabIndex={0} onPointerMove={point} onPointerLeave={leave} onKeyDown={press} onBlur={leave}>
         <svg class="trend" viewBox={`0 0 ${last} 100`} preserveAspectRatio="none">
           <path class="rule" d={`M0,0H${last}M0,50H${last}M0,100H${last}${chosen === undefined ? '' : `M${chosen},0V100`}`} />
-          {series.map(({ name, tone, values }, at) => (
+          {series.map(({ name, tone, values }, at) => values.some(Boolean) && (
             <g key={name} class={tone}>
               {at === 0 && <path class="area" d={`M0,100L${line(values, 0, last)}V100Z`} />}
               <path class="line" d={`M${line(values, 0, last)}`} />

@@ -214,7 +214,7 @@ export const Trend = ({ values, tone }: { values: number[]; tone: string }) => {
   const step = 120 / Math.max(values.length - 1, 1);
   const line = values.map((value, at) => `${(at * step).toFixed(1)},${(24 - (22 * value) / top).toFixed(1)}`).join(' L');
   return (
-    <svg class={`trend ${tone}`} viewBox="0 0 120 26" preserveAspectRatio="none" aria-hidden="true">
+    <svg class={`trend ${values.some(Boolean) ? tone : 'calm'}`} viewBox="0 0 120 26" preserveAspectRatio="none" aria-hidden="true">
       {values.length > 1 && <path class="area" d={`M0,26 L${line} L120,26 Z`} />}
       {values.length > 1 && <path class="line" d={`M${line}`} />}
     </svg>
