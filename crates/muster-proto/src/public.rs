@@ -3308,10 +3308,27 @@ pub struct UpdateTenantResponse {
     #[prost(message, optional, tag = "1")]
     pub tenant: ::core::option::Option<Tenant>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListTenantsRequest {
     #[prost(enumeration = "Consistency", tag = "1")]
     pub consistency: i32,
+    #[prost(uint32, tag = "2")]
+    pub page_size: u32,
+    #[prost(string, tag = "3")]
+    pub after: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub name_contains: ::prost::alloc::string::String,
+    #[prost(enumeration = "TenantOrder", tag = "5")]
+    pub order: i32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TenantSums {
+    #[prost(uint64, tag = "1")]
+    pub tenants: u64,
+    #[prost(uint64, tag = "2")]
+    pub available: u64,
+    #[prost(uint64, tag = "3")]
+    pub running_slots: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListTenantsResponse {
@@ -3319,6 +3336,10 @@ pub struct ListTenantsResponse {
     pub tenants: ::prost::alloc::vec::Vec<Tenant>,
     #[prost(message, optional, tag = "2")]
     pub freshness: ::core::option::Option<Freshness>,
+    #[prost(bool, tag = "3")]
+    pub more: bool,
+    #[prost(message, optional, tag = "4")]
+    pub sums: ::core::option::Option<TenantSums>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetTenantRequest {
@@ -3790,6 +3811,35 @@ impl PriorityOrder {
             "PRIORITY_ORDER_AGING" => Some(Self::Aging),
             "PRIORITY_ORDER_STRICT" => Some(Self::Strict),
             "PRIORITY_ORDER_FIFO" => Some(Self::Fifo),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum TenantOrder {
+    Unspecified = 0,
+    Busiest = 1,
+    Troubled = 2,
+}
+impl TenantOrder {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "TENANT_ORDER_UNSPECIFIED",
+            Self::Busiest => "TENANT_ORDER_BUSIEST",
+            Self::Troubled => "TENANT_ORDER_TROUBLED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "TENANT_ORDER_UNSPECIFIED" => Some(Self::Unspecified),
+            "TENANT_ORDER_BUSIEST" => Some(Self::Busiest),
+            "TENANT_ORDER_TROUBLED" => Some(Self::Troubled),
             _ => None,
         }
     }
@@ -6242,6 +6292,8 @@ pub struct GetCallerResponse {
     pub tenant: ::prost::alloc::string::String,
     #[prost(enumeration = "Right", repeated, tag = "3")]
     pub rights: ::prost::alloc::vec::Vec<i32>,
+    #[prost(bool, tag = "4")]
+    pub dashboard_read_only: bool,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
