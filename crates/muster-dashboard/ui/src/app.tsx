@@ -11,8 +11,10 @@ import { useLive } from './live';
 import { Pill, Problem, To } from './parts';
 import { AuditPage } from './pages/audit';
 import { BackupsPage } from './pages/backups';
+import { BatchesPage, BatchPage } from './pages/batches';
 import { ClusterPage } from './pages/cluster';
 import { DeadPage } from './pages/dead';
+import { EventsPage } from './pages/events';
 import { FindPage } from './pages/find';
 import { JobPage } from './pages/job';
 import { JobsPage } from './pages/jobs';
@@ -58,12 +60,15 @@ const PAGES: Record<string, Page> = {
   schedule: { title: 'Schedule', show: SchedulePage, within: 'schedules' },
   workflows: { title: 'Workflows', show: WorkflowsPage, right: 'READ' },
   workflow: { title: 'Workflow', show: WorkflowPage, within: 'workflows' },
+  batches: { title: 'Batches', show: BatchesPage, right: 'READ' },
+  batch: { title: 'Batch', show: BatchPage, within: 'batches' },
+  events: { title: 'Event rules', show: EventsPage, right: 'READ' },
   audit: { title: 'Audit log', show: AuditPage, right: 'AUDIT' },
 };
 
 const MENU: [string, string[]][] = [
   ['', ['', 'jobs', 'dead', 'queues', 'kinds']],
-  ['Make work', ['schedules', 'workflows']],
+  ['Make work', ['schedules', 'workflows', 'batches', 'events']],
   ['Share', ['tenants', 'limits']],
   ['Run', ['workers', 'cluster', 'backups', 'audit']],
 ];

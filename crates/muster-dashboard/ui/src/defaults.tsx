@@ -2,20 +2,11 @@
 
 import { act, ask, PRIORITIES } from './actions';
 import { write } from './api';
-import { backoff, capital, millis, pairs, plain, span } from './format';
+import { backoff, capital, millis, pairs, plain, readPairs, span } from './format';
 import { Card, Empty, Facts, May } from './parts';
 import type { Duration, JobDefaults } from './types';
 
 const seconds = (time: Duration | undefined): string => (time ? String(millis(time) / 1000) : '');
-
-const labels = (text: string): Record<string, string> =>
-  Object.fromEntries(
-    text.split(',').map((pair) => {
-      const [, name, value] = pair.trim().match(/^([^=]+)=(.*)$/) ?? [];
-      if (!name) throw new Error(`the label “${pair.trim()}” is not of the form name=value`);
-      return [name.trim(), value?.trim() ?? ''];
-    }),
-  );
 
 /** By the names that `clear` takes. */
 const fields = (now: JobDefaults) => [
@@ -25,7 +16,7 @@ const fields = (now: JobDefaults) => [
   { name: 'expires_in', label: 'Expires unless begun in, seconds', least: 0.001, value: seconds(now.expiresIn), read: (text: string) => `${text}s` },
   { name: 'priority', label: 'Priority', options: ['', ...PRIORITIES], value: plain(now.priority), read: (text: string) => `PRIORITY_${text.toUpperCase()}` },
   { name: 'slots', label: 'Slots', least: 1, value: String(now.slots ?? ''), read: Number },
-  { name: 'required_labels', label: 'Needs labels', hint: 'Such as gpu=a100, zone=eu', value: pairs(now.requiredLabels), read: labels },
+  { name: 'required_labels', label: 'Needs labels', hint: 'Such as gpu=a100, zone=eu', value: pairs(now.requiredLabels), read: readPairs },
 ];
 
 const edit = (what: string, name: string, now: JobDefaults) =>

@@ -137,6 +137,13 @@ const sentence = (reason: WaitReason, told: Explanation): Sentence => {
       more: reason.parents.first?.slice(0, 5).map(({ id, state }) => <span key={id} class="line"><JobLink id={id} /> is {plain(state)}</span>),
     };
   }
+  if (reason.event) {
+    const { wait, until } = reason.event;
+    return {
+      title: `It waits for the event ${wait.name}${wait.key ? ` of ${wait.key}` : ''}`,
+      more: until && `If none comes, it ${wait.runOnTimeout ? 'runs' : 'expires'} ${ago(until)}.`,
+    };
+  }
   if (reason.limit) return limit(reason.limit);
   if (!reason.noSlot) return { title: 'It waits for something that this page does not know', more: <code>muster job explain {job.id}</code> };
   return {

@@ -11,7 +11,7 @@ import { param, type Query, refine } from './route';
 import type { Kind, Queue } from './types';
 
 /** Filters as the address has them, and what people call them. */
-export const FILTERS = { state: 'state', queue: 'queue', kind: 'kind', group: 'error group', tag: 'tag', correlation: 'correlation id', ended: 'ended within', stuck: 'far slower than usual' };
+export const FILTERS = { state: 'state', queue: 'queue', kind: 'kind', group: 'error group', origin: 'made by', parent: 'made by the job', tag: 'tag', correlation: 'correlation id', ended: 'ended within', stuck: 'far slower than usual' };
 
 const MINUTES: Record<string, number> = { '15 min': 15, '1 h': 60, '24 h': 1440, '7 d': 10_080 };
 
@@ -26,6 +26,8 @@ export const request = () => {
     tag: param('tag'),
     correlationId: param('correlation'),
     group: param('group'),
+    parent: param('parent'),
+    origin: `JOB_ORIGIN_${param('origin').toUpperCase() || 'UNSPECIFIED'}`,
     states: states().map((state) => `JOB_STATE_${state.toUpperCase()}`),
     suspectedStuck: Boolean(param('stuck')),
     endedFrom: minutes && new Date(Date.now() - minutes * 60_000).toISOString(),
@@ -101,6 +103,7 @@ export const Facets = () => {
         choose={() => ({ state: '', stuck: '' })}
       />
       <Facet title="Ended within" name="ended" options={Object.keys(MINUTES).map((value) => ({ value }))} choose={() => ({ state: states().filter(isEnd).join(','), stuck: '' })} />
+      <Facet title="Made by" name="origin" options={['api', 'schedule', 'event', 'parent', 'callback', 'redrive', 'cancel'].map((value) => ({ value }))} />
       <Facet title="Running" name="stuck" options={[{ value: 'yes', label: FILTERS.stuck }]} choose={() => ({ state: '', group: '', ended: '' })} />
     </aside>
   );

@@ -100,6 +100,15 @@ export const pairs = (labels: Record<string, string> | undefined): string =>
     .map(([name, value]) => `${name}=${value}`)
     .join(', ');
 
+export const readPairs = (text: string): Record<string, string> =>
+  Object.fromEntries(
+    text.split(',').filter((pair) => pair.trim()).map((pair) => {
+      const [, name, value] = pair.trim().match(/^([^=]+)=(.*)$/) ?? [];
+      if (!name) throw new Error(`“${pair.trim()}” is not of the form name=value`);
+      return [name.trim(), value?.trim() ?? ''];
+    }),
+  );
+
 export const LIVE = ['available', 'running', 'retrying', 'scheduled', 'blocked'] as const;
 export const ENDED = ['succeeded', 'dead', 'cancelled', 'expired'];
 

@@ -268,8 +268,8 @@ export const Filter = ({ name, label }: { name: string; label: string }) => {
 export const Pages = ({ next }: { next?: string | false }) =>
   next || param('after') ? (
     <div class="foot">
-      {param('after') && <To page={route.value.page} class="button">First page</To>}{' '}
-      {next && <To page={route.value.page} query={{ after: next }} class="button">Next page</To>}
+      {param('after') && <To page={route.value.page} query={{ id: param('id') }} class="button">First page</To>}{' '}
+      {next && <To page={route.value.page} query={{ id: param('id'), after: next }} class="button">Next page</To>}
     </div>
   ) : null;
 

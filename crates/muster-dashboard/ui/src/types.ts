@@ -97,6 +97,11 @@ export interface Job {
   suspectedStuck?: boolean;
   workflow?: string;
   workflowJob?: string;
+  batch?: string;
+  parent?: string;
+  origin?: string;
+  waitFor?: EventWait;
+  event?: { name: string; payload?: Payload };
 }
 
 export interface Backoff {
@@ -177,6 +182,7 @@ export interface WaitReason {
   paused?: { level: string; name?: string; note?: string };
   limit?: LimitWait;
   noSlot?: object;
+  event?: { wait: EventWait; until?: Time };
   parents?: { count?: number; first?: { id: string; state?: JobState }[] };
   uniqueKey?: { key?: string; holder?: string; holderState?: JobState; until?: Time };
 }
@@ -494,4 +500,38 @@ export interface WorkflowMember {
   error?: JobError;
   startedAt?: Time;
   endedAt?: Time;
+}
+
+export interface Callback {
+  kind: string;
+  jobId?: string;
+}
+
+export interface Batch extends Partial<Record<'jobs' | 'pending' | 'succeeded' | 'dead' | 'cancelled' | 'expired' | 'retried', Count>> {
+  id: string;
+  name?: string;
+  state: string;
+  parent?: string;
+  createdAt?: Time;
+  endedAt?: Time;
+  expectedEnd?: Time;
+  pendingBatches?: number;
+  onSuccess?: Callback;
+  onComplete?: Callback;
+  onFailure?: Callback;
+}
+
+export interface EventWait {
+  name: string;
+  key?: string;
+  runOnTimeout?: boolean;
+}
+
+export interface EventRule {
+  name: string;
+  event: string;
+  filter?: Record<string, string>;
+  job: { kind: string; queue?: string };
+  matched?: Count;
+  matchedAt?: Time;
 }

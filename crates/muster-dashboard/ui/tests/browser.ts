@@ -253,6 +253,44 @@ const workflow = async (page: Page) => {
   keep(page);
 };
 
+/** A batch is sealed, fails, is retried, and leads to the job that follows it. */
+const batch = async (page: Page) => {
+  broken = true;
+  const { id } = await cluster.call<{ id: string }>('BatchService/OpenBatch', { name: 'fleet', onSuccess: { kind: 'greet' } });
+  for (const kind of ['greet', 'ship', 'ship']) await enqueue({ kind, batch: id });
+  await page.locator('nav').getByRole('link', { name: 'Batches' }).click();
+  await page.getByRole('link', { name: 'fleet' }).click();
+  await press(page, 'Seal');
+  await press(page, 'Seal it');
+  await page.getByText('1 succeeded, 2 dead').waitFor();
+  broken = false;
+  await press(page, 'Retry what failed');
+  await press(page, 'Retry 2 jobs');
+  await page.locator('dd').getByRole('link', { name: 'greet' }).click();
+  await page.getByRole('link', { name: 'a batch' }).click();
+  await page.getByText('3 succeeded').waitFor();
+  keep(page);
+};
+
+/** An event makes a job by a rule, and wakes one that says that it waits for it. */
+const events = async (page: Page) => {
+  await search(page, await enqueue({ kind: 'greet', waitFor: { name: 'paid', key: 'order-7' } }));
+  await page.getByText('It waits for the event paid of order-7').waitFor();
+  await page.locator('nav').getByRole('link', { name: 'Event rules' }).click();
+  const fill = async (opens: string, values: Record<string, string>, closes: string) => {
+    await press(page, opens);
+    for (const [label, value] of Object.entries(values)) await page.getByLabel(label).fill(value);
+    await press(page, closes);
+  };
+  await fill('Set a rule', { 'Name of the rule': 'thank', 'On the event': 'paid', 'If its metadata': 'country=DE', 'Kind of the job': 'ship' }, 'Set the rule');
+  await fill('Change', { 'Kind of the job': 'greet' }, 'Set the rule');
+  await fill('Publish an event', { 'Name of the event': 'paid', 'To what': 'order-7', Metadata: 'country=DE' }, 'Publish');
+  await page.getByText('The event made 1 job and woke 1.').waitFor();
+  await page.getByRole('link', { name: 'greet' }).click();
+  await page.locator('.faceted tbody').getByRole('link').click();
+  await page.getByText('by the rule thank, for the event paid').waitFor();
+};
+
 const drain = async (page: Page) => {
   await visit(page, `${cluster.url}/workers`);
   await page.getByRole('button', { name: 'Drain' }).first().click();
@@ -324,7 +362,7 @@ const take = async (...steps: ((page: Page, of: typeof cluster) => Promise<void>
 };
 
 try {
-  const steps = [firstPage, findExplainCancel, redrive, bring, cancelSeveral, deadGroup, schedule, suspend, whyStuck, running, runNowAndDelete, defaults, workflow, drain];
+  const steps = [firstPage, findExplainCancel, redrive, bring, cancelSeveral, deadGroup, schedule, suspend, whyStuck, running, runNowAndDelete, defaults, workflow, batch, events, drain];
   assert.deepEqual(await take(...steps, everyPage, viewer), []);
   // Chromium itself complains of each call that fails.
   assert.deepEqual((await take(leaderKilled, answerLost, majorityLost)).filter((said) => !said.startsWith('Failed to load resource')), []);

@@ -90,8 +90,26 @@ export const stage = async (cluster: Cluster): Promise<Record<string, string>> =
   };
   for (const number of [88_118, 88_119, 88_120]) await order(number, {});
   const workflow = await order(88_121, { template: 'invoice-de' });
+  const batch = async (name: string, good: number, bad: number) => {
+    const mail = { kind: 'send-receipt', queue: 'mail', payload: { json: {} } };
+    const { id } = await call<{ id: string }>('BatchService/OpenBatch', { name, onSuccess: mail, onFailure: mail }, 'shop');
+    const job = { kind: 'render-invoice', queue: 'invoices', batch: id };
+    if (bad) await call('JobService/EnqueueMany', jobs(bad, { ...job, payload: { json: { template: 'invoice-de' } } }), 'shop');
+    await call('JobService/EnqueueMany', jobs(good, { ...job, priority: 'PRIORITY_LOW' }), 'shop');
+    await call('BatchService/SealBatch', { id }, 'shop');
+    return id;
+  };
+  await batch('credit notes', 20, 0);
+  const monthly = await batch('monthly invoices', 600, 14);
+  const rules = [
+    { name: 'thank-the-buyer', event: 'order.paid', job: { kind: 'send-receipt', queue: 'mail' } },
+    { name: 'german-invoice', event: 'order.paid', filter: { country: 'DE' }, job: { kind: 'render-invoice', queue: 'invoices' } },
+    { name: 'restock', event: 'order.returned', job: { kind: 'sync-stock', queue: 'stock' } },
+  ];
+  for (const rule of rules) await call('EventService/SetEventRule', { rule }, 'shop');
+  for (const country of ['DE', 'FR', 'DE', 'NL', 'IT']) await call('EventService/PublishEvent', { name: 'order.paid', metadata: { country }, payload: { json: {} } }, 'shop');
   await call('BackupService/CreateBackup');
-  return { running: `job?id=${await halfDone(cluster, 'shop', 'garden tools')}`, workflow: `workflow?id=${workflow.id}` };
+  return { running: `job?id=${await halfDone(cluster, 'shop', 'garden tools')}`, workflow: `workflow?id=${workflow.id}`, batch: `batch?id=${monthly}` };
 };
 
 /** Jobs of all tenants, a second's worth at a time, until it is told to end. */

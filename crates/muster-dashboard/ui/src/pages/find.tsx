@@ -41,6 +41,7 @@ const byId = async (id: string): Promise<string | undefined> => {
     if (name !== tenant.value && (await isJob(name))) return address('job', { id, tenant: name });
   }
   if (await exists(readFresh('WorkflowService/GetWorkflow', { id }))) return address('workflow', { id });
+  if (await exists(readFresh('BatchService/GetBatch', { id }))) return address('batch', { id });
   return undefined;
 };
 

@@ -72,6 +72,9 @@ interface Event extends Sentence {
 const origin = (job: Job): ComponentChildren => {
   if (job.redrivenFrom) return <>It revives <JobLink id={job.redrivenFrom} />.</>;
   if (job.cancelledParent) return <>The cancel of <JobLink id={job.cancelledParent} /> brought it.</>;
+  if (job.parent) return <>from the handler of <JobLink id={job.parent} /></>;
+  if (job.origin === 'JOB_ORIGIN_CALLBACK') return <>as what follows <To page="batch" query={{ id: job.metadata?.['muster-batch'] }}>a batch</To></>;
+  if (job.origin === 'JOB_ORIGIN_EVENT') return <>by the rule <To page="events">{job.metadata?.['muster-rule']}</To>, for the event {job.metadata?.['muster-event']}</>;
   if (job.workflow) return <>as {job.workflowJob} of <To page="workflow" query={{ id: job.workflow }}>its workflow</To></>;
   if (job.schedule) return <>by the schedule <To page="schedule" query={{ name: job.schedule }}>{job.schedule}</To>, for {clock(job.scheduledFor)}</>;
   return job.idempotencyKey && <>under the idempotency key {job.idempotencyKey}</>;
@@ -245,11 +248,11 @@ const Content = ({ title, json, data, kind }: { title: string; json?: unknown; d
 };
 
 /** The payload, or why it cannot be read here. */
-const Carried = ({ payload: { json, data, contentType, encoding, storedBytes } }: { payload: Payload }) => {
-  const hidden = (title: string, why: string) => <Card title="Payload" note={bytes(storedBytes ?? size(data))}><Empty title={title}>{why}</Empty></Card>;
+const Carried = ({ name, payload: { json, data, contentType, encoding, storedBytes } }: { name: string; payload: Payload }) => {
+  const hidden = (title: string, why: string) => <Card title={name} note={bytes(storedBytes ?? size(data))}><Empty title={title}>{why}</Empty></Card>;
   if (contentType?.startsWith('application/vnd.muster.encrypted')) return hidden('Encrypted', 'Only programs with its key can read it.');
   if (encoding) return hidden('Compressed', 'Its worker unpacks it.');
-  if (json !== undefined || data) return <Content title="Payload" json={json} data={data} kind={contentType} />;
+  if (json !== undefined || data) return <Content title={name} json={json} data={data} kind={contentType} />;
   return storedBytes ? hidden('In the object store', 'That store does not answer.') : null;
 };
 
@@ -285,6 +288,8 @@ const facts = (job: Job): Fact[] => [
   ['Kind', <><To page="kind" query={{ name: job.kind }}>{job.kind}</To> version {job.schemaVersion ?? 1}</>],
   ['Queue', <To page="queue" query={{ name: job.queue }}>{job.queue}</To>],
   ['Tenant', job.tenant],
+  ['Batch', job.batch && <To page="batch" query={{ id: job.batch }} class="id">{job.batch}</To>],
+  ['Event', job.waitFor && [job.waitFor.name, job.waitFor.key].filter(Boolean).join(' of ')],
   ['Priority', priority(job.priority)],
   ['Attempts', `${count(job.attempts)} of ${count(job.maxAttempts)}`],
   ['Lost workers', job.crashes && `${count(job.crashes)} of ${count(job.maxCrashes)}`],
@@ -308,6 +313,7 @@ const facts = (job: Job): Fact[] => [
   ],
   ['Needs labels', pairs(job.requiredLabels)],
   ['Prefers labels', pairs(job.preferredLabels)],
+  ['Jobs that it made', job.startedAt && <To page="jobs" query={{ parent: job.id }}>look for them</To>],
   ['If cancelled', job.onCancel && job.state !== 'JOB_STATE_CANCELLED' && <>it enqueues <span class="id">{job.onCancel}</span></>],
   ...Object.entries(job.metadata ?? {}).filter(([name]) => !name.startsWith('muster-')).map(metadata),
 ];
@@ -363,7 +369,8 @@ export const JobPage = () => {
           <Card title="Job">
             <Facts of={facts(job)} />
           </Card>
-          {job.payload && <Carried payload={job.payload} />}
+          {job.payload && <Carried name="Payload" payload={job.payload} />}
+          {job.event?.payload && <Carried name={`Event ${job.event.name}`} payload={job.event.payload} />}
         </div>
       </div>
     </>

@@ -1,0 +1,132 @@
+// Batches: how far each is, what follows it, and its jobs.
+
+import { ask, change } from '../actions';
+import { may, readFresh } from '../api';
+import { ago, between, count, counted, number, percent, plain } from '../format';
+import { useLive } from '../live';
+import { Card, Choice, Empty, Facts, Pages, Shown, State, Table, Tally, Title, To } from '../parts';
+import { param } from '../route';
+import type { Batch, Callback } from '../types';
+import { JobList } from './jobs';
+
+interface Listed {
+  batches?: Batch[];
+  more?: boolean;
+}
+
+const Far = ({ of: { jobs, succeeded, dead, expired, cancelled } }: { of: Batch }) => <Tally all={jobs} ends={{ succeeded, dead, expired, cancelled }} />;
+
+const useBatches = (parent: string) => {
+  const after = param('after');
+  return useLive(`batches ${parent} ${after}`, () => readFresh<Listed>('BatchService/ListBatches', { parent, after }));
+};
+
+const Batches = ({ batches, more }: Listed) => (
+  <>
+    {batches ? (
+      <Table
+        rows={batches}
+        id={(batch) => batch.id}
+        columns={[
+          { head: 'Batch', cell: (batch) => <To page="batch" query={{ id: batch.id }}>{batch.name || batch.id}</To> },
+          { head: 'State', cell: (batch) => <State of={batch.state} /> },
+          { head: 'Jobs', cell: (batch) => <Far of={batch} /> },
+          { head: 'Begun', cell: (batch) => ago(batch.createdAt), n: true, wide: true },
+          { head: 'End', cell: (batch) => ago(batch.endedAt ?? batch.expectedEnd), n: true, wide: true },
+        ]}
+      />
+    ) : (
+      <Empty title="No batches">A batch counts many jobs together, and enqueues another when they have ended.</Empty>
+    )}
+    <Pages next={more && batches?.at(-1)?.id} />
+  </>
+);
+
+export const BatchesPage = () => {
+  const live = useBatches('');
+  return (
+    <>
+      <Title side="the newest first">Batches</Title>
+      <Card><Shown live={live}>{(listed) => <Batches {...listed} />}</Shown></Card>
+    </>
+  );
+};
+
+const failed = (batch: Batch): number => number(batch.dead) + number(batch.expired);
+
+const cancel = ({ id, pending }: Batch) =>
+  ask({
+    title: 'Cancel the batch?',
+    text: 'It takes no more jobs, nor do the batches within it. This cannot be undone.',
+    button: `Cancel ${counted(pending, 'job')}`,
+    run: () => change('BatchService/CancelBatch', { id }, 'The batch is being cancelled.'),
+  });
+
+const seal = ({ id, jobs }: Batch) =>
+  ask({
+    title: `Seal the batch with ${counted(jobs, 'job')}?`,
+    text: 'It ends when they have ended. A program that still fills it is refused from now on.',
+    button: 'Seal it',
+    run: () => change('BatchService/SealBatch', { id }, 'The batch is sealed.'),
+  });
+
+const retry = (batch: Batch) =>
+  ask({
+    title: 'Retry what failed?',
+    text: 'Each job that died or expired is redriven, and the new one takes its place in the batch.',
+    button: `Retry ${counted(failed(batch), 'job')}`,
+    run: () => change('BatchService/RetryBatch', { id: batch.id }, 'The redrive has begun.'),
+  });
+
+const Buttons = ({ of }: { of: Batch }) => (
+  <>
+    {plain(of.state) === 'open' && may('ENQUEUE') && <button type="button" onClick={() => seal(of)}>Seal</button>}
+    {['open', 'running'].includes(plain(of.state)) && may('CANCEL') && <button type="button" onClick={() => cancel(of)}>Cancel</button>}
+    {failed(of) > 0 && !plain(of.state).startsWith('cancel') && may('OPERATE') && <button type="button" class="first" onClick={() => retry(of)}>Retry what failed</button>}
+  </>
+);
+
+const callback = (one?: Callback) => (!one ? 'nothing' : one.jobId ? <><To page="job" query={{ id: one.jobId }}>{one.kind}</To> was enqueued</> : one.kind);
+
+export const BatchPage = () => {
+  const id = param('id');
+  const live = useLive(`batch ${id}`, () => readFresh<{ batch: Batch }>('BatchService/GetBatch', { id }));
+  const inner = useBatches(id).value;
+  const now = live.value?.batch;
+  const states = param('state') ? [`JOB_STATE_${param('state').toUpperCase()}`] : [];
+  return (
+    <>
+      <div class="crumbs">
+        <To page="batches">Batches</To>
+        {now?.parent && <> / <To page="batch" query={{ id: now.parent }}>the batch around it</To></>}
+      </div>
+      <Title side={now && <Buttons of={now} />}>{now?.name || 'Batch'} {now && <State of={now.state} />} <span class="id">{id}</span></Title>
+      <Shown live={live}>
+        {({ batch }) => (
+          <>
+            <div class="two even level">
+              <Card title={`${percent(number(batch.jobs) && 1 - number(batch.pending) / number(batch.jobs))} of ${counted(batch.jobs, 'job')} ended`} note={`begun ${ago(batch.createdAt)}`}>
+                <div class="why"><Far of={batch} /></div>
+                <Facts
+                  of={[
+                    ['Waits for', plain(batch.state) === 'open' ? 'its seal: more jobs may come' : batch.pendingBatches && `${count(batch.pendingBatches)} of the batches within it`],
+                    ['Expected to end', ago(batch.expectedEnd)],
+                    ['Took', between(batch.createdAt, batch.endedAt)],
+                    ['Retried', batch.retried && counted(batch.retried, 'job')],
+                  ]}
+                />
+              </Card>
+              <Card title="What follows">
+                <Facts of={[['If all succeed', callback(batch.onSuccess)], ['At its end', callback(batch.onComplete)], ['At the first failure', callback(batch.onFailure)]]} />
+              </Card>
+            </div>
+            {inner?.batches && <Card title="Batches within it"><Batches {...inner} /></Card>}
+            <Card title="Jobs" note={<Choice name="state" options={{ '': 'All', running: 'Running', dead: 'Dead' }} />}>
+              <JobList request={{ batch: id, states }} none={<Empty title="None" />} />
+            </Card>
+          </>
+        )}
+      </Shown>
+    </>
+  );
+};
