@@ -27,7 +27,7 @@ const draw = async (name: string, path: string, most = 680, width = 1200) => {
   await page.setViewportSize({ width, height: most });
   await visit(page, `${cluster.url}/${path}${path.includes('?') ? '&' : '?'}tenant=shop`);
   // Rates and shares are made of several answers.
-  await after(['', 'tenants'].includes(path) ? 15_000 : 500);
+  await after(['', 'tenants'].includes(path) ? 15_000 : 1000);
   const bottom = await page.locator('main > *, nav a').evaluateAll((all) => Math.max(...all.map((one) => one.getBoundingClientRect().bottom)));
   await page.setViewportSize({ width, height: Math.min(most, Math.ceil(bottom) + 16) });
   for (const colorScheme of ['light', 'dark'] as const) {
@@ -45,7 +45,7 @@ try {
   const single = {
     ...staged,
     job: `job?id=${jobs?.[0]?.id}`,
-    find: 'find?text=mail',
+    find: 'find?text=invoice',
     queue: 'queue?name=billing',
     kind: 'kind?name=send-receipt',
     schedule: 'schedule?name=stock-check',

@@ -25,7 +25,7 @@ const since = (job: Job): string => {
   return ago(job.availableAt ?? job.enqueuedAt);
 };
 
-const COLUMNS: Column<Job>[] = [
+export const COLUMNS: Column<Job>[] = [
   {
     head: 'Job',
     cell: (job) => (

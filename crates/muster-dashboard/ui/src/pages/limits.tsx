@@ -1,12 +1,13 @@
 // The rule book, and what one limit lets through.
 
 import { ask, change } from '../actions';
-import { may, readFresh } from '../api';
+import { may, read, readFresh } from '../api';
 import { ago, count, counted, number, perTime, plain } from '../format';
 import { useLive } from '../live';
-import { Act, Card, Empty, Filter, JobLink, May, Pill, Shown, Table, Title, To } from '../parts';
+import { Act, Card, Empty, Filter, May, Pill, Shown, Table, Title, To } from '../parts';
 import { param } from '../route';
-import type { Limit, LimitState } from '../types';
+import type { Explanation, Job, Limit, LimitState } from '../types';
+import { COLUMNS } from './jobs';
 
 const HAVE_NAMES = ['key', 'kind', 'queue'];
 const LEVELS = [...HAVE_NAMES, 'tenant', 'cluster'];
@@ -119,18 +120,21 @@ const STATES: Record<string, string> = {
   STATE_PAUSED: 'is paused',
 };
 
-const Jobs = ({ title, ids = [] }: { title: string; ids?: string[] }) =>
-  ids.length ? (
-    <Card title={title} note={`the first ${ids.length}`}>
-      <ul class="plain">
-        {ids.map((id) => (
-          <li key={id}>
-            <JobLink id={id} />
-          </li>
-        ))}
-      </ul>
+/** Jobs of one sort that are named. Each takes a call. */
+const NAMED = 6;
+
+/** The first of these. `ExplainJob` leaves out payloads, so looking leaves no records. */
+const findJobs = (ids: string[] = []): Promise<Job[]> =>
+  Promise.all(ids.slice(0, NAMED).map(async (id) => (await read<Explanation>('JobService/ExplainJob', { id }).catch(() => undefined))?.job ?? [])).then((jobs) => jobs.flat());
+
+const Jobs = ({ title, ids }: { title: string; ids?: string[] }) => {
+  const jobs = useLive(`${title} ${Boolean(ids)}`, () => findJobs(ids), { pause: 4000 }).value;
+  return jobs?.length ? (
+    <Card title={title} note={jobs.length === NAMED && `the first ${NAMED}`}>
+      <Table rows={jobs} id={(job) => job.id} columns={COLUMNS.filter((column) => !column.wide)} />
     </Card>
   ) : null;
+};
 
 /** A rule with a pattern is a limit for each name that fits. */
 const Which = () => (
@@ -168,7 +172,7 @@ const One = () => {
       <Shown live={live}>
         {(limit) => (
           <>
-            <Card title={`It ${STATES[limit.state ?? ''] ?? 'is not limited'}`} note={limit.opensAt && `opens ${ago(limit.opensAt)}`}>
+            <Card title={`It ${STATES[limit.state ?? ''] ?? 'is not limited'}`} note={['STATE_SHUT', 'STATE_THROTTLED'].includes(limit.state ?? '') && limit.opensAt && `opens ${ago(limit.opensAt)}`}>
               <dl>
                 <div><dt>Running</dt><dd>{count(limit.running)}</dd></div>
                 <div><dt>Waiting</dt><dd>{counted(limit.waiting, 'job')}</dd></div>
