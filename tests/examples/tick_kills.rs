@@ -1,0 +1,157 @@
+//! Whether each tick fires once while leaders die on it: `cargo run --release -p muster-tests --example tick_kills -- --kills 1000`.
+//!
+//! Three nodes, a worker, and schedules that tick each second. The leader is killed within milliseconds of a tick, again and again. Then all
+//! jobs are read as a user would read them: each schedule must have one for each second. Ends with status 1 if it has not.
+
+#![allow(clippy::expect_used, reason = "a measurement that cannot go on ends")]
+
+use std::collections::BTreeMap;
+use std::process::ExitCode;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use clap::Parser;
+use muster_client::{CatchUp, Client, Enqueue, JobInfo, JobSearch, JobState, Overlap, RawJob, Schedule};
+use muster_tests::{Cluster, Ledger, Working, eventually};
+
+const SECOND: Duration = Duration::from_secs(1);
+const LONG: Duration = Duration::from_mins(2);
+const SCHEDULES: [&str; 2] = ["interval", "cron"];
+/// A kill comes up to so long after its tick: before the leader proposes it, while it is replicated, or once it is applied.
+const LATER_US: u64 = 8_000;
+
+#[derive(Parser)]
+struct Args {
+    /// How many leaders to kill.
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
+    kills: u32,
+}
+
+/// When a leader was killed, by the second of the tick.
+type Kills = BTreeMap<u64, SystemTime>;
+
+fn second(at: SystemTime) -> u64 {
+    at.duration_since(UNIX_EPOCH).expect("after 1970").as_secs()
+}
+
+fn instant(second: u64) -> SystemTime {
+    UNIX_EPOCH + Duration::from_secs(second)
+}
+
+async fn set_up(client: &Client) -> muster_client::Result<()> {
+    let (job, options) = (|| RawJob::new("tick", ""), || Enqueue::new().max_crashes(100));
+    let interval = Schedule::every(SCHEDULES[0], SECOND, job(), options())?;
+    let cron = Schedule::cron(SCHEDULES[1], "* * * * * *", job(), options())?.zone("Europe/Berlin");
+    for schedule in [interval, cron] {
+        // No policy excuses a tick.
+        let schedule = schedule.overlap(Overlap::Allow).catch_up(CatchUp::All(1_000))?;
+        client.create_schedule(schedule).await?;
+    }
+    Ok(())
+}
+
+/// Waits until the tick of this second is decided.
+async fn ticked(client: &Client, tick: u64) {
+    for name in SCHEDULES {
+        eventually("the schedule ticks", LONG, || async {
+            (client.schedule(name).await.ok()?.next? > instant(tick)).then_some(())
+        })
+        .await;
+    }
+}
+
+async fn kill(cluster: &mut Cluster, client: &Client, count: usize) -> Kills {
+    let mut kills = Kills::new();
+    while kills.len() < count {
+        let leader = cluster.leader().await;
+        let tick = second(SystemTime::now()) + 1;
+        let at = instant(tick) + Duration::from_micros(rand::random_range(0..LATER_US));
+        // Tokio's timers count whole milliseconds.
+        std::thread::sleep(at.duration_since(SystemTime::now()).unwrap_or_default());
+        kills.insert(tick, SystemTime::now());
+        cluster.kill(leader);
+        cluster.start_node(leader);
+        ticked(client, tick).await;
+        if kills.len().is_multiple_of(20) {
+            eprintln!("{} of {count} leaders killed", kills.len());
+        }
+    }
+    kills
+}
+
+async fn all_jobs(client: &Client) -> Vec<JobInfo> {
+    eventually("all jobs end", LONG, || async {
+        let queues = client.queues().await.ok()?;
+        let live = queues
+            .iter()
+            .map(|it| it.scheduled + it.available + it.running + it.retrying);
+        (live.sum::<u64>() == 0).then_some(())
+    })
+    .await;
+    let mut search = JobSearch::default();
+    search.page_size = 1_000;
+    let mut jobs = Vec::new();
+    loop {
+        let page = client.search(&search).await.expect("a page");
+        jobs.extend(page.jobs);
+        search.page = page.next;
+        if search.page.is_none() {
+            return jobs;
+        }
+    }
+}
+
+/// Prints the line of a schedule and returns how much is wrong.
+fn judge(name: &str, jobs: &[JobInfo], kills: &Kills) -> usize {
+    let (first, last) = kills.keys().min().zip(kills.keys().max()).expect("one kill at least");
+    let mut ticks: BTreeMap<u64, Vec<&JobInfo>> = (*first..=*last).map(|tick| (tick, Vec::new())).collect();
+    for job in jobs.iter().filter(|job| job.schedule.as_deref() == Some(name)) {
+        let tick = second(job.scheduled_for.expect("a job of a tick"));
+        ticks.entry(tick).or_default().push(job);
+    }
+    let missing = ticks.values().filter(|jobs| jobs.is_empty()).count();
+    let twice = ticks.values().filter(|jobs| jobs.len() > 1).count();
+    let failed = ticks
+        .values()
+        .flatten()
+        .filter(|job| job.state != JobState::Succeeded)
+        .count();
+    // Both must be many, or the kills were not on the tick.
+    let before = |(tick, at): &(&u64, &SystemTime)| ticks[tick].iter().any(|job| job.enqueued_at <= Some(**at));
+    let by_killed = kills.iter().filter(before).count();
+    println!(
+        "{name:<9} {:>6} {missing:>8} {twice:>6} {failed:>14} {by_killed:>22} {:>9}",
+        ticks.len(),
+        kills.len() - by_killed
+    );
+    missing + twice + failed
+}
+
+#[tokio::main(worker_threads = 2)]
+async fn main() -> ExitCode {
+    let args = Args::parse();
+    let mut cluster = Cluster::start().await;
+    let client = cluster.client().await;
+    let worker = Working::start(&client, "tick", 32, Duration::ZERO, &Ledger::default());
+    set_up(&client).await.expect("the schedules");
+    let kills = kill(&mut cluster, &client, args.kills as usize).await;
+    for name in SCHEDULES {
+        client.pause_schedule(name, "enough").await.expect("a pause");
+    }
+    let jobs = all_jobs(&client).await;
+
+    let after = |(tick, at): (&u64, &SystemTime)| at.duration_since(instant(*tick)).unwrap_or_default();
+    let mut after: Vec<Duration> = kills.iter().map(after).collect();
+    after.sort_unstable();
+    println!(
+        "{} leaders killed, {:.1?} after a tick (median), {:.1?} at most\n",
+        kills.len(),
+        after[after.len() / 2],
+        after[after.len() - 1]
+    );
+    println!("schedule   ticks  missing  twice  not succeeded  fired before the kill  after it");
+    let wrong: usize = SCHEDULES.iter().map(|name| judge(name, &jobs, &kills)).sum();
+    worker.stop().await;
+    cluster.agree().await;
+    cluster.kill_all();
+    ExitCode::from(u8::from(wrong > 0))
+}
