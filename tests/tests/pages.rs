@@ -15,7 +15,6 @@ const SOURCES: &[&str] = &[
     "mutants",
     "proto",
     "scripts",
-    "sim-nodes",
     "tests",
 ];
 

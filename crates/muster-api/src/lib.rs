@@ -81,6 +81,6 @@ pub use crate::errors::{Error, Violation};
 pub use crate::identity::{IdentityOptions, ProviderOptions, RoleOf};
 pub use crate::options::ApiOptions;
 pub use crate::reason::{DOMAIN, Reason};
-pub use crate::router::{router, serve};
+pub use crate::router::serve;
 pub use crate::tenant::TENANT_KEY;
 pub use crate::verbs::CALLS;

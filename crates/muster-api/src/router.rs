@@ -109,19 +109,6 @@ pub fn serve(
     }))
 }
 
-/// The services without a listener: for those who have connections of another kind, which must end by themselves when nothing moves
-/// ([`muster_net::Watched`]). Call within a tokio runtime.
-///
-/// # Errors
-/// As [`serve`].
-pub fn router(
-    node: Node,
-    backups: Option<Backups>,
-    options: ApiOptions,
-) -> Result<Router, tonic_reflection::server::Error> {
-    Ok(Services::new(node, backups, options)?.router(false, None))
-}
-
 /// What all doors of a node lead to.
 struct Services {
     routes: axum::Router,

@@ -16,7 +16,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::blocking::{blocking, stay_in_place};
+use crate::blocking::blocking;
 use crate::clock::ClockStatus;
 use crate::enrol;
 use crate::error::{Error, ProposeError, ReadError};
@@ -32,7 +32,7 @@ use crate::role::{RaftStatus, Role};
 use crate::silence::answered;
 use crate::sink::ApplySink;
 use crate::storage::{Holder, PinnedState};
-use crate::surroundings::Surroundings;
+use crate::surroundings::{WallClock, wall_clock};
 use crate::types::LogId;
 
 /// What a node that accepts no entries waits for those it has accepted already to be applied.
@@ -102,30 +102,27 @@ impl Raft {
         sink: Arc<dyn ApplySink>,
         peer_listener: TcpListener,
     ) -> BoxFuture<'static, Result<Self, Error>> {
-        // Boxed here, so that the whole of Raft is compiled with this crate: an `async fn` is compiled with its callers.
-        let surroundings = Surroundings::real(peer_listener, options.connections_max, options.tls.clone());
-        Box::pin(Self::start_node(options, store, sink, surroundings, on_own_thread))
+        Self::start_with_clock(options, store, sink, peer_listener, wall_clock())
     }
 
-    /// For simulations: starts a node on the runtime of the caller, in a world of the caller's making.
-    pub fn start_within(
+    /// The same with another clock than that of the machine.
+    pub fn start_with_clock(
         options: RaftOptions,
         store: Store,
         sink: Arc<dyn ApplySink>,
-        surroundings: Surroundings,
+        peer_listener: TcpListener,
+        wall_clock: WallClock,
     ) -> BoxFuture<'static, Result<Self, Error>> {
-        stay_in_place();
-        Box::pin(Self::start_node(options, store, sink, surroundings, |_, run, alive| {
-            Ok(on_this_runtime(run, alive))
-        }))
+        // Boxed here, so that the whole of Raft is compiled with this crate: an `async fn` is compiled with its callers.
+        Box::pin(Self::start_node(options, store, sink, peer_listener, wall_clock))
     }
 
     async fn start_node(
         options: RaftOptions,
         store: Store,
         sink: Arc<dyn ApplySink>,
-        surroundings: Surroundings,
-        run: fn(NodeId, BoxFuture<'static, ()>, watch::Sender<()>) -> std::io::Result<Handle>,
+        peer_listener: TcpListener,
+        wall_clock: WallClock,
     ) -> Result<Self, Error> {
         options.validate()?;
         let stop = CancellationToken::new();
@@ -136,10 +133,11 @@ impl Raft {
             options: options.clone(),
             store: store.clone(),
             sink: sink.clone(),
-            surroundings,
+            peer_listener,
+            wall_clock,
             stop: stop.clone(),
         };
-        let runtime = run(options.node, Box::pin(node::run(seed, started)), alive);
+        let runtime = on_own_thread(options.node, Box::pin(node::run(seed, started)), alive);
         let runtime = runtime.map_err(|err| Error::Start(err.to_string()))?;
         let parts = match parts.await {
             Ok(Ok(parts)) => parts,
@@ -539,15 +537,6 @@ fn on_own_thread(node: NodeId, run: BoxFuture<'static, ()>, alive: watch::Sender
         drop(alive);
     })?;
     Ok(handle)
-}
-
-/// Runs a node as a task; `alive` is dropped at its end.
-fn on_this_runtime(run: BoxFuture<'static, ()>, alive: watch::Sender<()>) -> Handle {
-    tokio::spawn(async move {
-        run.await;
-        drop(alive);
-    });
-    Handle::current()
 }
 
 async fn wait_for_end(mut ended: watch::Receiver<()>) {

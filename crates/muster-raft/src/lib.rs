@@ -65,5 +65,5 @@ pub use crate::role::{RaftStatus, Role};
 pub use crate::shares::{Holder, SHARE, Shares, beyond_share};
 pub use crate::sink::{AppliedEntry, ApplySink, ApplyWitness, WitnessedEntry};
 pub use crate::storage::{PinnedState, StateFacts};
-pub use crate::surroundings::{Connect, Serve, Serving, Surroundings, Synced, WallClock};
+pub use crate::surroundings::WallClock;
 pub use crate::survey::{PeerAnswer, survey};

@@ -1,6 +1,7 @@
 //! One node: everything that runs on the raft thread, from start to shutdown.
 
 use std::collections::BTreeMap;
+use std::net::TcpListener;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -50,7 +51,7 @@ use crate::silence::report_silence;
 use crate::sink::ApplySink;
 use crate::storage::{Applied, Checkpointer, LogAdapter, Machine, MachineParts, Watches};
 use crate::succession::{Ours, watch_succession};
-use crate::surroundings::{Serve, Surroundings};
+use crate::surroundings::{self, WallClock};
 use crate::types::{Address, LeaderId, OpenRaft};
 use crate::witness::Witnesses;
 
@@ -59,7 +60,8 @@ pub(crate) struct Seed {
     pub(crate) options: RaftOptions,
     pub(crate) store: Store,
     pub(crate) sink: Arc<dyn ApplySink>,
-    pub(crate) surroundings: Surroundings,
+    pub(crate) peer_listener: TcpListener,
+    pub(crate) wall_clock: WallClock,
     pub(crate) stop: CancellationToken,
 }
 
@@ -145,10 +147,11 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
         options,
         store,
         sink,
-        surroundings,
+        peer_listener,
+        wall_clock,
         stop,
     } = seed;
-    let channels = Channels::new(&options, surroundings.connect);
+    let channels = Channels::new(&options, surroundings::connect(options.tls.clone()));
     let contact = Contact::new();
     let server = PeerServer {
         node: options.node,
@@ -161,7 +164,7 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
         contact: contact.clone(),
         tls: options.tls.clone(),
     };
-    let serving = serve(surroundings.serve, server.clone(), closing)?;
+    let serving = serve(peer_listener, &options, server.clone(), closing)?;
     let state = Arc::new(Mutex::new(load(&store).await?));
     let members = state.lock().members();
     channels.set_members(members.iter().map(|member| (member.id, member.peer.clone())).collect());
@@ -185,7 +188,7 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
     let applied_lead = watch::Sender::new(None::<LeaderId>);
     let changed = watch::Sender::new(0);
     let watch_changes = changed.subscribe();
-    let clock = Arc::new(ReplicatedClock::new(options.node, surroundings.wall_clock));
+    let clock = Arc::new(ReplicatedClock::new(options.node, wall_clock));
     let proposed = Proposed::default();
     let memory = Memory::new(options.jobs_memory);
     let book = HashBook::new(options.state_hash_every);
@@ -218,7 +221,7 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
         };
         alarm.send_replace(Some(error));
     }));
-    let log = LogAdapter::new(store.clone(), surroundings.synced);
+    let log = LogAdapter::new(store.clone());
     let config = Arc::new(config(&options, cluster, !store.refilling())?);
     let network = Network {
         channels: channels.clone(),
@@ -523,7 +526,12 @@ fn config(options: &RaftOptions, cluster: u128, votes: bool) -> Result<Config, E
     config.validate().map_err(|err| Error::Options(err.to_string()))
 }
 
-fn serve(serve: Serve, server: PeerServer, closing: CancellationToken) -> Result<ServerTask, Error> {
+fn serve(
+    listener: TcpListener,
+    options: &RaftOptions,
+    server: PeerServer,
+    closing: CancellationToken,
+) -> Result<ServerTask, Error> {
     let (tls, running) = (server.tls.clone(), server.running.clone());
     let service = PeerService::new(server)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
@@ -536,7 +544,8 @@ fn serve(serve: Serve, server: PeerServer, closing: CancellationToken) -> Result
         .http2_keepalive_timeout(Some(NEVER))
         .http2_max_pending_accept_reset_streams(Some(CANCELLED_MAX))
         .add_service(service);
-    let served = serve(router, Box::pin(closing.cancelled_owned()));
+    let end = Box::pin(closing.cancelled_owned());
+    let served = surroundings::serve(listener, options.connections_max, options.tls.clone(), router, end);
     let served = served.map_err(|error| Error::Start(format!("peer listener: {error}")))?;
     Ok(tokio::spawn(async move {
         if let Err(error) = served.await {

@@ -1,5 +1,4 @@
-//! What a node needs of the machine around it. A simulation puts its own network, clock and disk in their place:
-//! `docs/adr/036-simulated-nodes.md`.
+//! What a node needs of the machine around it: its network and its clock.
 
 use std::io;
 use std::net::TcpListener;
@@ -16,44 +15,15 @@ use tonic::transport::{Channel, Endpoint};
 
 use crate::peer::{Caller, SILENCE};
 
-/// Serves other nodes until the second argument completes.
-pub type Serve = Box<dyn FnOnce(Router, BoxFuture<'static, ()>) -> io::Result<Serving> + Send>;
 /// Ends when nobody is served any more.
-pub type Serving = BoxFuture<'static, Result<(), tonic::transport::Error>>;
+type Serving = BoxFuture<'static, Result<(), tonic::transport::Error>>;
 /// Makes a connection to this node, opened with its first use.
-pub type Connect = Arc<dyn Fn(NodeId, &Endpoint) -> Channel + Send + Sync>;
+pub(crate) type Connect = Arc<dyn Fn(NodeId, &Endpoint) -> Channel + Send + Sync>;
 /// Milliseconds since the Unix epoch.
 pub type WallClock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
-/// Gets word of what is on the disk, to be passed on some time later, in the same order.
-pub type Synced = Arc<dyn Fn(Box<dyn FnOnce() + Send>) + Send + Sync>;
 
 /// Age at which an encrypted connection of another node breaks, so that no old certificate lives on. What was on it is repeated.
 const AGE_MAX: Duration = Duration::from_hours(1);
-
-/// The machine around a node.
-pub struct Surroundings {
-    /// How other nodes reach it.
-    pub serve: Serve,
-    /// How it reaches other nodes.
-    pub connect: Connect,
-    /// Its wall clock.
-    pub wall_clock: WallClock,
-    /// With this the node waits for its log's disk where it stands and hands over the word of it: so simulated time does not
-    /// pass meanwhile, and no thread decides what comes first. Without it the thread that writes the log tells.
-    pub synced: Option<Synced>,
-}
-
-impl Surroundings {
-    /// This machine, with a socket for so many connections of other nodes.
-    pub fn real(listener: TcpListener, connections_max: usize, tls: Option<Tls>) -> Self {
-        Self {
-            connect: connect(tls.clone()),
-            serve: Box::new(move |router, end| serve(listener, connections_max, tls, router, end)),
-            wall_clock: wall_clock(),
-            synced: None,
-        }
-    }
-}
 
 /// Connections over the network of this machine.
 pub(crate) fn connect(tls: Option<Tls>) -> Connect {
@@ -75,7 +45,8 @@ pub(crate) fn millis(time: Duration) -> Timestamp {
     Timestamp::try_from(time.as_millis()).unwrap_or(Timestamp::MAX)
 }
 
-fn serve(
+/// Serves other nodes until `end` completes.
+pub(crate) fn serve(
     listener: TcpListener,
     connections_max: usize,
     tls: Option<Tls>,

@@ -345,22 +345,6 @@ pub enum Answer {
     Cancelled(JobState),
 }
 
-/// A state by its name in lower case, as clients show it.
-pub fn job_state(name: &str) -> Option<JobState> {
-    Some(match name {
-        "scheduled" => JobState::Scheduled,
-        "blocked" => JobState::Blocked,
-        "available" => JobState::Available,
-        "running" => JobState::Running,
-        "retrying" => JobState::Retrying,
-        "succeeded" => JobState::Succeeded,
-        "dead" => JobState::Dead,
-        "cancelled" => JobState::Cancelled,
-        "expired" => JobState::Expired,
-        _ => return None,
-    })
-}
-
 /// A job was accepted, or had been.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Enqueued {

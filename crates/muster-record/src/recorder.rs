@@ -22,7 +22,7 @@ pub struct Recorder {
 }
 
 struct Shared {
-    clock: Box<dyn Fn() -> Micros + Send + Sync>,
+    began: Instant,
     processes: AtomicU32,
     output: Mutex<Output>,
 }
@@ -38,16 +38,6 @@ impl Recorder {
     /// Creates the file and writes the header. Time 0 is now.
     pub fn create(path: &Path, header: &Header) -> io::Result<Self> {
         let began = Instant::now();
-        let clock = move || u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
-        Self::create_with_clock(path, header, clock)
-    }
-
-    /// The same with another recording clock, which must never go back.
-    pub fn create_with_clock(
-        path: &Path,
-        header: &Header,
-        clock: impl Fn() -> Micros + Send + Sync + 'static,
-    ) -> io::Result<Self> {
         let mut file = BufWriter::with_capacity(1 << 20, File::create(path)?);
         serde_json::to_writer(&mut file, header)?;
         file.write_all(b"\n")?;
@@ -58,7 +48,7 @@ impl Recorder {
         };
         Ok(Self {
             shared: Arc::new(Shared {
-                clock: Box::new(clock),
+                began,
                 processes: AtomicU32::new(0),
                 output: Mutex::new(output),
             }),
@@ -67,7 +57,7 @@ impl Recorder {
 
     /// The recording clock.
     pub fn now(&self) -> Micros {
-        (self.shared.clock)()
+        u64::try_from(self.shared.began.elapsed().as_micros()).unwrap_or(u64::MAX)
     }
 
     /// Appends a record. A failure is kept for [`Recorder::finish`].

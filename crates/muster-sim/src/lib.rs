@@ -2,10 +2,8 @@
 //!
 //! [`history`] is what a run wrote down: calls, attempts, faults, the last scan and, where recorded, the applied log.
 //! [`facts`] brings the records of one history into order; [`check`] holds one checker per invariant over these facts.
-//! [`ages`] judges stale answers while a run goes on.
 //! [`sim`] runs the queue core on a modelled log under faults decided by a seed, and judges what it recorded.
 
-pub mod ages;
 pub mod check;
 pub mod facts;
 pub mod generate;

@@ -1,11 +1,11 @@
 //! The last scan as a client makes it.
-//!
-//! `sim-nodes` has this file as a module too: it must not use anything else of this crate.
 
 use std::time::UNIX_EPOCH;
 
 use muster_client::{Client, Error, JobInfo, JobState, ListJobs, QueueInfo, TenantInfo};
-use muster_sim::history::{Counts, FinalJob, FinalQueue, FinalTenant, Record, Recorder, Totals, job_state};
+use muster_sim::history::{Counts, FinalJob, FinalQueue, FinalTenant, Record, Recorder, Totals};
+
+use crate::chaos::load::state;
 
 /// Writes down these tenants and all their jobs.
 pub(crate) async fn jobs_and_tenants(client: &Client, tenants: &[&str], recorder: &Recorder) -> Result<(), Error> {
@@ -46,7 +46,7 @@ fn last_of_job(job: &JobInfo) -> Option<FinalJob> {
         tenant: job.tenant.as_str().into(),
         queue: job.queue.as_str().into(),
         key: job.idempotency_key.as_deref().map(Into::into),
-        state: job_state(job.state.as_str())?,
+        state: state(job.state),
         attempts: job.attempts,
         failures: job.attempts.saturating_sub(job.crashes + u32::from(good)),
         crashes: job.crashes,

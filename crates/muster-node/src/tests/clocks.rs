@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use muster_core::{Command, JobSpec, JobState, NodeId, Reply};
-use muster_raft::{MemberConfig, Raft, RaftOptions, Surroundings};
+use muster_raft::{MemberConfig, Raft, RaftOptions};
 use muster_store::{Store, StoreOptions};
 use tempfile::TempDir;
 use tokio::time::Instant;
@@ -32,12 +32,9 @@ impl Member {
         let ahead = Arc::new(AtomicU64::new(0));
         let shown = Arc::clone(&ahead);
         let raft_options = RaftOptions::new(id, members);
-        let surroundings = Surroundings {
-            wall_clock: Arc::new(move || wall_clock() + shown.load(Ordering::Relaxed)),
-            ..Surroundings::real(listener, raft_options.connections_max, None)
-        };
+        let clock = Arc::new(move || wall_clock() + shown.load(Ordering::Relaxed));
         let hub = NodeHub::new();
-        let raft = Raft::start_within(raft_options, store, hub.clone(), surroundings);
+        let raft = Raft::start_with_clock(raft_options, store, hub.clone(), listener, clock);
         let raft = raft.await.unwrap();
         let options = NodeOptions { node: id, ..options() };
         let node = Node::start(options, raft.clone(), hub, HandlerRegistry::default());

@@ -3,7 +3,6 @@
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
-use std::sync::mpsc::sync_channel;
 use std::time::Instant;
 
 use futures::Stream;
@@ -12,11 +11,9 @@ use muster_failpoint::failpoint;
 use muster_store::{LogEntry, Store};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
-use tokio::sync::oneshot;
 
 use crate::blocking::blocking;
 use crate::convert;
-use crate::surroundings::Synced;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
 /// Bytes of entries read from the log in one step: for one message to a peer, and for one step of a replay.
@@ -27,16 +24,13 @@ const READ_BYTES: usize = 2 << 20;
 pub(crate) struct LogAdapter {
     store: Store,
     took: Histogram,
-    /// As in [`crate::Surroundings::synced`].
-    synced: Option<Synced>,
 }
 
 impl LogAdapter {
-    pub(crate) fn new(store: Store, synced: Option<Synced>) -> Self {
+    pub(crate) fn new(store: Store) -> Self {
         Self {
             store,
             took: metrics::histogram!("muster_raft_fsync_seconds"),
-            synced,
         }
     }
 
@@ -55,13 +49,6 @@ impl LogAdapter {
     ) -> io::Result<R> {
         let store = self.store.clone();
         let done = blocking(move || work(&store)).await;
-        if let Some(synced) = &self.synced {
-            let (told, word) = oneshot::channel();
-            synced(Box::new(move || {
-                let _gone = told.send(());
-            }));
-            word.await.map_err(io::Error::other)?;
-        }
         done.map_err(io::Error::other)?.map_err(io::Error::other)
     }
 }
@@ -172,15 +159,7 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
             callback.io_completed(result.map_err(io::Error::other));
             failpoint!("raft.append.after_completed");
         };
-        let Some(synced) = &self.synced else {
-            self.store.log().append(entries, Box::new(done));
-            return Ok(());
-        };
-        let (written, wait) = sync_channel(1);
-        let append = Box::new(move |result| drop(written.send(result)));
-        self.store.log().append(entries, append);
-        let result = wait.recv().map_err(io::Error::other)?;
-        synced(Box::new(move || done(result)));
+        self.store.log().append(entries, Box::new(done));
         Ok(())
     }
 

@@ -26,7 +26,7 @@ use crate::memory::Memory;
 use crate::proposer::Proposed;
 use crate::sink::{AppliedEntry, ApplySink};
 use crate::storage::{Applied, Checkpointer, LogAdapter, Machine, MachineParts, Watches};
-use crate::surroundings::{Synced, wall_clock};
+use crate::surroundings::wall_clock;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
 struct Deaf;
@@ -116,8 +116,7 @@ impl RaftLogStorage<TypeConfig> for FromFirst {
     }
 }
 
-/// With what [`crate::Surroundings::synced`] is to be.
-struct Builder(Option<Synced>);
+struct Builder;
 
 /// Closes the store before its directory goes.
 struct Guard(Option<(Store, TempDir)>);
@@ -158,7 +157,7 @@ impl StoreBuilder<TypeConfig, FromFirst, Machine, Guard> for Builder {
             fatal: Arc::new(watch::Sender::new(None)),
         });
         let log = FromFirst {
-            log: LogAdapter::new(store.clone(), self.0.clone()),
+            log: LogAdapter::new(store.clone()),
             first: Arc::default(),
         };
         Ok((Guard(Some((store, dir))), log, machine))
@@ -167,11 +166,5 @@ impl StoreBuilder<TypeConfig, FromFirst, Machine, Guard> for Builder {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_store_passes_the_suite_of_openraft() {
-    Suite::test_all(Builder(None)).await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_store_that_hears_of_its_disk_passes_it_too() {
-    let at_once: Synced = Arc::new(|tell| tell());
-    Suite::test_all(Builder(Some(at_once))).await.unwrap();
+    Suite::test_all(Builder).await.unwrap();
 }
