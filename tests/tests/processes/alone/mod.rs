@@ -2,7 +2,6 @@
 //! side.
 
 mod bench;
-mod chaos;
 mod lag;
 mod limits;
 mod overload;
