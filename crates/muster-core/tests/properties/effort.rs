@@ -1,43 +1,54 @@
-//! A history in which nothing happens passes every checker, so what the scripts bring about is counted.
+//! A history in which nothing happens agrees with every model, so what the scripts bring about is counted.
 
 use std::collections::BTreeMap;
 
-use muster_core::{LEVEL_MAX, ReportReply};
+use muster_core::{AttemptOutcome, Command, Event, LEVEL_MAX, Reply, ReportReply};
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::TestRunner;
 
-use crate::facts::Fact;
 use crate::run::Run;
 use crate::script;
 
-/// What a fact counts as.
-fn name(fact: &Fact) -> Option<String> {
-    Some(match fact {
-        Fact::Accepted { existed: false, .. } => "accepted".into(),
-        Fact::Accepted { existed: true, .. } => "accepted before".into(),
-        Fact::NotAccepted { .. } => "refused".into(),
-        Fact::Granted { through, .. } if through.len() > 4 => "start with keys".into(),
-        Fact::Granted { attempt: 1, .. } => "first attempt".into(),
-        Fact::Granted { .. } => "later attempt".into(),
-        Fact::Reported {
-            how,
-            reply: ReportReply::Accepted(_),
-            ..
-        } => format!("{how:?} taken"),
-        Fact::Reported { reply, .. } => format!("{reply:?}"),
-        Fact::Revoked { why, .. } => format!("{why:?} revoked"),
-        Fact::Ended { state, .. } => format!("{state:?}"),
-        Fact::Waits { .. } => "waits".into(),
-        Fact::Limited(_) => "rules".into(),
-        Fact::Unlimited(_) => "rules gone".into(),
-        Fact::Released { .. } => "keys released".into(),
-        Fact::Entered {
-            state: muster_core::JobState::Blocked,
-            ..
-        } => "blocked".into(),
-        Fact::Applied { replica: 3, .. } => "applied after restore".into(),
-        _ => return None,
-    })
+/// How often what happened.
+#[derive(Default)]
+pub struct Effort(BTreeMap<String, u32>);
+
+impl Effort {
+    pub fn count(&mut self, what: impl Into<String>) {
+        *self.0.entry(what.into()).or_default() += 1;
+    }
+
+    pub fn command(&mut self, command: &Command, reply: &Reply) {
+        match (command, reply) {
+            (Command::Enqueue(_) | Command::Redrive { .. }, Reply::Refused(_)) => self.count("refused"),
+            (Command::SetLimit(_), Reply::Done) => self.count("rules"),
+            (Command::DeleteLimit(_), Reply::Done) => self.count("rules gone"),
+            (Command::Report { results, .. }, Reply::Reported(answers)) => {
+                for (result, answer) in results.iter().zip(answers) {
+                    self.count(match (answer, &result.outcome) {
+                        (ReportReply::Repeated, _) => "Repeated",
+                        (ReportReply::LeaseLost, _) => "LeaseLost",
+                        (_, AttemptOutcome::Succeeded { .. }) => "Succeeded taken",
+                        (_, AttemptOutcome::Failed { retryable: true, .. }) => "Failed taken",
+                        (_, AttemptOutcome::Failed { .. }) => "FailedForGood taken",
+                        (_, AttemptOutcome::Cancelled) => "Cancelled taken",
+                        _ => "Uncounted taken",
+                    });
+                }
+            }
+            _ => {}
+        }
+    }
+
+    pub fn event(&mut self, event: &Event) {
+        match event {
+            Event::Assigned(given) if !given.spec.options.limits.keys.is_empty() => self.count("start with keys"),
+            Event::Assigned(given) if given.attempt == 1 => self.count("first attempt"),
+            Event::Assigned(_) => self.count("later attempt"),
+            Event::OrderReleased { .. } => self.count("keys released"),
+            _ => {}
+        }
+    }
 }
 
 #[test]
@@ -46,12 +57,12 @@ fn random_histories_are_not_idle() {
     let mut counts: BTreeMap<String, u32> = BTreeMap::new();
     for round in 0..100 {
         let script = script::script().new_tree(&mut runner).expect("a script").current();
-        let history = Run::new(LEVEL_MAX)
+        let effort = Run::new(LEVEL_MAX)
             .expect("an empty core")
-            .history(&script, round % 40)
+            .follow(&script, round % 40)
             .expect("a good history");
-        for what in history.iter().filter_map(name) {
-            *counts.entry(what).or_default() += 1;
+        for (what, count) in effort.0 {
+            *counts.entry(what).or_default() += count;
         }
     }
     let wanted = [
@@ -74,13 +85,13 @@ fn random_histories_are_not_idle() {
         ("Dead", 12),
         ("Cancelled", 12),
         ("Expired", 5),
-        ("waits", 12),
+        ("Retrying", 12),
         ("rules", 75),
         ("rules gone", 5),
         ("keys released", 1),
-        ("blocked", 25),
+        ("Blocked", 25),
         ("start with keys", 75),
-        ("applied after restore", 250),
+        ("applied by replica 3", 250),
     ];
     for (what, least) in wanted {
         let count = counts.get(what).copied().unwrap_or_default();

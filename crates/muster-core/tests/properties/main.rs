@@ -1,8 +1,7 @@
 //! The core against a naive model, on random histories.
 //!
-//! Each history is judged entry by entry: replies and states against the model ([`model`]), the invariants of the queue
-//! by checkers that know neither core nor model ([`checkers`]), the core's own recount, a second core on the same log,
-//! and a third one restored from checkpointed rows in the middle.
+//! Each history is judged entry by entry: replies and states against the model ([`model`]), the core's own recount, a second core on the same
+//! log, and a third one restored from checkpointed rows in the middle. The invariants of the queue are stated in `muster-sim`.
 //!
 //! `MUSTER_CASES` sets the number of histories. A failure prints a shrunk script and stores its seed beside this file,
 //! from where it is tried first in every later run.
@@ -10,9 +9,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 
 mod audit;
-mod checkers;
 mod effort;
-mod facts;
 mod fairness;
 mod ideal;
 mod model;

@@ -3,14 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use muster_core::{
-    Applied, Batch, Changes, Command, Core, Enqueued, Event, JobFilter, JobId, JobSpec, JobState, LogIndex, Reply,
-    ReportReply, Row, RowKey, Timestamp,
+    Applied, Batch, Changes, Command, Core, Enqueued, Event, JobId, JobState, LogIndex, Reply, Row, RowKey, Timestamp,
 };
 
 use crate::audit::{Chain, audited};
-use crate::checkers;
-use crate::facts::{Fact, How, Limits, Order, Place, Through};
-use crate::model::{Answer, Check, Model, by_state, counters, limiters, same_past};
+use crate::effort::Effort;
+use crate::model::{Answer, Check, Model, same_past};
 use crate::resolve::{Resolver, founding};
 use crate::script::{Move, Step};
 
@@ -53,7 +51,7 @@ pub struct Run {
     times: BTreeMap<LogIndex, Timestamp>,
     /// Last state announced of each job.
     announced: BTreeMap<JobId, JobState>,
-    facts: Vec<Fact>,
+    effort: Effort,
     chain: Chain,
 }
 
@@ -74,7 +72,7 @@ impl Run {
             clock: 1_700_000_000_000,
             times: BTreeMap::new(),
             announced: BTreeMap::new(),
-            facts: Vec::new(),
+            effort: Effort::default(),
             chain: Chain::default(),
         };
         run.entry(founding(level))?;
@@ -82,12 +80,7 @@ impl Run {
     }
 
     /// Runs a script; at step `cut` a core is restored from rows, which then follows the rest of the log.
-    pub fn follow(self, script: &[Step], cut: usize) -> Check {
-        self.history(script, cut).map(|_| ())
-    }
-
-    /// The same; returns what happened.
-    pub fn history(mut self, script: &[Step], cut: usize) -> Result<Vec<Fact>, String> {
+    pub fn follow(mut self, script: &[Step], cut: usize) -> Result<Effort, String> {
         for (at, step) in script.iter().enumerate() {
             self.step(step)
                 .map_err(|fault| format!("at step {at}, index {}: {fault}", self.model.index))?;
@@ -105,9 +98,7 @@ impl Run {
             }
         }
         self.checkpoint()?;
-        self.last_scan();
-        checkers::check_all(&self.facts)?;
-        Ok(self.facts)
+        Ok(self.effort)
     }
 
     fn checkpoint(&mut self) -> Check {
@@ -193,7 +184,6 @@ impl Run {
         }
         let mut fresh = 0;
         for (command, reply) in commands.iter().zip(&applied.replies) {
-            self.asked(command);
             let repeat = matches!(command, Command::Once { request, .. }
                 if self.model.requests.iter().any(|(known, ..)| known == request));
             let inner = match command {
@@ -201,25 +191,22 @@ impl Run {
                 command => command,
             };
             fresh += usize::from(matches!(command, Command::Once { .. }) && !repeat);
-            if let Command::ReleaseOrder { tenant, queue, key } = inner
-                && !repeat
-            {
-                let held_by = self.model.held_by(tenant, queue, key);
-                self.facts.extend(held_by.map(|held_by| Fact::Released { held_by }));
-            }
             self.model
                 .command(command, reply, known)
                 .map_err(|fault| format!("{command:?}: {fault}"))?;
             if !repeat {
-                self.answered(inner, reply);
-            }
-            for revoked in std::mem::take(&mut self.model.revoked) {
-                let (job, lease, why) = (revoked.job, revoked.lease, revoked.why);
-                self.facts.push(Fact::Revoked { job, lease, why });
+                self.answered(reply);
+                self.effort.command(inner, reply);
             }
         }
+        for (job, lease, how) in std::mem::take(&mut self.model.revoked) {
+            let told = |event: &Event| matches!(event, Event::LeaseRevoked { lease: own, .. } if *own == lease);
+            if !applied.events.iter().any(told) {
+                return Err(format!("no event tells that job {job} lost {lease}"));
+            }
+            self.effort.count(format!("{how:?} revoked"));
+        }
         for spec in self.model.follow() {
-            self.facts.push(self.asked_for(&spec, None));
             let made = Enqueued {
                 job: spec.id,
                 state: self.model.job(spec.id).expect("just made").state(),
@@ -229,7 +216,7 @@ impl Run {
             if !applied.events.iter().any(told) {
                 return Err(format!("no event tells of {made:?}"));
             }
-            self.accepted(spec.id, made);
+            self.accepted(made);
         }
         self.chain.follow(&commands, fresh, &applied, &self.core)?;
         self.model.settle(&self.core)?;
@@ -244,20 +231,12 @@ impl Run {
         self.model
             .compare_memory(&rows, self.core.meta().ended_floor, |index| self.times[&index])?;
         self.core.check_invariants()?;
-        self.census();
         self.agree(Some((&batch, &applied)))
     }
 
     /// The same entry on the other replicas.
     fn agree(&mut self, entry: Option<(&Batch, &Applied)>) -> Check {
         let index = self.model.index;
-        let hash = self.core.meta().hash;
-        self.facts.push(Fact::Applied {
-            replica: 1,
-            index,
-            now: self.model.now,
-            hash,
-        });
         let others = [(2, Some(&mut self.replica)), (3, self.restored.as_mut())];
         for (replica, core) in others
             .into_iter()
@@ -286,105 +265,31 @@ impl Run {
                 ));
             }
             core.check_invariants()?;
-            self.facts.push(Fact::Applied {
-                replica,
-                index,
-                now: core.meta().now,
-                hash: core.meta().hash,
-            });
+            self.effort.count(format!("applied by replica {replica}"));
         }
         Ok(())
     }
 
-    fn asked(&mut self, command: &Command) {
-        let (specs, revives) = match command {
-            Command::Enqueue(spec) => (std::slice::from_ref(&**spec), None),
-            Command::Redrive { spec, from, .. } => (std::slice::from_ref(&**spec), Some(*from)),
-            Command::EnqueueMany { jobs, .. } => (jobs.as_slice(), None),
-            _ => return,
-        };
-        let asked: Vec<Fact> = specs.iter().map(|spec| self.asked_for(spec, revives)).collect();
-        self.facts.extend(asked);
-    }
-
-    fn asked_for(&self, spec: &JobSpec, revives: Option<JobId>) -> Fact {
-        Fact::Asked {
-            job: spec.id,
-            due: self.model.start_of(spec),
-            place: spec.ordering.as_ref().map(|ordering| Place {
-                order: Order {
-                    tenant: spec.tenant.clone(),
-                    queue: spec.queue.clone(),
-                    key: ordering.key.clone(),
-                },
-                strict: ordering.policy == muster_core::OrderingPolicy::Strict,
-                revives,
-            }),
-        }
-    }
-
-    fn answered(&mut self, command: &Command, reply: &Reply) {
-        match (command, reply) {
-            (Command::Enqueue(spec) | Command::Redrive { spec, .. }, Reply::Enqueued(enqueued)) => {
-                self.accepted(spec.id, *enqueued);
-            }
-            (Command::Enqueue(spec) | Command::Redrive { spec, .. }, _) => {
-                self.facts.push(Fact::NotAccepted { asked: spec.id });
-            }
-            (Command::EnqueueMany { jobs, .. }, Reply::EnqueuedMany(answers)) => {
-                for (spec, answer) in jobs.iter().zip(answers) {
-                    match answer {
-                        Ok(enqueued) => self.accepted(spec.id, *enqueued),
-                        Err(_) => self.facts.push(Fact::NotAccepted { asked: spec.id }),
-                    }
-                }
-            }
-            (Command::Report { session, results, .. }, Reply::Reported(answers)) => {
-                for (result, answer) in results.iter().zip(answers) {
-                    let how = Self::how(result, *answer);
-                    self.facts.push(Fact::Reported {
-                        job: result.job,
-                        session: *session,
-                        lease: result.lease,
-                        how,
-                        reply: *answer,
-                    });
-                }
-            }
-            (Command::SetLimit(rule), Reply::Done) => self.facts.push(Fact::Limited((**rule).clone())),
-            (Command::DeleteLimit(selector), Reply::Done) => self.facts.push(Fact::Unlimited(selector.clone())),
+    fn answered(&mut self, reply: &Reply) {
+        match reply {
+            Reply::Enqueued(one) => self.accepted(*one),
+            Reply::EnqueuedMany(all) => all.iter().flatten().for_each(|one| self.accepted(*one)),
             _ => {}
         }
     }
 
-    fn how(result: &muster_core::AttemptReport, answer: ReportReply) -> How {
-        use muster_core::AttemptOutcome::*;
-        match &result.outcome {
-            Succeeded { .. } | SucceededWith { .. } => How::Succeeded,
-            Failed { retryable: false, .. } => How::FailedForGood,
-            Preempted | Snoozed { .. } | Throttled { .. } => How::Uncounted,
-            Cancelled if answer == ReportReply::Accepted(JobState::Cancelled) => How::Cancelled,
-            Failed { .. } | Cancelled => How::Failed,
-        }
-    }
-
-    fn accepted(&mut self, asked: JobId, enqueued: Enqueued) {
-        let job = self.model.job(enqueued.job).expect("the model accepted it");
-        self.facts.push(Fact::Accepted {
-            asked,
-            job: enqueued.job,
-            tenant: job.tenant,
-            existed: enqueued.existed,
-        });
-        if !enqueued.existed {
+    fn accepted(&mut self, enqueued: Enqueued) {
+        if enqueued.existed {
+            self.effort.count("accepted before");
+        } else {
+            self.effort.count("accepted");
             self.entered(enqueued.job, enqueued.state);
         }
     }
 
     fn entered(&mut self, job: JobId, state: JobState) {
-        if self.announced.insert(job, state) != Some(state) {
-            self.facts.push(Fact::Entered { job, state });
-        }
+        self.announced.insert(job, state);
+        self.effort.count(format!("{state:?}"));
     }
 
     /// Events in their order: states, ends, leases.
@@ -393,29 +298,12 @@ impl Run {
         let mut position = 0;
         let mut ended = BTreeSet::new();
         for event in &applied.events {
+            self.effort.event(event);
             match event {
                 Event::Assigned(given) => {
                     self.model.grant(position, given)?;
                     position += 1;
                     self.entered(given.spec.id, JobState::Running);
-                    let tenant = self.model.job(given.spec.id).expect("granted").tenant;
-                    self.facts.push(Fact::Granted {
-                        job: given.spec.id,
-                        tenant,
-                        session: given.session,
-                        lease: given.lease,
-                        attempt: given.attempt,
-                        now: self.model.now,
-                        through: limiters(&given.spec)
-                            .into_iter()
-                            .map(|(limiter, cost)| Through {
-                                level: limiter.level,
-                                tenant: limiter.tenant,
-                                name: limiter.name,
-                                cost,
-                            })
-                            .collect(),
-                    });
                 }
                 Event::JobChanged { tenant, job, state, .. } => {
                     let known = self.model.job(*job).ok_or(format!("{event:?} of an unknown job"))?;
@@ -457,19 +345,7 @@ impl Run {
                             job.states, job.ended
                         ));
                     }
-                    self.announced.insert(row.spec.id, row.state);
-                    self.facts.push(Fact::Ended {
-                        job: row.spec.id,
-                        tenant: row.tenant,
-                        state: row.state,
-                        limits: Limits {
-                            attempts: row.attempts,
-                            failures: row.failures,
-                            crashes: row.crashes,
-                            max_attempts: row.spec.options.max_attempts,
-                            max_crashes: row.spec.options.max_crashes,
-                        },
-                    });
+                    self.entered(row.spec.id, row.state);
                 }
                 _ => {}
             }
@@ -484,19 +360,6 @@ impl Run {
         });
         if let Some(job) = unannounced {
             return Err(format!("job {} is {:?}, but no event says so", job.spec.id, job.states));
-        }
-        for wait in std::mem::take(&mut self.model.waits) {
-            let job = self.model.job(wait.job).expect("it failed");
-            if job.is_live() {
-                let (since, until) = (self.model.now, job.due.0);
-                self.facts.push(Fact::Waits {
-                    job: wait.job,
-                    since,
-                    until,
-                    least: wait.least,
-                    most: wait.most,
-                });
-            }
         }
         Ok(())
     }
@@ -519,28 +382,5 @@ impl Run {
             ));
         }
         Ok(())
-    }
-
-    fn census(&mut self) {
-        for view in self.core.tenants() {
-            let (jobs, _) = self
-                .core
-                .jobs(view.id, &JobFilter::default(), None, usize::MAX, usize::MAX);
-            self.facts.push(Fact::Census {
-                tenant: view.id,
-                counted: by_state(jobs.iter().map(|row| row.state)),
-                shown: counters(view.live),
-            });
-        }
-    }
-
-    fn last_scan(&mut self) {
-        for view in self.core.tenants() {
-            let (jobs, _) = self
-                .core
-                .jobs(view.id, &JobFilter::default(), None, usize::MAX, usize::MAX);
-            self.facts
-                .extend(jobs.iter().map(|row| Fact::Present { job: row.spec.id }));
-        }
     }
 }

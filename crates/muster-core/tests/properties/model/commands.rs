@@ -7,8 +7,7 @@ use muster_core::{
 };
 
 use super::limits::Bucket;
-use super::{Check, Job, Model, Redrive, Session, Taken, Tenant};
-use crate::facts::How;
+use super::{Check, How, Job, Model, Redrive, Session, Taken, Tenant};
 
 /// What the shell knows and the model cannot: how far back the core remembers ended jobs and closed sessions.
 #[derive(Clone, Copy)]

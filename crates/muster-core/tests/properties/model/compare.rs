@@ -2,11 +2,10 @@
 
 use muster_core::{AttemptEnd, Attempts, Core, JobFilter, JobRow, JobState, LeaseId, LiveCounts, Row, TenantId};
 
-use super::{Check, Job, Model};
-use crate::facts::How;
+use super::{Check, How, Job, Model};
 
 /// Live jobs by state in the order of [`LiveCounts`].
-pub fn by_state(states: impl Iterator<Item = JobState>) -> [u64; 5] {
+fn by_state(states: impl Iterator<Item = JobState>) -> [u64; 5] {
     let mut counts = [0; 5];
     for state in states {
         match state {
@@ -22,7 +21,7 @@ pub fn by_state(states: impl Iterator<Item = JobState>) -> [u64; 5] {
 }
 
 /// Counters of the core as an array.
-pub fn counters(live: LiveCounts) -> [u64; 5] {
+fn counters(live: LiveCounts) -> [u64; 5] {
     [
         live.scheduled,
         live.available,

@@ -25,8 +25,7 @@ use self::notes::Said;
 use self::orders::Hold;
 
 pub use self::commands::Answer;
-pub use self::compare::{by_state, counters, same_past};
-pub use self::limits::limiters;
+pub use self::compare::same_past;
 
 /// A fault found by the model, in words.
 pub type Check = Result<(), String>;
@@ -59,9 +58,7 @@ pub struct Model {
     /// Administrative requests done, what they were and how they were answered.
     pub requests: Vec<(RequestId, u64, Reply)>,
     /// Live leases that were taken back in this entry, with the reason.
-    pub revoked: Vec<Revoked>,
-    /// Waits after failures that began in this entry.
-    pub waits: Vec<Wait>,
+    pub revoked: Vec<(JobId, LeaseId, How)>,
     /// A tick was in this entry.
     pub ticked: bool,
     /// How long ended jobs are kept; 0: for ever.
@@ -113,7 +110,7 @@ pub struct Job {
     /// When it loses that, since it was cancelled; 0: not for that.
     pub cancel_until: Timestamp,
     /// Its ended attempts that are kept.
-    pub past: Vec<(LeaseId, crate::facts::How)>,
+    pub past: Vec<(LeaseId, How)>,
     /// Names of its steps.
     pub steps: Vec<Name>,
     /// Every lease it ever had, and its holder's report if that was taken.
@@ -158,18 +155,19 @@ pub struct Session {
     pub vouched_at: Timestamp,
 }
 
-/// A lease that ended without its holder's report.
-pub struct Revoked {
-    pub job: JobId,
-    pub lease: LeaseId,
-    pub why: crate::facts::How,
-}
-
-/// A wait that began.
-pub struct Wait {
-    pub job: JobId,
-    pub least: Millis,
-    pub most: Millis,
+/// How an attempt ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum How {
+    Succeeded,
+    Failed,
+    /// Failed, and not to be tried again.
+    FailedForGood,
+    TimedOut,
+    Crashed,
+    /// Handed back or put off: the attempt does not count.
+    Uncounted,
+    /// Stopped after a cancel was asked for.
+    Cancelled,
 }
 
 impl Job {

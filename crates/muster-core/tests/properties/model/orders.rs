@@ -68,15 +68,6 @@ impl Model {
         self.go_on(&group);
     }
 
-    /// The dead job that an ordering key waits for.
-    pub fn held_by(&self, tenant: &Name, queue: &Name, key: &Name) -> Option<JobId> {
-        let hold = self.holds.iter().find(|hold| {
-            let group = &hold.group;
-            (&group.tenant, &group.queue, &group.key) == (tenant, queue, key)
-        });
-        hold.map(|hold| hold.job)
-    }
-
     pub fn release(&mut self, tenant: &Name, queue: &Name, key: &Name) {
         let group = Group {
             tenant: tenant.clone(),

@@ -3,8 +3,7 @@
 use muster_core::JobState::{self, *};
 use muster_core::{Millis, Timestamp};
 
-use super::{Model, Revoked, Wait, wait_bounds};
-use crate::facts::How;
+use super::{How, Model, wait_bounds};
 
 impl Model {
     /// Everything whose time has come happens: first what ends, then what becomes due.
@@ -126,11 +125,7 @@ impl Model {
             .last()
             .is_some_and(|(last, _, taken)| *last == lease.id && taken.is_some());
         if !by_report {
-            self.revoked.push(Revoked {
-                job: id,
-                lease: lease.id,
-                why: how,
-            });
+            self.revoked.push((id, lease.id, how));
         }
         let job = &self.jobs[at];
         let tenant = job.tenant;
@@ -177,12 +172,9 @@ impl Model {
                 _ => vec![Retrying],
             };
             job.due = (now + least, now + most);
-            let id = job.spec.id;
             match how {
-                How::Failed | How::TimedOut => self.waits.push(Wait { job: id, least, most }),
-                How::Uncounted if most > 0 => self.waits.push(Wait { job: id, least, most }),
                 // Handed back: it may keep its old place.
-                How::Uncounted if level < 3 => job.due = (0, now),
+                How::Uncounted if level < 3 && most == 0 => job.due = (0, now),
                 How::Crashed if level < 3 => job.due.0 = 0,
                 _ => {}
             }
