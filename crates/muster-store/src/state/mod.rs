@@ -74,7 +74,7 @@ struct Shared {
     time: AtomicU64,
     durable: Mutex<Option<LogPosition>>,
     /// How far the purge under way has come, by its log index.
-    purging: Mutex<Option<(LogIndex, HistoryCursor)>>,
+    purging: Mutex<Option<(Arc<Removal>, HistoryCursor)>>,
     /// Held over every change of the database, so that a flush or snapshot is of one position.
     writing: Mutex<Writing>,
     snapshots: Mutex<Snapshots>,
@@ -464,13 +464,14 @@ impl StateStore {
         let _writing = self.shared.writing.lock();
         let mut purging = self.shared.purging.lock();
         let from = purging
-            .filter(|(index, _)| *index == removal.index)
+            .take()
+            .filter(|(begun, _)| Arc::ptr_eq(begun, &removal))
             .map(|(_, from)| from);
         let next = history::purge(state, &removal, from, self.time());
         let next = self.shared.alarm.write(next)?;
-        *purging = next.map(|next| (removal.index, next));
+        *purging = next.map(|next| (Arc::clone(&removal), next));
         if next.is_none() {
-            self.shared.overlay.lock().removals.purged(removal.index);
+            self.shared.overlay.lock().removals.purged(&removal);
         }
         Ok(true)
     }

@@ -55,7 +55,7 @@ pub(in crate::state) fn step(
     }
     counts.write(state, &mut batch)?;
     if next.is_none() {
-        batch.delete(purge_key(removal.index));
+        batch.delete(purge_key(removal)?);
     }
     let written = state.db.write_without_wal(batch);
     written.map_err(Error::database("purging history"))?;

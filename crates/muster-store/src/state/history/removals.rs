@@ -13,11 +13,13 @@ use super::place::{CUT, POSTINGS, Place, ROWS, key, row_key};
 use crate::codec::{decode_removal, encode_removal};
 use crate::{Error, Result};
 
-/// Begins the keys of purges under way, beside the position of the state; the log index follows.
+/// Begins the keys of purges under way, beside the position of the state.
 const PURGE: &[u8] = b"purge";
 
-pub(super) fn purge_key(index: LogIndex) -> Vec<u8> {
-    [PURGE, &index.to_be_bytes()].concat()
+/// The log index, and a digest: one entry may carry the purges of several callers.
+pub(super) fn purge_key(removal: &Removal) -> Result<Vec<u8>> {
+    let digest = xxhash_rust::xxh3::xxh3_128(&encode_removal(removal)?);
+    Ok([PURGE, &removal.index.to_be_bytes(), &digest.to_be_bytes()].concat())
 }
 
 /// Removals that were noted and are not carried out.
@@ -47,8 +49,8 @@ impl Removals {
     }
 
     /// Forgets a purge that is through.
-    pub fn purged(&mut self, index: LogIndex) {
-        self.0.retain(|held| held.index != index);
+    pub fn purged(&mut self, purge: &Removal) {
+        self.0.retain(|held| **held != *purge);
     }
 
     /// Those that a state was left with.
@@ -129,7 +131,7 @@ pub(in crate::state) fn remove(state: &Generation, batch: &mut WriteBatch, remov
         // Their rows stay, changed.
         Removed::Released(_) | Removed::Revived(_) => {}
         // Job by job, while others wait for nothing.
-        Removed::Matching(_) => batch.put(purge_key(removal.index), encode_removal(removal)?),
+        Removed::Matching(_) => batch.put(purge_key(removal)?, encode_removal(removal)?),
         Removed::Next { until } => {
             for bucket in state.buckets().iter().filter(|bucket| bucket.is_over(*until)) {
                 for (from, to) in [cut_range(*bucket, removal.index), groups::range(*bucket)] {

@@ -199,6 +199,38 @@ fn a_purge_takes_what_matches_at_once_and_for_good() {
 }
 
 #[test]
+fn purges_of_one_log_entry_all_last() {
+    for restarts in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut store = open(dir.path());
+        let rows: Vec<_> = (1..=3).map(|number| Arc::new(ended(number, 0))).collect();
+        store.write(with_ended(3, rows.clone())).unwrap();
+        let mut written = checkpoint(4);
+        for row in &rows[..2] {
+            let purge = Purge {
+                tenant: TENANT,
+                filter: JobFilter::default(),
+                except: vec![],
+                only: vec![row.spec.id],
+            };
+            let jobs = Removed::Matching(Box::new(purge));
+            let removal = Arc::new(Removal { index: 4, jobs });
+            store.note_removal(removal.clone());
+            written.removed.push(removal);
+        }
+        store.write(written).unwrap();
+        store.flush().unwrap();
+        if restarts {
+            drop(store);
+            store = open(dir.path());
+        }
+        while store.purge(&store.state(), 4).unwrap() {}
+        assert_eq!(listed(&store), [3], "restarts: {restarts}");
+        assert_eq!(store.verify().unwrap().ended_jobs, 1);
+    }
+}
+
+#[test]
 fn jobs_are_deleted_by_their_ids_at_once_and_for_good() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
