@@ -223,7 +223,7 @@ impl Core {
         let job = &self.jobs[number];
         let mut checkpoint = Bytes::new();
         if job.rare.is_some() {
-            let _told = self.notes.forget_said(job.spec.id);
+            self.notes.begin_attempt(job.spec.id);
             checkpoint = self.notes.checkpoint(job.spec.id);
         }
         self.entry.events.push(Event::Assigned(Box::new(Assignment {

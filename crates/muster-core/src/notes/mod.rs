@@ -62,8 +62,13 @@ impl Notes {
         self.said.insert(row);
     }
 
-    /// The next attempt begins anew, but for its checkpoint.
-    pub(crate) fn forget_said(&mut self, job: JobId) -> Option<SaidRow> {
+    /// The next attempt begins anew, but for its checkpoint. What it says is later than that, also by way of a node whose clock is behind.
+    pub(crate) fn begin_attempt(&mut self, job: JobId) {
+        self.forget_said(job);
+        self.checkpoints.change(&job, |row| row.said_at = 0);
+    }
+
+    fn forget_said(&mut self, job: JobId) -> Option<SaidRow> {
         let row = self.said.remove(&job)?;
         self.bytes -= row.bytes();
         Some(row)

@@ -41,7 +41,7 @@ impl SaidRow {
 pub struct JobCheckpointRow {
     /// The job.
     pub job: JobId,
-    /// When its node sent it on, by which what comes late is known.
+    /// When its node sent it on, by which what comes late is known; 0: an earlier attempt left it.
     pub said_at: Timestamp,
     /// At most 64 KiB; empty: nothing.
     pub data: Bytes,

@@ -71,6 +71,22 @@ fn the_next_attempt_receives_the_checkpoint_and_begins_its_progress_anew() {
 }
 
 #[test]
+fn the_checkpoint_of_a_later_attempt_counts_whatever_the_clocks_of_nodes_show() {
+    let mut bed = Bed::new();
+    bed.open(1, 9);
+    bed.enqueue(job(1));
+    for (said_at, state) in [(900, "page 7"), (100, "page 8")] {
+        let said = Note {
+            checkpoint: Some(state.into()),
+            ..note(&bed, 1)
+        };
+        say(&mut bed, said_at, said);
+        assert_eq!(bed.core.checkpoint_of(JobId(1)), state);
+        bed.end(1, AttemptOutcome::Preempted);
+    }
+}
+
+#[test]
 fn progress_never_goes_back_and_what_comes_late_changes_nothing() {
     let mut bed = Bed::new();
     bed.open(1, 1);

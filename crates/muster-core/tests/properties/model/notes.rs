@@ -18,6 +18,7 @@ impl Said {
     /// An attempt begins.
     pub fn begin(&mut self) {
         self.done = None;
+        self.checkpoint.0 = 0;
     }
 
     pub fn checkpoint(&self) -> &Bytes {
