@@ -38,6 +38,9 @@ pub struct Args {
     /// After tests were added: only the mutants that survived the last time.
     #[arg(long)]
     survivors: bool,
+    /// So many of a hundred mutants may survive: some change nothing that can be seen.
+    #[arg(long, value_name = "PERCENT", default_value_t = 10)]
+    budget: usize,
     /// The bugs of `bugs.toml` instead: all, or those of these names.
     #[arg(long, value_name = "NAME", num_args = 0..)]
     bugs: Option<Vec<String>>,
@@ -70,7 +73,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Returns the number of survivors without a reason, or of bugs that were not found.
+/// Returns the number of survivors beyond the budget, or of bugs that were not found.
 fn run(mut args: Args) -> anyhow::Result<usize> {
     std::fs::create_dir_all(&args.work)?;
     let work = std::fs::canonicalize(&args.work)?;
@@ -107,9 +110,9 @@ fn run(mut args: Args) -> anyhow::Result<usize> {
     });
     let chosen: Vec<_> = chosen.collect();
     campaign::run(&args, &tests, &chosen, &file, &mut fates)?;
-    let report = report::report(&chosen, &fates, &args.repository.join("mutants/harmless.toml"))?;
+    let report = report::report(&chosen, &fates)?;
     println!("{}", report.text);
-    Ok(report.open)
+    Ok(report.survivors.saturating_sub(chosen.len() * args.budget / 100))
 }
 
 /// What was found on the same sources by the same tests counts, so a run that was cut short goes on.

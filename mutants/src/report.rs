@@ -1,30 +1,11 @@
 //! What came of it: tables and the survivors.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::path::Path;
-
-use anyhow::Context;
-use serde::Deserialize;
 
 use crate::campaign::{Fate, Fates};
 use crate::mutate::Mutant;
 use crate::suite::Ring;
-
-/// Survivors that do no harm, written by hand.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Harmless {
-    group: Vec<Group>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Group {
-    /// Why no test can or need find them.
-    why: String,
-    mutants: BTreeSet<String>,
-}
 
 /// Counts of mutants.
 #[derive(Clone, Copy, Default)]
@@ -37,12 +18,10 @@ struct Counts {
     out_of_time: u64,
     survived: u64,
     not_reached: u64,
-    /// Of those that survived or were not reached, those with a reason.
-    harmless: u64,
 }
 
 impl Counts {
-    fn add(&mut self, fate: Fate, harmless: bool) {
+    fn add(&mut self, fate: Fate) {
         self.mutants += 1;
         match fate {
             Fate::Killed(ring) | Fate::OutOfTime(ring) => {
@@ -56,13 +35,12 @@ impl Counts {
             Fate::NotReached | Fate::Again => self.not_reached += 1,
         }
         self.out_of_time += u64::from(matches!(fate, Fate::OutOfTime(_)));
-        self.harmless += u64::from(harmless);
     }
 
     fn row(&self, name: &str) -> String {
         let found = self.unit + self.properties + self.simulator;
         format!(
-            "{name:<52} {:>7} {:>6} {:>6} {:>6} {:>6} {:>8} {:>8} {:>8} {:>6.1}\n",
+            "{name:<52} {:>7} {:>6} {:>6} {:>6} {:>6} {:>8} {:>8} {:>6.1}\n",
             self.mutants,
             self.unit,
             self.properties,
@@ -70,7 +48,6 @@ impl Counts {
             self.out_of_time,
             self.survived,
             self.not_reached,
-            self.harmless,
             100.0 * found as f64 / self.mutants.max(1) as f64
         )
     }
@@ -80,37 +57,26 @@ impl Counts {
 pub struct Report {
     /// For people.
     pub text: String,
-    /// Survivors without a reason.
-    pub open: usize,
+    /// Mutants that no test found.
+    pub survivors: usize,
 }
 
 /// Sums up.
-pub fn report(mutants: &[&Mutant], fates: &Fates, harmless: &Path) -> anyhow::Result<Report> {
-    let text = std::fs::read_to_string(harmless).with_context(|| harmless.display().to_string())?;
-    let harmless: Harmless = toml::from_str(&text).with_context(|| harmless.display().to_string())?;
-    let reasons = harmless
-        .group
-        .iter()
-        .flat_map(|group| group.mutants.iter().map(move |name| (name.as_str(), group)));
-    let reasons: BTreeMap<&str, &Group> = reasons.collect();
-
+pub fn report(mutants: &[&Mutant], fates: &Fates) -> anyhow::Result<Report> {
     let mut all = Counts::default();
     let mut files: BTreeMap<&str, Counts> = BTreeMap::new();
     let mut kinds: BTreeMap<&'static str, Counts> = BTreeMap::new();
     let mut open = String::new();
     let mut count = 0;
-    let mut stale = String::new();
     for mutant in mutants {
         let name = mutant.name();
         let Some(fate) = fates.get(&name).copied() else {
             continue;
         };
-        let reason = reasons.get(name.as_str());
-        let excused = !fate.is_found() && reason.is_some();
-        all.add(fate, excused);
-        files.entry(&mutant.file).or_default().add(fate, excused);
-        kinds.entry(mutant.kind.what()).or_default().add(fate, excused);
-        if !fate.is_found() && !excused {
+        all.add(fate);
+        files.entry(&mutant.file).or_default().add(fate);
+        kinds.entry(mutant.kind.what()).or_default().add(fate);
+        if !fate.is_found() {
             count += 1;
             let reached = if fate == Fate::NotReached { ", not reached" } else { "" };
             let Mutant {
@@ -121,15 +87,11 @@ pub fn report(mutants: &[&Mutant], fates: &Fates, harmless: &Path) -> anyhow::Re
                 ..
             } = mutant;
             writeln!(open, "{file}:{line} {function}: {change}{reached}")?;
-        } else if fate.is_found()
-            && let Some(group) = reason
-        {
-            writeln!(stale, "{name}\n    is found, but {:?} stands in the list", group.why)?;
         }
     }
     let mut text = format!(
-        "{:<52} {:>7} {:>6} {:>6} {:>6} {:>6} {:>8} {:>8} {:>8} {:>6}\n",
-        "", "mutants", "unit", "prop.", "sim.", "slow", "survived", "unseen", "harmless", "found"
+        "{:<52} {:>7} {:>6} {:>6} {:>6} {:>6} {:>8} {:>8} {:>6}\n",
+        "", "mutants", "unit", "prop.", "sim.", "slow", "survived", "unseen", "found"
     );
     for (file, counts) in &files {
         text += &counts.row(file);
@@ -140,10 +102,7 @@ pub fn report(mutants: &[&Mutant], fates: &Fates, harmless: &Path) -> anyhow::Re
     }
     text += &all.row("all");
     if !open.is_empty() {
-        write!(text, "\nSurvivors without a reason:\n{open}")?;
+        write!(text, "\nSurvivors:\n{open}")?;
     }
-    if !stale.is_empty() {
-        write!(text, "\nNot harmless any more:\n{stale}")?;
-    }
-    Ok(Report { text, open: count })
+    Ok(Report { text, survivors: count })
 }

@@ -11,10 +11,10 @@ use crate::mutate::{self, Mutant, Segment, Site};
 /// The crate under test.
 pub const CRATE: &str = "muster-core";
 /// The others that are needed.
-const OTHERS: [&str; 3] = ["muster-encoding", "muster-record", "muster-sim"];
+const OTHERS: [&str; 4] = ["muster-cron", "muster-encoding", "muster-record", "muster-sim"];
 /// Files without mutants: tests, and the recount that tests compare the state with. A mutant that makes the judge blind is not
 /// seen as long as the state is good, and says nothing of the rules.
-const LEFT_OUT: &[&str] = &["src/testing.rs", "/check", "/tests/", "_tests.rs"];
+const LEFT_OUT: &[&str] = &["src/testing.rs", "/check", "/tests/", "tests.rs"];
 
 /// Names of mutants that do not compile.
 const DROPPED: &str = "dropped";
