@@ -243,6 +243,8 @@ mod tests {
                 required_labels: vec![],
                 preferred_labels: vec![],
                 slots: 1,
+                heartbeat_timeout: 0,
+                member: None,
             }))
         };
         let runs = |job, state| Effect::Entered { job, state };

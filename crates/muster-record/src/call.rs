@@ -1,6 +1,6 @@
 //! Calls of clients.
 
-use muster_core::{Backoff, JobState, LimitRule, LimitSelector, Name, Priority};
+use muster_core::{Backoff, JobState, LimitRule, LimitSelector, Name, Priority, Unique};
 use serde::{Deserialize, Serialize};
 
 use crate::{Id, Micros};
@@ -143,6 +143,15 @@ pub enum Operation {
         /// Its weight; 0 = none.
         weight: u32,
     },
+    /// The jobs of a workflow, all or none; answered with [`Answer::Done`].
+    RunWorkflow(Vec<JobArgs>),
+    /// A call that is judged by what the log says of it alone.
+    Other {
+        /// What it does.
+        kind: OperationKind,
+        /// To what, for people.
+        what: Name,
+    },
 }
 
 /// Kinds of [`Operation`].
@@ -183,6 +192,12 @@ pub enum OperationKind {
     Wait,
     /// A queue's weight.
     SetQueueWeight,
+    /// A workflow run.
+    RunWorkflow,
+    /// A workflow cancelled.
+    CancelWorkflow,
+    /// Ended jobs taken out of the history.
+    Purge,
 }
 
 impl Operation {
@@ -206,6 +221,8 @@ impl Operation {
             Self::Watch { .. } => OperationKind::Watch,
             Self::Wait { .. } => OperationKind::Wait,
             Self::SetQueueWeight { .. } => OperationKind::SetQueueWeight,
+            Self::RunWorkflow(_) => OperationKind::RunWorkflow,
+            Self::Other { kind, .. } => *kind,
         }
     }
 }
@@ -258,9 +275,9 @@ pub struct Claims {
     /// Its death holds up the others of its ordering key.
     #[serde(default)]
     pub strict: bool,
-    /// Its unique key, if it holds that until it ends.
-    #[serde(default)]
-    pub unique_key: Option<Name>,
+    /// Its unique key, and how it holds that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unique: Option<Unique>,
 }
 
 impl Default for Claims {
@@ -270,7 +287,7 @@ impl Default for Claims {
             limit_keys: Vec::new(),
             ordering_key: None,
             strict: false,
-            unique_key: None,
+            unique: None,
         }
     }
 }
@@ -289,10 +306,7 @@ impl Claims {
             limit_keys: limits.keys.iter().map(|key| (key.key.clone(), key.cost)).collect(),
             ordering_key: ordering.map(|ordering| ordering.key.clone()),
             strict: ordering.is_some_and(|ordering| ordering.policy == muster_core::OrderingPolicy::Strict),
-            unique_key: spec
-                .unique()
-                .filter(|unique| unique.until == muster_core::Until::Finished)
-                .map(|unique| unique.key.clone()),
+            unique: spec.unique().cloned(),
         }
     }
 }
@@ -369,6 +383,9 @@ pub struct JobSeen {
     /// Log index of its last change; 0 = not known.
     #[serde(default)]
     pub version: u64,
+    /// Parts that its last attempt has done, 0 without progress; `None` = not recorded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub done: Option<u64>,
 }
 
 /// Jobs by state.

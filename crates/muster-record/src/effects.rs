@@ -3,15 +3,17 @@
 //! A second reading of an entry, made from what the core announced and answered; the checkers compare it with what
 //! clients and workers saw.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use muster_core::{
-    Applied, AttemptEnd, AttemptOutcome, AttemptReport, Command, Core, Event, JobId, JobRow, JobSpec, JobState, Name,
-    OperateCommand, Priority, Reply, ReportReply, RequestId, Start, TenantSettings, TickOutcome, Ticked, Timestamp,
+    Applied, Assignment, AttemptEnd, AttemptOutcome, AttemptReport, Command, Core, Event, HistoryCommand, JobId,
+    JobRow, JobSpec, JobState, Name, NoteReply, OperateCommand, Priority, Reply, ReportReply, RequestId, Start, Step,
+    TenantSettings, TickOutcome, Ticked, Timestamp,
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{AcceptedJob, Claims, Counts, Effect, Enqueued, How, Id, ReportVerdict};
+use crate::{AcceptedJob, Claims, Counts, Effect, Enqueued, Given, How, Id, Member, Noted, Purge, ReportVerdict};
 
 /// What a report says.
 pub fn how(outcome: &AttemptOutcome) -> How {
@@ -59,6 +61,7 @@ pub fn effects(
     counted: bool,
 ) -> Vec<Effect> {
     let mut effects = Vec::with_capacity(commands.len() + applied.events.len() * 2);
+    let rows = Rows::after(core, applied);
     let mut from = 0;
     let ends = applied.marks.iter().map(|mark| *mark as usize);
     for (position, ((command, reply), to)) in commands.iter().zip(&applied.replies).zip(ends).enumerate() {
@@ -74,14 +77,22 @@ pub fn effects(
         }
         let cause = Cause::of(command);
         let events = applied.events.get(from..to).unwrap_or_default();
-        for (at, event) in events.iter().enumerate() {
-            event_effects(&mut effects, core, event, cause.before(events.get(at + 1)));
+        for event in events {
+            event_effects(&mut effects, &rows, event, cause);
         }
         from = to;
     }
     for event in applied.events.get(from..).unwrap_or_default() {
-        event_effects(&mut effects, core, event, Cause::of(&Command::Tick));
+        event_effects(&mut effects, &rows, event, Cause::of(&Command::Tick));
     }
+    let shown = effects.iter().filter_map(|effect| match effect {
+        Effect::Noted(note) if note.done.is_some() => Some(Effect::Shows {
+            job: note.job,
+            done: done(&*rows.of(JobId(note.job.0))?),
+        }),
+        _ => None,
+    });
+    effects.extend(shown.collect::<Vec<_>>());
     if counted {
         for tenant in core.tenants() {
             effects.push(Effect::Counted {
@@ -91,6 +102,34 @@ pub fn effects(
         }
     }
     effects
+}
+
+/// Parts that the last attempt of a job has done.
+pub fn done(row: &JobRow) -> u64 {
+    row.progress.as_ref().map_or(0, |progress| progress.done)
+}
+
+/// Jobs as they are after an entry, also those that it ended.
+struct Rows<'a> {
+    core: &'a Core,
+    ended: BTreeMap<JobId, &'a Arc<JobRow>>,
+}
+
+impl<'a> Rows<'a> {
+    fn after(core: &'a Core, applied: &'a Applied) -> Self {
+        let ended = applied.events.iter().filter_map(|event| match event {
+            Event::JobEnded(row) => Some((row.spec.id, row)),
+            _ => None,
+        });
+        Self {
+            core,
+            ended: ended.collect(),
+        }
+    }
+
+    fn of(&self, job: JobId) -> Option<Arc<JobRow>> {
+        self.core.job(job).or_else(|| self.ended.get(&job).copied().cloned())
+    }
 }
 
 /// What an event follows from that it does not tell itself.
@@ -105,7 +144,7 @@ struct Cause {
 impl Cause {
     fn of(command: &Command) -> Self {
         let why = match command {
-            Command::CloseSession { .. } => How::Preempted,
+            Command::CloseSession { .. } | Command::Detach(_) => How::Preempted,
             Command::LoseSession { .. } => How::Crashed,
             _ => How::TimedOut,
         };
@@ -115,18 +154,6 @@ impl Cause {
             _ => None,
         };
         Self { why, priority }
-    }
-
-    /// The same for an event that this one follows: a job that ends since the grace of its cancel is over did not time out.
-    fn before(self, next: Option<&Event>) -> Self {
-        let ends = |row: &JobRow| row.past.last().is_some_and(|last| last.end == AttemptEnd::GraceOver);
-        match next {
-            Some(Event::JobEnded(row)) if ends(row) => Self {
-                why: How::Cancelled,
-                ..self
-            },
-            _ => self,
-        }
     }
 }
 
@@ -138,6 +165,10 @@ fn tenant_set(effects: &mut Vec<Effect>, name: &Name, settings: &TenantSettings)
     effects.push(Effect::Aging {
         tenant: name.clone(),
         aging: settings.aging,
+    });
+    effects.push(Effect::Retention {
+        tenant: name.clone(),
+        rules: settings.retention.clone(),
     });
 }
 
@@ -205,6 +236,28 @@ fn command_effects(effects: &mut Vec<Effect>, core: &Core, command: &Command, re
         (Command::QuietSession { session }, Reply::Done) => effects.push(Effect::SessionQuiet {
             session: (*session).into(),
         }),
+        (Command::History(command), Reply::Done) => effects.extend(purge(command).map(Box::new).map(Effect::Purged)),
+        (Command::Notes { said_at, notes }, Reply::Noted(replies)) => {
+            for (note, reply) in notes.iter().zip(replies) {
+                effects.push(Effect::Noted(Box::new(Noted {
+                    job: note.job.into(),
+                    fence: note.lease.fence(),
+                    said_at: *said_at,
+                    done: note.progress.as_ref().map(|progress| progress.done),
+                    checkpoint: note.checkpoint.as_deref().map(checkpoint),
+                    taken: *reply != NoteReply::LeaseLost,
+                })));
+            }
+        }
+        (Command::KeepStep(report), Reply::Done) => effects.push(Effect::StepKept {
+            job: report.job.into(),
+            fence: report.lease.fence(),
+            step: step(&report.step),
+        }),
+        (Command::Detach(detachment), Reply::Done) => effects.push(Effect::Detached {
+            session: detachment.session.into(),
+            lease_for: detachment.lease_for,
+        }),
         (Command::Operate(command), Reply::Done) => {
             if let OperateCommand::DrainWorker { session } = &**command {
                 effects.push(Effect::SessionQuiet {
@@ -214,6 +267,52 @@ fn command_effects(effects: &mut Vec<Effect>, core: &Core, command: &Command, re
         }
         _ => {}
     }
+}
+
+fn purge(command: &HistoryCommand) -> Option<Purge> {
+    match command {
+        HistoryCommand::Purge { tenant, filter } => Some(Purge {
+            tenant: tenant.clone(),
+            queue: filter.queue.clone(),
+            states: filter.states.clone(),
+            jobs: None,
+        }),
+        HistoryCommand::Delete { tenant, jobs } => Some(Purge {
+            tenant: tenant.clone(),
+            jobs: Some(jobs.iter().copied().map(Id::from).collect()),
+            ..Purge::default()
+        }),
+        HistoryCommand::Set(_) | HistoryCommand::Trim { .. } => None,
+    }
+}
+
+fn checkpoint(data: &[u8]) -> u64 {
+    if data.is_empty() { 0 } else { digest(data) }
+}
+
+fn step(step: &Step) -> (u64, u64) {
+    (digest(step.name.as_bytes()), digest(&step.result))
+}
+
+fn granted(effects: &mut Vec<Effect>, assignment: &Assignment) {
+    let given = Given {
+        checkpoint: checkpoint(&assignment.checkpoint),
+        steps: assignment.steps.iter().map(step).collect(),
+        parents: assignment
+            .parents
+            .iter()
+            .map(|end| (end.job.into(), end.state))
+            .collect(),
+    };
+    if given != Given::default() {
+        effects.push(Effect::Given(Box::new(given)));
+    }
+    effects.push(Effect::Granted {
+        job: assignment.spec.id.into(),
+        fence: assignment.lease.fence(),
+        attempt: assignment.attempt,
+        session: assignment.session.into(),
+    });
 }
 
 fn accepted(
@@ -250,6 +349,12 @@ fn accepted(
         required_labels: spec.options.required_labels.clone(),
         preferred_labels: spec.options.preferred_labels.clone(),
         slots: spec.options.slots,
+        heartbeat_timeout: spec.heartbeat_timeout(),
+        member: spec.member().map(|member| Member {
+            workflow: member.workflow.into(),
+            position: member.position,
+            parents: member.parents.clone(),
+        }),
     })));
 }
 
@@ -266,19 +371,24 @@ fn reported(report: &AttemptReport, reply: ReportReply) -> Effect {
     }
 }
 
-fn event_effects(effects: &mut Vec<Effect>, core: &Core, event: &Event, cause: Cause) {
+fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &Event, cause: Cause) {
+    let core = rows.core;
     match event {
-        Event::Assigned(assignment) => effects.push(Effect::Granted {
-            job: assignment.spec.id.into(),
-            fence: assignment.lease.fence(),
-            attempt: assignment.attempt,
-            session: assignment.session.into(),
-        }),
-        Event::LeaseRevoked { job, lease, .. } => effects.push(Effect::Revoked {
-            job: (*job).into(),
-            fence: lease.fence(),
-            why: cause.why,
-        }),
+        Event::Assigned(assignment) => granted(effects, assignment),
+        Event::LeaseRevoked { job, lease, .. } => {
+            // Time ends a lease in three ways, and only the job's past tells which.
+            let end = rows.of(*job).and_then(|row| Some(row.past.last()?.end));
+            let (job, fence) = ((*job).into(), lease.fence());
+            let why = match (cause.why, end) {
+                (How::TimedOut, Some(AttemptEnd::GraceOver)) => How::Cancelled,
+                (How::TimedOut, Some(AttemptEnd::Crashed)) => {
+                    effects.push(Effect::Silent { job });
+                    How::Crashed
+                }
+                (why, _) => why,
+            };
+            effects.push(Effect::Revoked { job, fence, why });
+        }
         Event::JobChanged { job, state, .. } => {
             let id = Id::from(*job);
             effects.push(Effect::Entered { job: id, state: *state });

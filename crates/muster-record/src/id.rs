@@ -10,6 +10,14 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Id(pub u128);
 
+impl Id {
+    /// The id of a job of the workflow with this id.
+    #[must_use]
+    pub fn member(self, position: u32) -> Self {
+        JobId(self.0).member(position).into()
+    }
+}
+
 impl fmt::Display for Id {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         JobId(self.0).fmt(f)

@@ -17,6 +17,7 @@ mod fault;
 mod header;
 mod id;
 mod last;
+
 mod reader;
 mod recorder;
 mod server;
@@ -27,7 +28,7 @@ use serde::{Deserialize, Serialize};
 pub use crate::applied_log::{AppliedLog, AppliedReader};
 pub use crate::call::*;
 pub use crate::clock::machine_clock;
-pub use crate::effects::{counts, digest, effects, enqueued, how};
+pub use crate::effects::{counts, digest, done, effects, enqueued, how};
 pub use crate::fault::*;
 pub use crate::header::*;
 pub use crate::id::Id;
@@ -37,8 +38,8 @@ pub use crate::recorder::{CallLog, FaultLog, Process, Recorder, WorkerLog};
 pub use crate::server::*;
 pub use crate::work::*;
 pub use muster_core::{
-    AGING_STRICT, Backoff, JobState, KindVersions, LimitLevel, LimitRule, LimitSelector, Name, Priority, Quota,
-    RateLimit, WorkerClass,
+    AGING_STRICT, Backoff, JobState, Keep, KindVersions, LimitLevel, LimitRule, LimitSelector, Name, Need, OnConflict,
+    Parent, Priority, Quota, RateLimit, Unique, Until, WorkerClass,
 };
 
 /// Microseconds on the monotonic clock of the program that records, from its start.

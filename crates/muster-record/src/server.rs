@@ -1,6 +1,6 @@
 //! What nodes did with the log. Optional: without it a history is judged from outside only.
 
-use muster_core::{Backoff, JobState, LimitRule, LimitSelector, Name, Priority, Quota, WorkerClass};
+use muster_core::{Backoff, JobState, Keep, LimitRule, LimitSelector, Name, Parent, Priority, Quota, WorkerClass};
 use serde::{Deserialize, Serialize};
 
 use crate::{Claims, Counts, How, Id, Micros};
@@ -199,6 +199,47 @@ pub enum Effect {
         /// Its job; 0: it got none.
         job: Id,
     },
+    /// How long a tenant keeps the jobs that end from now on.
+    Retention {
+        /// The tenant.
+        tenant: Name,
+        /// Its own rules.
+        rules: Vec<Keep>,
+    },
+    /// Ended jobs are to be taken out of the history.
+    Purged(Box<Purge>),
+    /// An attempt said something of itself, if only that it lives.
+    Noted(Box<Noted>),
+    /// The progress that the node shows of a job after this entry.
+    Shows {
+        /// The job.
+        job: Id,
+        /// Parts that are done; 0 without progress.
+        done: u64,
+    },
+    /// A step of an attempt was answered as kept.
+    StepKept {
+        /// The job.
+        job: Id,
+        /// The fence it was done under.
+        fence: u64,
+        /// Digests of its name and its result.
+        step: (u64, u64),
+    },
+    /// What comes with the grant that follows, if anything does.
+    Given(Box<Given>),
+    /// A lease was taken back for want of a sign of life; stands before its `Revoked`.
+    Silent {
+        /// The job.
+        job: Id,
+    },
+    /// Leases outlive their session.
+    Detached {
+        /// The session.
+        session: Id,
+        /// They end after so many milliseconds without a sign of life; 0 = not for that.
+        lease_for: u64,
+    },
     /// The node's own count of a tenant's live jobs after this entry.
     Counted {
         /// The tenant.
@@ -206,6 +247,58 @@ pub enum Effect {
         /// Live jobs.
         live: Counts,
     },
+}
+
+/// Which ended jobs a purge asks for. Other parts of its filter are not recorded: runs that are judged use none.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Purge {
+    /// Owner.
+    pub tenant: Name,
+    /// Of one queue only.
+    pub queue: Option<Name>,
+    /// Those that ended so; empty = however they did.
+    pub states: Vec<JobState>,
+    /// These only.
+    pub jobs: Option<Vec<Id>>,
+}
+
+/// What an attempt said.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Noted {
+    /// The job.
+    pub job: Id,
+    /// The fence it was said under.
+    pub fence: u64,
+    /// When, by the clock of the node that heard it.
+    pub said_at: u64,
+    /// Parts that are done.
+    pub done: Option<u64>,
+    /// Digest of its checkpoint; 0 = an empty one.
+    pub checkpoint: Option<u64>,
+    /// It was answered as taken, not as late.
+    pub taken: bool,
+}
+
+/// What an attempt receives of earlier attempts and of other jobs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Given {
+    /// Digest of the checkpoint; 0 = none.
+    pub checkpoint: u64,
+    /// Digests of name and result of each step.
+    pub steps: Vec<(u64, u64)>,
+    /// Its parents, and how they ended.
+    pub parents: Vec<(Id, JobState)>,
+}
+
+/// The place of a job in a workflow.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Member {
+    /// The workflow.
+    pub workflow: Id,
+    /// From 0.
+    pub position: u32,
+    /// The jobs that it waits for.
+    pub parents: Vec<Parent>,
 }
 
 /// A job as it was accepted.
@@ -257,6 +350,12 @@ pub struct AcceptedJob {
     /// Slots of its worker that an attempt takes.
     #[serde(default = "one", skip_serializing_if = "is_one")]
     pub slots: u32,
+    /// An attempt loses its lease after so many milliseconds without a sign of life; 0 = never.
+    #[serde(default)]
+    pub heartbeat_timeout: u64,
+    /// Its place in a workflow.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member: Option<Member>,
 }
 
 fn one() -> u32 {

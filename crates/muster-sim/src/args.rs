@@ -54,12 +54,15 @@ pub enum Mode {
     Liveness,
     /// Both in turn.
     Both,
+    /// Instead of each call the leader is killed on a tick of the schedules.
+    Ticks,
 }
 
 impl Mode {
     /// The mode of one seed.
     pub fn of(self, seed: u64) -> sim::Mode {
         match self {
+            Self::Ticks => sim::Mode::Ticks,
             Self::Liveness => sim::Mode::Liveness,
             Self::Both if seed.is_multiple_of(3) => sim::Mode::Liveness,
             Self::Safety | Self::Both => sim::Mode::Safety,

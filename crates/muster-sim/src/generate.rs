@@ -116,6 +116,7 @@ fn life(number: u64) -> Vec<Record> {
         state: JobState::Succeeded,
         attempts,
         version: first + 3,
+        done: None,
     };
     records.push(invoke(start + 5_000, call + 1, get));
     records.push(complete(start + 5_100, call + 1, Answer::Job(Some(seen)), first + 3));

@@ -286,6 +286,8 @@ fn header(options: &Options) -> Header {
                 (OperationKind::Wait, seconds / 20),
                 (OperationKind::SetKindPaused, seconds / 60),
                 (OperationKind::SetPriority, seconds / 20),
+                (OperationKind::RunWorkflow, seconds / 20),
+                (OperationKind::Purge, seconds / 120),
             ]
             .into(),
             faults: kinds,

@@ -116,6 +116,11 @@ impl Core {
             if leases.contains(&lease) {
                 self.keep_without_session(job, *lease_for);
             } else {
+                self.entry.events.push(Event::LeaseRevoked {
+                    session: *session,
+                    job: self.jobs[job].spec.id,
+                    lease,
+                });
                 self.take_back(job);
             }
         }

@@ -1,16 +1,18 @@
 //! I1: an acknowledged job is in the last scan, once, with its owner. From inside: it is in the applied log, and all that
-//! the log accepted is in the last scan.
+//! the log accepted is in the last scan. Jobs that may have left the history are for I22.
 
 use crate::check::Findings;
+use crate::check::departures::Departures;
 use crate::facts::{End, Facts, Line};
 use crate::history::Effect;
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
-    from_inside(facts, findings);
-    from_outside(facts, findings);
+    let left = Departures::of(facts);
+    from_inside(facts, &left, findings);
+    from_outside(facts, &left, findings);
 }
 
-fn from_outside(facts: &Facts, findings: &mut Findings) {
+fn from_outside(facts: &Facts, left: &Departures<'_>, findings: &mut Findings) {
     if !findings.needs_scan(facts) {
         return;
     }
@@ -30,6 +32,9 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
         let call = facts.call(ask.call);
         let told = call.completed.map_or(call.invoked.line, |stamp| stamp.line);
         let (line, tenant) = there[job as usize];
+        if line == 0 && left.allow(facts.id(job)) {
+            continue;
+        }
         if line == 0 {
             findings.refuse([told], || {
                 format!("job {} was acknowledged and is not in the last scan", facts.id(job))
@@ -47,7 +52,7 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-fn from_inside(facts: &Facts, findings: &mut Findings) {
+fn from_inside(facts: &Facts, left: &Departures<'_>, findings: &mut Findings) {
     if facts.entries.is_empty() {
         return;
     }
@@ -88,7 +93,9 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
         accepted[row.job as usize] = None;
     }
     for (job, lost) in accepted.iter().enumerate() {
-        if let Some((index, line)) = lost {
+        if let Some((index, line)) = lost
+            && !left.allow(facts.id(job as u32))
+        {
             findings.refuse([*line], || {
                 let id = facts.id(job as u32);
                 format!("job {id} was accepted at index {index} and is not in the last scan")

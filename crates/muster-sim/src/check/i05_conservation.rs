@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::check::Findings;
+use crate::check::departures::Departures;
 use crate::check::recount::{Recount, place};
 use crate::facts::{Facts, Line};
 use crate::history::{Counts, Effect, JobState, Name, Totals};
@@ -19,11 +20,22 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
     }
     let mut tenants: BTreeMap<&str, (Counts, Totals)> = BTreeMap::new();
     let mut queues: BTreeMap<(&str, &str), Counts> = BTreeMap::new();
+    let mut left = Departures::of(facts).0;
     for row in &facts.last.jobs {
-        let (tenant, queue) = (facts.name(row.tenant), facts.name(row.queue));
+        left.remove(&facts.id(row.job));
+    }
+    let left = left
+        .values()
+        .map(|left| (&*left.job.tenant, &*left.job.queue, left.state));
+    let there = facts
+        .last
+        .jobs
+        .iter()
+        .map(|row| (facts.name(row.tenant), facts.name(row.queue), row.state));
+    for (tenant, queue, state) in there.chain(left) {
         let (live, totals) = tenants.entry(tenant).or_default();
         totals.enqueued += 1;
-        match row.state {
+        match state {
             JobState::Succeeded => totals.succeeded += 1,
             JobState::Dead => totals.dead += 1,
             JobState::Cancelled => totals.cancelled += 1,

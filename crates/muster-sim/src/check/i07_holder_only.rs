@@ -93,7 +93,8 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                         ReportVerdict::Repeated => repeated.is_some(),
                         ReportVerdict::LeaseLost => {
                             let known = repeated.is_some_and(|(_, _, until)| entry.now < until);
-                            *held != Some(*fence) && !known
+                            // A node that cannot take the children of a success puts the job off, each time for a reason of its own.
+                            *held != Some(*fence) && (!known || *how == How::Snoozed)
                         }
                     };
                     if !right {

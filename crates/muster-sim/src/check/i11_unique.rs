@@ -1,55 +1,94 @@
-//! I11: of the jobs that hold a unique key until they end, one at most runs, and one more at most is there. From inside, after each entry.
+//! I11: a unique key has one holder. One more job may wait for it, if its call asked for that, and does not start before the key is free.
+//! From inside, after each entry.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use crate::check::Findings;
 use crate::facts::{Facts, Fast};
-use crate::history::{Effect, Id, JobState, Name};
+use crate::history::{Effect, Id, JobState, Name, OnConflict, Unique, Until};
 
 /// Tenant, kind and key.
 type Key<'a> = (&'a Name, &'a Name, &'a Name);
+
+/// A job that has a key, or waits for it.
+#[derive(Debug)]
+struct Claim<'a> {
+    job: Id,
+    unique: &'a Unique,
+    accepted_at: u64,
+    state: JobState,
+}
+
+impl Claim<'_> {
+    fn stands(&self, now: u64) -> bool {
+        let live = !self.state.is_terminal();
+        match self.unique.until {
+            Until::Finished => live,
+            Until::Started => live && self.state != JobState::Running,
+            // At least so long: one that waited got the key later.
+            Until::For(time) => (live || self.state == JobState::Succeeded) && now < self.accepted_at + time,
+        }
+    }
+
+    fn waits(&self) -> bool {
+        !matches!(self.unique.on_conflict, OnConflict::Reject | OnConflict::ReturnExisting)
+            && matches!(self.state, JobState::Blocked | JobState::Scheduled)
+    }
+}
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     if !findings.needs_server(facts) {
         return;
     }
     let mut key_of: HashMap<Id, Key, Fast> = HashMap::default();
-    // Live jobs, and whether they run.
-    let mut jobs: BTreeMap<Key, BTreeMap<Id, bool>> = BTreeMap::new();
+    // In the order of their acceptance.
+    let mut claims: BTreeMap<Key, Vec<Claim>> = BTreeMap::new();
     for (index, entry) in &facts.entries {
         let mut touched: BTreeSet<Key> = BTreeSet::new();
         for effect in &entry.effects {
-            let (job, state) = match effect {
+            match effect {
                 Effect::Accepted(job) => {
-                    if let Some(key) = &job.claims.unique_key {
-                        key_of.insert(job.job, (&job.tenant, &job.kind, key));
+                    let Some(unique) = &job.claims.unique else { continue };
+                    let key = (&job.tenant, &job.kind, &unique.key);
+                    let own = claims.entry(key).or_default();
+                    if unique.on_conflict == OnConflict::Supersede {
+                        own.retain(|claim| !claim.state.is_terminal());
                     }
-                    (job.job, job.state)
+                    own.push(Claim {
+                        job: job.job,
+                        unique,
+                        accepted_at: entry.now,
+                        state: job.state,
+                    });
+                    key_of.insert(job.job, key);
+                    touched.insert(key);
                 }
-                Effect::Entered { job, state } | Effect::Ended { job, state, .. } => (*job, *state),
-                _ => continue,
-            };
-            let Some(key) = key_of.get(&job).copied() else { continue };
-            let own = jobs.entry(key).or_default();
-            if state.is_terminal() {
-                own.remove(&job);
-            } else {
-                own.insert(job, state == JobState::Running);
+                Effect::Entered { job, state } | Effect::Ended { job, state, .. } => {
+                    let Some(key) = key_of.get(job) else { continue };
+                    for claim in claims
+                        .entry(*key)
+                        .or_default()
+                        .iter_mut()
+                        .filter(|claim| claim.job == *job)
+                    {
+                        claim.state = *state;
+                    }
+                    touched.insert(*key);
+                }
+                _ => {}
             }
-            touched.insert(key);
         }
         for key in touched {
-            let live = &jobs[&key];
-            let running = live.values().filter(|runs| **runs).count();
+            let own = claims.entry(key).or_default();
+            let behind_holder = own.iter().skip_while(|claim| !claim.stands(entry.now)).skip(1);
+            let others: Vec<_> = behind_holder.filter(|claim| !claim.state.is_terminal()).collect();
             findings.judge(1);
-            if running > 1 || live.len() > 2 {
+            if others.len() > 1 || others.iter().any(|claim| !claim.waits()) {
                 findings.refuse([entry.line], || {
-                    format!(
-                        "at index {index} the unique key {key:?} has {} live jobs, {running} of them run",
-                        live.len()
-                    )
+                    format!("at index {index} the unique key {key:?} has {own:?}")
                 });
             }
+            own.retain(|claim| claim.stands(entry.now));
         }
     }
 }
@@ -58,25 +97,44 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
 mod tests {
     use crate::check::by_hand::*;
 
+    /// A holder that came to this state, and so many others after it.
+    fn meet(history: &mut Vec<Record>, until: Until, state: JobState, others: &[(OnConflict, JobState)]) {
+        history.push(applied(
+            20,
+            vec![unique(id(9), until, OnConflict::Reject), entered(id(9), state)],
+        ));
+        let others = (10..)
+            .zip(others)
+            .flat_map(|(job, (policy, state))| [unique(id(job), until, *policy), entered(id(job), *state)]);
+        history.push(applied(21, others.collect()));
+    }
+
+    const NEXT: (OnConflict, JobState) = (OnConflict::Replace, JobState::Blocked);
+    const RUNS: (OnConflict, JobState) = (OnConflict::Replace, JobState::Running);
+
     #[test]
     fn refuses() {
-        let three = |history: &mut Vec<Record>, running: usize| {
-            let jobs = [id(9), id(10), id(11)];
-            history.push(applied(
-                20,
-                jobs[..3 - running / 2].iter().map(|job| unique(*job, "u")).collect(),
-            ));
-            let running = jobs[..running].iter().map(|job| entered(*job, JobState::Running));
-            history.push(applied(21, running.collect()));
-        };
+        let rejected = (OnConflict::Reject, JobState::Blocked);
         prove(
             super::check,
             &[
-                &|history| three(history, 0),
-                &|history| three(history, 1),
-                // Two live jobs, both of which run.
-                &|history| three(history, 2),
+                &|history| meet(history, Until::Finished, JobState::Running, &[RUNS]),
+                &|history| meet(history, Until::Finished, JobState::Running, &[NEXT, NEXT]),
+                &|history| meet(history, Until::Finished, JobState::Running, &[rejected]),
+                &|history| meet(history, Until::Started, JobState::Available, &[RUNS]),
+                &|history| meet(history, Until::For(1), JobState::Succeeded, &[RUNS]),
             ],
         );
+    }
+
+    #[test]
+    fn accepts() {
+        for (until, state, other) in [
+            (Until::Finished, JobState::Running, NEXT),
+            (Until::Started, JobState::Running, RUNS),
+            (Until::For(1), JobState::Dead, RUNS),
+        ] {
+            accept(super::check, &|history| meet(history, until, state, &[other]));
+        }
     }
 }

@@ -2,6 +2,7 @@
 //! something was known to have happened sees it or something later. From outside in n log n; with server records a
 //! version must also have the state that the log gave it. Counts: `i24_counts.rs`.
 
+use crate::check::departures::Departures;
 use crate::check::timeline::Timelines;
 use crate::check::{Findings, i24_counts};
 use crate::facts::{End, Facts, JobNo, Line};
@@ -37,6 +38,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     } else {
         Timelines::of(facts)
     };
+    let left = Departures::of(facts);
     let mut floors = vec![Floor::default(); facts.jobs()];
     let mut known: Vec<Floor> = vec![Floor::default(); facts.reads.len()];
     for (_, line, job, step) in steps(facts) {
@@ -48,7 +50,10 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
             Step::Answer(row) => {
                 findings.judge(1);
                 let seen = facts.reads[row as usize].seen;
-                judge(facts, findings, job, line, seen, &known[row as usize]);
+                // I22 says from when on such a job may be missing.
+                if seen.is_some() || !left.allow(facts.id(job)) {
+                    judge(facts, findings, job, line, seen, &known[row as usize]);
+                }
                 if let Some((state, _, version)) = seen {
                     floor.there = floor.there.or(Some(line));
                     if version > floor.version.map_or(0, |(version, ..)| version) {

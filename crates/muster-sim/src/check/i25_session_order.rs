@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use crate::check::Findings;
+use crate::check::departures::Departures;
 use crate::facts::{Call, End, Facts, Fast, JobNo, Stamp};
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
@@ -34,6 +35,7 @@ fn indexes(facts: &Facts, findings: &mut Findings) {
 /// Jobs that a client knows are there, and their versions never go back.
 fn versions(facts: &Facts, findings: &mut Findings) {
     let mut known: HashMap<(u32, JobNo), (u64, Stamp), Fast> = HashMap::default();
+    let left = Departures::of(facts);
     let mut asks = facts.asks.iter().peekable();
     let mut reads: Vec<_> = facts
         .reads
@@ -54,6 +56,7 @@ fn versions(facts: &Facts, findings: &mut Findings) {
         let before = known.get(&(call.process, read.job)).copied();
         let before = before.filter(|(_, stamp)| stamp.at <= call.invoked.at);
         match (before, read.seen) {
+            (_, None) if left.allow(facts.id(read.job)) => {}
             (Some((_, stamp)), None) => findings.refuse([stamp.line, told.line], || {
                 format!(
                     "client {} knew job {} and does not find it",

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use crate::check::Findings;
 use crate::facts::{Facts, Fast};
-use crate::history::{Effect, Id, Name, Quota, RateLimit};
+use crate::history::{Effect, Id, Name, OnConflict, Quota, RateLimit};
 
 /// What a tenant has, and what it may have.
 #[derive(Default)]
@@ -66,7 +66,13 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     let quota = &tenant.quota;
                     let in_time = tenant.window.as_mut().is_none_or(|window| window.accept(entry.now));
                     // One with a unique key may take the place of another, whose end the log tells afterwards.
-                    if *quota == Quota::default() || job.claims.unique_key.is_some() {
+                    if *quota == Quota::default()
+                        || job
+                            .claims
+                            .unique
+                            .as_ref()
+                            .is_some_and(|it| it.on_conflict == OnConflict::Supersede)
+                    {
                         continue;
                     }
                     findings.judge(1);

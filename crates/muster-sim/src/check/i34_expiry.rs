@@ -98,10 +98,16 @@ impl Waiting {
 fn from_inside(facts: &Facts, findings: &mut Findings) {
     let clock = Clock::of(facts);
     let mut waiting = Waiting::default();
+    // The time of a job with parents begins when they let it go.
+    let mut dependants: HashMap<Id, u64, Fast> = HashMap::default();
     for (index, entry) in &facts.entries {
         for effect in &entry.effects {
             match effect {
                 Effect::Accepted(job) if job.expires_in > 0 => {
+                    if job.member.as_ref().is_some_and(|member| !member.parents.is_empty()) {
+                        dependants.insert(job.job, job.expires_in);
+                        continue;
+                    }
                     let over = job.due.max(entry.now).saturating_add(job.expires_in);
                     waiting.accepted(job.job, over, entry.line);
                 }
@@ -126,7 +132,10 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                     ..
                 }
                 | Effect::Revoked { job, why: how, .. } => waiting.attempt_ended(*job, *how),
-                Effect::Waits { job, until } => waiting.waits(*job, *until),
+                Effect::Waits { job, until } => match dependants.remove(job) {
+                    Some(time) => waiting.accepted(*job, until.saturating_add(time), entry.line),
+                    None => waiting.waits(*job, *until),
+                },
                 Effect::Ended { job, state, .. } => {
                     let known = waiting.ended(*job);
                     if *state != JobState::Expired {

@@ -7,7 +7,7 @@ use crate::history::JobState::{Available, Blocked, Cancelled, Dead, Expired, Ret
 pub(super) fn legal(from: JobState, to: JobState) -> bool {
     match from {
         Scheduled => matches!(to, Blocked | Available | Cancelled),
-        Blocked => matches!(to, Available | Expired | Cancelled),
+        Blocked => matches!(to, Scheduled | Available | Expired | Cancelled),
         Retrying => matches!(to, Available | Cancelled),
         Available => matches!(to, Running | Expired | Cancelled),
         Running => matches!(to, Succeeded | Retrying | Dead | Available | Scheduled | Cancelled),

@@ -5,6 +5,7 @@
 //! look inside say that they did not judge when the history has no server side.
 
 mod clock;
+mod departures;
 mod findings;
 mod i01_nothing_lost;
 mod i02_nothing_from_nowhere;
@@ -24,7 +25,9 @@ mod i15_rate;
 mod i16_delay;
 mod i17_ticks;
 mod i18_backoff;
+mod i19_dependants;
 mod i21_cancel;
+mod i22_retention;
 mod i23_pause;
 mod i24_counts;
 mod i24_reads;
@@ -39,6 +42,8 @@ mod i34_expiry;
 mod i35_timeout;
 mod i36_credits;
 mod i37_matching;
+mod i38_notes;
+mod i39_silence;
 mod lifecycle;
 mod order;
 mod recount;
@@ -86,7 +91,13 @@ pub const ALL: &[Checker] = &[
     checker("I16", "nothing starts early", i16_delay::check),
     checker("I17", "each tick is decided once, none passed over", i17_ticks::check),
     checker("I18", "backoff keeps to its policy", i18_backoff::check),
+    checker(
+        "I19",
+        "a job waits for its parents, and no longer",
+        i19_dependants::check,
+    ),
     checker("I21", "what was cancelled does not start", i21_cancel::check),
+    checker("I22", "only what may leave the history does", i22_retention::check),
     checker("I23", "nothing starts that is stopped", i23_pause::check),
     checker("I24", "reads are linearizable", i24_reads::check),
     checker(
@@ -104,6 +115,8 @@ pub const ALL: &[Checker] = &[
     checker("I35", "attempts time out in time, not before", i35_timeout::check),
     checker("I36", "no session gets more than its room", i36_credits::check),
     checker("I37", "a job goes to a worker that accepts it", i37_matching::check),
+    checker("I38", "progress, checkpoints, steps never go back", i38_notes::check),
+    checker("I39", "silence ends a lease in time, not before", i39_silence::check),
 ];
 
 /// Judges a history by all checkers.

@@ -157,6 +157,7 @@ fn show_failure(args: &Run, seed: u64, outcome: &Outcome) {
     let mode = match args.mode.of(seed) {
         sim::Mode::Safety => "safety",
         sim::Mode::Liveness => "liveness",
+        sim::Mode::Ticks => "ticks",
     };
     println!("\nseed {seed} failed: {}", outcome.found_by().join(", "));
     println!(

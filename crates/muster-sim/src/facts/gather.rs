@@ -51,13 +51,8 @@ impl Facts {
         let call = self.calls.len() as u32;
         let rows = match &invoke.operation {
             Operation::Enqueue(args) => (self.ask(call, args, false), 1),
-            Operation::EnqueueMany { jobs, all_or_nothing } => {
-                let first = self.asks.len() as u32;
-                for args in jobs {
-                    self.ask(call, args, *all_or_nothing);
-                }
-                (first, jobs.len() as u32)
-            }
+            Operation::EnqueueMany { jobs, all_or_nothing } => self.ask_many(call, jobs, *all_or_nothing),
+            Operation::RunWorkflow(jobs) => self.ask_many(call, jobs, true),
             Operation::Redrive { tenant, from, job } => {
                 let none = self.name_numbers.number(&"".into());
                 let ask = Ask {
@@ -84,7 +79,12 @@ impl Facts {
             }
             Operation::Get { job, .. } | Operation::Wait { job, .. } => {
                 let job = self.job_numbers.number(job);
-                self.reads.push(Read { call, job, seen: None });
+                self.reads.push(Read {
+                    call,
+                    job,
+                    seen: None,
+                    done: None,
+                });
                 (self.reads.len() as u32 - 1, 1)
             }
             Operation::Cancel { job, .. } => {
@@ -136,7 +136,8 @@ impl Facts {
                 });
                 (self.count_reads.len() as u32 - 1, 1)
             }
-            Operation::List { .. }
+            Operation::Other { .. }
+            | Operation::List { .. }
             | Operation::SetTenant { .. }
             | Operation::SetPriority { .. }
             | Operation::SetQueueWeight { .. }
@@ -162,6 +163,14 @@ impl Facts {
             what,
             paused,
         });
+    }
+
+    fn ask_many(&mut self, call: u32, jobs: &[JobArgs], whole: bool) -> (u32, u32) {
+        let first = self.asks.len() as u32;
+        for args in jobs {
+            self.ask(call, args, whole);
+        }
+        (first, jobs.len() as u32)
     }
 
     fn ask(&mut self, call: u32, args: &JobArgs, whole: bool) -> u32 {
@@ -219,10 +228,14 @@ impl Facts {
         let rows = first as usize..(first + count) as usize;
         if matches!(
             kind,
-            OperationKind::Enqueue | OperationKind::EnqueueMany | OperationKind::Redrive
+            OperationKind::Enqueue | OperationKind::EnqueueMany | OperationKind::Redrive | OperationKind::RunWorkflow
         ) {
             for ask in &mut self.asks[rows.clone()] {
                 ask.end = end;
+                // All of them are there; whether they were before is not told.
+                if complete.outcome == Outcome::Ok(Answer::Done) {
+                    ask.answer = Some((ask.job, true, None));
+                }
             }
         }
         if let Outcome::Ok(answer) = complete.outcome {
@@ -241,13 +254,15 @@ impl Facts {
             Answer::Job(Some(seen)) => {
                 if let Some(read) = self.reads.get_mut(first) {
                     read.seen = Some((seen.state, seen.attempts, seen.version));
+                    read.done = seen.done;
                 }
             }
             Answer::Jobs(jobs) => {
                 for seen in jobs {
                     let job = self.job_numbers.number(&seen.job);
+                    let done = seen.done;
                     let seen = Some((seen.state, seen.attempts, seen.version));
-                    self.reads.push(Read { call, job, seen });
+                    self.reads.push(Read { call, job, seen, done });
                 }
             }
             Answer::Cancelled(state) => {
@@ -367,7 +382,7 @@ impl Facts {
                 share(&mut job.queue);
                 share(&mut job.kind);
                 job.claims.limit_keys.iter_mut().for_each(|(key, _)| share(key));
-                job.claims.unique_key.iter_mut().for_each(&mut share);
+                job.claims.unique.iter_mut().for_each(|unique| share(&mut unique.key));
                 let labels = job.required_labels.iter_mut().chain(&mut job.preferred_labels);
                 for (label, value) in labels {
                     share(label);

@@ -96,6 +96,8 @@ pub struct Read {
     pub job: JobNo,
     /// State, attempts, version; `None` = not there.
     pub seen: Option<(JobState, u32, u64)>,
+    /// Its progress, if that was recorded.
+    pub done: Option<u64>,
 }
 
 /// Jobs counted by a node for a client.

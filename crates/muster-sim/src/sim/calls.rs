@@ -5,9 +5,9 @@ use muster_core::{
     OrderingPolicy, Priority, Quota, RateLimit, TenantSettings, Unique, Until,
 };
 
-use crate::history::{Claims, Id, JobArgs, Operation};
-use crate::sim::limits;
+use crate::history::{Claims, Id, JobArgs, Operation, OperationKind};
 use crate::sim::rng::{Rng, mix};
+use crate::sim::{kept, limits};
 
 pub(crate) const TENANTS: [&str; 4] = ["default", "acme", "umbra", "zeta"];
 pub(crate) const QUEUES: [&str; 3] = ["mail", "media", "index"];
@@ -26,6 +26,16 @@ pub(super) type Call = (Operation, Option<Command>);
 
 pub(super) fn name(text: &str) -> Name {
     text.into()
+}
+
+pub(super) fn new_id(rng: &mut Rng) -> JobId {
+    JobId(u128::from(rng.word()) << 64 | u128::from(rng.word()))
+}
+
+/// A call that is judged by the log alone.
+pub(super) fn other(kind: OperationKind, what: impl ToString, command: Command) -> Call {
+    let what = name(&what.to_string());
+    (Operation::Other { kind, what }, Some(command))
 }
 
 /// The first client's calls by number: it sets up tenants and rules, and in the end resumes queues and kinds and
@@ -96,12 +106,7 @@ pub(super) fn unique(id: JobId) -> Option<Box<JobExtras>> {
         let until = UNTIL[(word >> 20) as usize % 4];
         Box::new(JobExtras::from(Unique {
             key: name(&format!("unique-{}", word / 12 % 2)),
-            // The checker of quotas must know which jobs may take the place of others.
-            until: if on_conflict == OnConflict::Supersede {
-                Until::Finished
-            } else {
-                until
-            },
+            until,
             on_conflict,
         }))
     })
@@ -217,6 +222,7 @@ pub(super) fn settings(tenant: &str, rng: &mut Rng) -> Call {
         quota: quota(rng),
         aging: aging(rng),
         guaranteed_slots: guaranteed_slots(rng),
+        retention: kept::retention(rng),
         ..TenantSettings::default()
     };
     let operation = Operation::SetTenant {

@@ -9,7 +9,7 @@ use muster_core::{
 };
 
 use crate::history::{
-    Answer, Complete, FaultKind, Invoke, JobSeen, Micros, Operation, Outcome, Record, counts, enqueued,
+    Answer, Complete, FaultKind, Invoke, JobSeen, Micros, Operation, Outcome, Record, counts, done, enqueued,
 };
 use crate::sim::bug::LogBug;
 use crate::sim::calls::*;
@@ -232,12 +232,16 @@ impl World<'_> {
     fn choose(&mut self, rng: &mut Rng) -> Call {
         let tenant = rng.pick(&TENANTS);
         match rng.below(100) {
-            0..62 => {
-                let spec = self.spec(tenant, rng);
+            0..3 => self.workflow(tenant, rng),
+            3 => self.purge(tenant, rng),
+            4..62 => {
+                let spec = self.spec(tenant, new_id(rng), rng);
                 (Operation::Enqueue(args(&spec)), Some(Command::Enqueue(Box::new(spec))))
             }
             62..70 => {
-                let mut jobs: Vec<JobSpec> = (0..rng.between(1, 9)).map(|_| self.spec(tenant, rng)).collect();
+                let mut jobs: Vec<JobSpec> = (0..rng.between(1, 9))
+                    .map(|_| self.spec(tenant, new_id(rng), rng))
+                    .collect();
                 let all_or_nothing = rng.percent(50);
                 // Others may stand for unique ones, or leave for them, and the log tells that only after all of the call.
                 for job in &mut jobs {
@@ -299,7 +303,7 @@ impl World<'_> {
         }
     }
 
-    fn some_job(&self, rng: &mut Rng) -> Option<(JobId, Name)> {
+    pub(super) fn some_job(&self, rng: &mut Rng) -> Option<(JobId, Name)> {
         let at = rng.below(self.known.len().min(400) as u64) as usize;
         self.known.iter().rev().nth(at).cloned()
     }
@@ -318,7 +322,8 @@ impl World<'_> {
         };
         let from = row.spec.id;
         let mut spec = (*row.spec).clone();
-        spec.id = JobId(u128::from(rng.word()) << 64 | u128::from(rng.word()));
+        spec.id = new_id(rng);
+        spec.extras = row.revived(spec.id, 0, 0).extras;
         spec.available_at = 0;
         let operation = Operation::Redrive {
             tenant: spec.tenant.clone(),
@@ -330,15 +335,28 @@ impl World<'_> {
         (operation, Some(Command::Redrive { from, spec, by: 0 }))
     }
 
-    fn spec(&mut self, tenant: &str, rng: &mut Rng) -> JobSpec {
+    /// A job for which no other one can stand, under an id that the core answers for by itself.
+    pub(super) fn keyless(&mut self, tenant: &str, id: JobId, rng: &mut Rng) -> JobSpec {
+        JobSpec {
+            idempotency_key: None,
+            extras: None,
+            history_searched: LogIndex::MAX,
+            ..self.spec(tenant, id, rng)
+        }
+    }
+
+    fn spec(&mut self, tenant: &str, id: JobId, rng: &mut Rng) -> JobSpec {
         let key = rng.percent(15).then(|| rng.below(1 + self.known.len() as u64 / 8));
         // Most jobs of one key are alike, so that they are repeats; some are not.
         let alike = key.filter(|_| rng.percent(90));
         let kind = rng.pick(&KINDS);
         let data = alike.map_or_else(|| rng.word(), mix);
-        let id = JobId(u128::from(rng.word()) << 64 | u128::from(rng.word()));
         let now = EPOCH_MS + self.now / 1000;
         self.known.push((id, name(tenant)));
+        let mut extras = if key.is_none() { unique(id) } else { None };
+        if rng.percent(30) {
+            extras.get_or_insert_default().heartbeat_timeout = 1_000;
+        }
         JobSpec {
             id,
             tenant: name(tenant),
@@ -379,7 +397,7 @@ impl World<'_> {
             origin: JobOrigin::Api,
             history_searched: 0,
             start: Default::default(),
-            extras: if key.is_none() { unique(id) } else { None },
+            extras,
         }
     }
 
@@ -542,11 +560,13 @@ impl World<'_> {
             state: row.state,
             attempts: row.attempts,
             version: row.changed_index,
+            done: Some(done(row)),
         };
         match operation {
             Operation::Get { job, .. } => {
                 let id = JobId(job.0);
-                let row = core.job(id).or_else(|| self.ended.get(&id).cloned());
+                let ended = || self.ended.get(&id).filter(|row| self.is_kept(core, row)).cloned();
+                let row = core.job(id).or_else(ended);
                 Answer::Job(row.map(|row| seen(&row)))
             }
             Operation::List { tenant, .. } => {

@@ -17,6 +17,7 @@ impl World<'_> {
     fn target(&self, number: usize, count: usize) -> usize {
         let mut rng = Rng::new(self.script.faults[number].seed);
         match self.leader {
+            Some(leader) if self.options.mode == Mode::Ticks => leader,
             Some(leader) if rng.percent(50) && count == self.nodes.len() => leader,
             _ => rng.below(count as u64) as usize,
         }
@@ -65,7 +66,7 @@ impl World<'_> {
                 self.freeze_worker(worker, self.now + length);
                 false
             }
-            FaultKind::SessionLoss => self.lose_stream(worker, fault.seed.is_multiple_of(3)),
+            FaultKind::SessionLoss => self.lose_stream(worker, fault.seed),
             FaultKind::Delay => count(&mut self.weather.delay),
             FaultKind::Drop => count(&mut self.weather.drop),
             FaultKind::Duplicate => count(&mut self.weather.duplicate),

@@ -379,6 +379,7 @@ impl World<'_> {
                     self.send_worker(worker, Act::Stop(lease.fence(), false));
                 }
             }
+            Event::HistoryRemoved(removal) if first => self.removals.push(removal),
             Event::CallMerged(row) if first => {
                 self.merged.insert(row.spec.id, row);
             }

@@ -5,15 +5,18 @@ mod bug;
 mod calls;
 mod clients;
 mod faults;
+mod kept;
 mod limits;
 mod log;
 mod node;
+mod notes;
 mod rng;
 mod scan;
 mod schedules;
 mod script;
 mod shrink;
 mod workers;
+mod workflows;
 mod world;
 
 use std::io::Write;
@@ -28,7 +31,7 @@ pub use crate::sim::script::{Mode, Options};
 pub use crate::sim::shrink::{Shrunk, shrink};
 pub use crate::sim::world::Stats;
 
-/// Simulated time after which a run is given up.
+/// Simulated time from the last fault on after which a run is given up.
 const GIVE_UP: Micros = 3 * DRAIN_BOUND;
 /// Beats between two looks at whether everything is drained.
 const LOOK_EVERY: u64 = 20;
@@ -105,10 +108,10 @@ fn live(options: Options, script: Script, bug: Option<LogBug>, copy: Option<&mut
     let mut world = World::new(options, script, bug, copy);
     let calls_over = |world: &World<'_>| world.clients_done() && world.in_force.is_empty() && world.now >= healed_at;
     // A run that has failed goes on for nothing.
-    while !calls_over(&world) && world.failures.is_empty() && world.now < GIVE_UP {
+    while !calls_over(&world) && world.failures.is_empty() && world.now < healed_at + GIVE_UP {
         world.step();
     }
-    if options.mode == Mode::Liveness && world.failures.is_empty() {
+    if options.mode != Mode::Safety && world.failures.is_empty() {
         world.drain();
     }
     if world.failures.is_empty() {

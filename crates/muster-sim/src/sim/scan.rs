@@ -29,11 +29,11 @@ impl World<'_> {
             return;
         };
         let mut records = Vec::new();
-        let mut ended: Vec<_> = self.ended.values().collect();
+        let core = &self.nodes[leader].core;
+        let mut ended: Vec<_> = self.ended.values().filter(|row| self.is_kept(core, row)).collect();
         // A revived job may have the place of the dead one.
         ended.sort_unstable_by_key(|row| (row.sequence, row.spec.id));
         records.extend(ended.into_iter().map(|row| job(row)));
-        let core = &self.nodes[leader].core;
         for tenant in core.tenants() {
             let (live, _) = core.jobs(tenant.id, &JobFilter::default(), None, usize::MAX, usize::MAX);
             records.extend(live.iter().map(|row| job(row)));

@@ -11,7 +11,7 @@ use crate::sim::calls::{KINDS, QUEUES, TENANTS, name};
 use crate::sim::world::{Origin, World};
 
 /// The shortest period there is: most runs take a few seconds.
-const PERIOD_MS: u64 = 1_000;
+pub(super) const PERIOD_MS: u64 = 1_000;
 const SCHEDULES: [(&str, Overlap, u64); 3] = [
     ("skips", Overlap::Skip, 0),
     ("overlaps", Overlap::Allow, 300),

@@ -3,6 +3,7 @@
 
 use crate::history::{FaultKind, Micros};
 use crate::sim::rng::Rng;
+use crate::sim::schedules::PERIOD_MS;
 
 /// How hard the run is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,6 +12,8 @@ pub enum Mode {
     Safety,
     /// Faults stop after half of the calls; then everything must drain.
     Liveness,
+    /// No calls: for each of them the leader is killed on a tick of the schedules. Then everything must drain.
+    Ticks,
 }
 
 /// A run.
@@ -82,6 +85,9 @@ const FAULTS: &[FaultKind] = &[
 impl Script {
     pub(crate) fn draw(options: &Options) -> Self {
         let mut rng = Rng::new(options.seed);
+        if options.mode == Mode::Ticks {
+            return Self::on_ticks(options.calls, &mut rng);
+        }
         let span = options.calls * CALL_EVERY;
         let mut calls: Vec<PlannedCall> = (0..options.calls)
             .map(|_| PlannedCall {
@@ -91,10 +97,7 @@ impl Script {
             })
             .collect();
         calls.sort_unstable_by_key(|call| (call.at, call.seed));
-        let stop = match options.mode {
-            Mode::Safety => span,
-            Mode::Liveness => span / 2,
-        };
+        let stop = if options.mode == Mode::Safety { span } else { span / 2 };
         let mut faults = Vec::new();
         let mut at = rng.below(300_000);
         while at < stop {
@@ -107,6 +110,20 @@ impl Script {
             at += rng.between(10_000, 300_000);
         }
         Self { calls, faults }
+    }
+
+    /// Kills that fall before a tick is proposed, while it is replicated, or before all nodes know it committed.
+    fn on_ticks(kills: u64, rng: &mut Rng) -> Self {
+        let faults = (1..=kills).map(|tick| PlannedFault {
+            at: tick * PERIOD_MS * 1_000 - 300 + rng.below(1_500),
+            length: rng.between(20_000, 600_000),
+            kind: FaultKind::Kill,
+            seed: rng.word(),
+        });
+        Self {
+            calls: Vec::new(),
+            faults: faults.collect(),
+        }
     }
 
     /// When the last fault is over.

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use muster_core::{
-    Assignment, AttemptOutcome, AttemptReport, Command, JobError, JobId, KindVersions, LeaseId, Name, SessionId,
-    SessionSpec, WorkerClass,
+    Assignment, AttemptOutcome, AttemptReport, Command, Detachment, JobError, JobId, KindVersions, LeaseId, Name,
+    SessionId, SessionSpec, WorkerClass,
 };
 
 use crate::history::{Answered, Ended, FaultKind, Micros, Record, Started, Wrote, how};
 use crate::sim::calls::{KINDS, QUEUES, TENANTS};
 use crate::sim::log::TTL_MS;
+use crate::sim::notes;
 use crate::sim::rng::{Rng, mix};
 use crate::sim::world::{Origin, What, World};
 
@@ -21,6 +22,7 @@ const REPORTS_MAX: u32 = 8;
 /// An attempt that runs, or whose report is not answered yet.
 struct Run {
     job: JobId,
+    tenant: Name,
     /// Its limit keys.
     keys: Vec<Name>,
     /// Slots that it takes.
@@ -59,6 +61,8 @@ pub(crate) enum Act {
     Opened(SessionId, bool),
     /// A job is handed over.
     Start(Box<Assignment>),
+    /// The handler says something, and again after so long.
+    Say(u64, Micros),
     /// The handler returns, in this life.
     Done(u64, u64),
     /// The report is sent, or sent again, in this life.
@@ -124,6 +128,7 @@ impl World<'_> {
             Act::Connect(of) if of == life => self.connect(number),
             Act::Opened(session, open) if worker.session == Some(session) => self.opened(number, open),
             Act::Start(assignment) if worker.session == Some(assignment.session) => self.start(number, &assignment),
+            Act::Say(fence, every) => self.say(number, fence, every),
             Act::Done(of, fence) if of == life => self.done(number, fence, None),
             Act::Send(of, fence) if of == life => self.send_report(number, fence),
             Act::Told { job, fence, accepted } => self.told(number, job, fence, accepted),
@@ -223,6 +228,7 @@ impl World<'_> {
             fence,
             Run {
                 job,
+                tenant: assignment.spec.tenant.clone(),
                 keys: assignment
                     .spec
                     .options
@@ -255,6 +261,22 @@ impl World<'_> {
             rng.between(500, 30_000)
         };
         self.after(time, What::Work(number, Act::Done(life, fence)));
+        // Of some jobs all attempts talk, so that they find what the earlier ones left.
+        if mix(job.0 as u64 ^ 0x5a1d).is_multiple_of(4) {
+            self.after(time / 4, What::Work(number, Act::Say(fence, time / 3)));
+        }
+    }
+
+    fn say(&mut self, number: usize, fence: u64, every: Micros) {
+        let worker = &self.workers[number];
+        let Some(run) = worker.runs.get(&fence).filter(|run| run.outcome.is_none()) else {
+            return;
+        };
+        let (attempt, gateway) = ((run.job, LeaseId::from_fence(fence)), worker.gateway);
+        let (parts, said_at) = ((self.now - run.began) / 1_000, self.clock(gateway));
+        let command = notes::words(&run.tenant, attempt, parts, said_at, &mut self.rng);
+        self.propose(gateway, command, Origin::Nobody);
+        self.after(every, What::Work(number, Act::Say(fence, every)));
     }
 
     /// The handler returns, with the end that the fence decides if no other is given.
@@ -469,14 +491,22 @@ impl World<'_> {
         worker.frozen_until = worker.frozen_until.max(until);
     }
 
-    /// The worker says goodbye in order, or its stream breaks. False if it had none.
-    pub(crate) fn lose_stream(&mut self, number: usize, in_order: bool) -> bool {
+    /// The worker says goodbye in order, goes on with its leases like one that fetched them, or its stream breaks. False if it had none.
+    pub(crate) fn lose_stream(&mut self, number: usize, seed: u64) -> bool {
         let worker = &self.workers[number];
         let Some(session) = worker.session.filter(|_| worker.up && worker.opened) else {
             return false;
         };
-        if in_order {
-            let gateway = worker.gateway;
+        let gateway = worker.gateway;
+        if seed % 3 == 1 {
+            let leases = worker.runs.keys().copied().map(LeaseId::from_fence).collect();
+            let detachment = Detachment {
+                session,
+                leases,
+                lease_for: 1_000,
+            };
+            self.propose(gateway, Command::Detach(Box::new(detachment)), Origin::Nobody);
+        } else if seed.is_multiple_of(3) {
             self.propose(gateway, Command::QuietSession { session }, Origin::Nobody);
             self.after(
                 3_000,

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use muster_core::{Command, JobId, JobRow, LogIndex, Name, RequestId, SessionId};
+use muster_core::{Command, JobId, JobRow, LogIndex, Name, Removal, RequestId, SessionId};
 use serde::Serialize;
 
 use crate::facts::{Facts, Fast, Line};
@@ -164,6 +164,10 @@ pub(crate) struct World<'w> {
     /// Calls that changed another job, or that it stands for.
     pub(crate) merged: HashMap<JobId, Arc<JobRow>, Fast>,
     pub(crate) dead: Vec<JobId>,
+    /// What was taken out of the history, or may leave it now.
+    pub(crate) removals: Vec<Arc<Removal>>,
+    /// Workflows asked for so far, with their tenants.
+    pub(crate) workflows: Vec<(JobId, Name)>,
     /// Where administrative requests stand in the log for the first time: index, position in the entry.
     pub(crate) requests: BTreeMap<RequestId, (LogIndex, usize)>,
     /// State hash after each index, from the node that came there first.
@@ -188,7 +192,7 @@ impl<'w> World<'w> {
         let mut header = Header::new(format!("simulator, seed {}", options.seed));
         header.slack_us = 5_000_000;
         header.epoch_ms = EPOCH_MS;
-        if options.mode == Mode::Liveness {
+        if options.mode != Mode::Safety {
             header.demands.drained_within_us = Some(DRAIN_BOUND);
         }
         let mut world = Self {
@@ -218,6 +222,8 @@ impl<'w> World<'w> {
             ended_keys: HashMap::default(),
             merged: HashMap::default(),
             dead: Vec::new(),
+            removals: Vec::new(),
+            workflows: Vec::new(),
             requests: BTreeMap::new(),
             hashes: Vec::new(),
             resource: HashMap::default(),

@@ -1,5 +1,8 @@
 //! The simulator on fixed seeds.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use muster_sim::history::{Effect, FaultKind, Id, Reader, Record};
 use muster_sim::sim::{self, Mode, Options, Outcome};
 
 fn options(seed: u64) -> Options {
@@ -73,4 +76,51 @@ fn a_written_history_says_the_same() {
     let tally = muster_sim::judge_file(&path, |_| {}).unwrap();
     assert_eq!(outcome.tally.map(|tally| tally.to_string()), Some(tally.to_string()));
     assert_eq!(tally.violations(), 0, "{tally}");
+}
+
+#[test]
+fn each_tick_fires_once_through_a_thousand_leader_kills() {
+    let options = Options {
+        calls: 1_000,
+        mode: Mode::Ticks,
+        ..options(2)
+    };
+    let mut text = Vec::new();
+    let outcome = sim::record(options, None, &mut text);
+    assert!(outcome.good(), "{}", findings(&outcome));
+    assert_eq!(outcome.stats.faults[&FaultKind::Kill], (1_000, 1_000));
+    let reader = Reader::new(&text[..]).unwrap();
+    let epoch = reader.header.epoch_ms;
+    let mut seconds: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
+    let mut by_the_killed = BTreeSet::new();
+    for record in reader {
+        let Record::Applied(entry) = record.unwrap().1 else {
+            continue;
+        };
+        for effect in entry.effects {
+            let Effect::Ticked {
+                schedule, first, job, ..
+            } = effect
+            else {
+                continue;
+            };
+            let second = (first - epoch) / 1_000;
+            seconds.entry(schedule).or_default().push(second);
+            // The leader of term N dies in second N.
+            if entry.term == second && job != Id::default() {
+                by_the_killed.insert(second);
+            }
+        }
+    }
+    assert_eq!(seconds.len(), 3);
+    for mut decided in seconds.into_values() {
+        decided.retain(|second| (1..=1_000).contains(second));
+        decided.sort_unstable();
+        assert_eq!(decided, Vec::from_iter(1..=1_000));
+    }
+    let count = by_the_killed.len();
+    assert!(
+        (200..800).contains(&count),
+        "the kills miss the ticks: {count} came first"
+    );
 }

@@ -3,8 +3,10 @@
 mod operator;
 mod plan;
 mod producer;
+mod schedules;
 mod tenants;
 mod watcher;
+mod workflows;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -73,6 +75,7 @@ pub(crate) fn start(world: &Arc<World>, rate: u32) -> Vec<JoinHandle<()>> {
         )));
     }
     tasks.push(tokio::spawn(operator::run(Arc::clone(world))));
+    tasks.push(tokio::spawn(schedules::end(Arc::clone(world))));
     tasks.extend((0..WATCHERS).map(|number| tokio::spawn(watcher::run(Arc::clone(world), number))));
     tasks
 }

@@ -1,4 +1,4 @@
-//! Someone who stops queues and kinds and resumes them, and gives queues weights.
+//! Someone who stops queues and kinds and resumes them, gives queues weights, and purges the history.
 //!
 //! A reply does not tell the log index at which a stop took effect, so bounds are found with a probe: a job that waits
 //! for an hour, whose index of acceptance is read back. One accepted after a stop was acknowledged has a higher index
@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use muster_client::{JobSearch, JobState};
 use muster_sim::history::{Answer, Operation, OperationKind};
 use rand::Rng;
 
@@ -33,8 +34,9 @@ pub(super) async fn run(world: Arc<World>) {
     let mut cycle = 0;
     while !world.is_over() {
         cycle += 1;
-        let tenant = TENANTS[producer.rng.random_range(0..TENANTS.len())].name;
+        let tenant = producer.some_tenant();
         producer.weigh(tenant).await;
+        producer.purge().await;
         let queue = format!("held-{cycle}");
         if producer.rng.random_bool(0.5) {
             producer.cycle(tenant, &queue, "work", What::Queue(&queue)).await;
@@ -72,6 +74,20 @@ impl Producer {
         let result = self.client(tenant).set_queue_weight(&queue, weight).await;
         let answer = result.map(|()| Answer::Done);
         self.world.settle(OperationKind::SetQueueWeight, call, None, answer);
+    }
+
+    /// Purges of several ends at once, so that they share an entry of the log. The first tenant keeps all, for the checkers of the last scan.
+    async fn purge(&mut self) {
+        let tenant = TENANTS[self.rng.random_range(1..TENANTS.len())].name;
+        let client = self.client(tenant);
+        let queue = some_queue(&mut self.rng);
+        let searches = [JobState::Cancelled, JobState::Dead, JobState::Succeeded].map(|state| {
+            let mut search = JobSearch::default();
+            (search.queue, search.states) = (Some(queue.clone()), vec![state]);
+            search
+        });
+        let all = futures::future::try_join_all(searches.iter().map(|search| client.purge_history(search)));
+        self.other(OperationKind::Purge, queue, all).await;
     }
 
     async fn fill(&mut self, tenant: &'static str, queue: &str, kind: &'static str, count: usize) {

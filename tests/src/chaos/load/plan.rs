@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use muster_client::{Backoff, Enqueue, JobId, OrderingPolicy, Priority, RawJob};
+use muster_client::{Backoff, Enqueue, JobId, OnConflict, OrderingPolicy, Priority, RawJob, UniqueUntil};
 use muster_sim::history::{Backoff as Wait, Claims, Id, JobArgs};
 use rand::distr::Alphanumeric;
 use rand::rngs::StdRng;
@@ -32,6 +32,8 @@ pub(crate) struct Plan {
     pub(super) slots: u32,
     /// What it wants of limits and order.
     pub(super) claims: Claims,
+    /// How it holds the one unique key of its tenant and kind.
+    pub(super) unique: Option<(UniqueUntil, OnConflict)>,
     /// Length of its payload.
     pub(super) bytes: usize,
 }
@@ -56,7 +58,8 @@ impl Plan {
         });
         let tenant = tenant.map_or(TENANTS[0].name, |tenant| tenant.name);
         let (kind, number, max_attempts) = match rng.random_range(0..100) {
-            0..76 => ("work", rng.random_range(0..80), 20),
+            0 => ("long", rng.random_range(500..3_000), 20),
+            1..76 => ("work", rng.random_range(0..80), 20),
             76..86 => ("flaky", rng.random_range(1..4), 20),
             86..90 => ("moody", rng.random_range(0..20), 20),
             90..93 => ("fatal", 0, 5),
@@ -100,6 +103,7 @@ impl Plan {
                 1
             },
             claims: claims(rng, kind),
+            unique: None,
             bytes: PAYLOAD_BYTES,
         }
     }
@@ -118,6 +122,26 @@ impl Plan {
             slots: 1,
             claims: Claims::default(),
             ..Self::random(rng)
+        }
+    }
+
+    /// A job that often finds its unique key taken. None is debounced: its call would not say when it starts.
+    pub(super) fn unique(rng: &mut StdRng, tenant: &'static str) -> Self {
+        let until = [
+            UniqueUntil::Finished,
+            UniqueUntil::Started,
+            UniqueUntil::For(Duration::from_secs(1)),
+        ];
+        let policies = [
+            OnConflict::Reject,
+            OnConflict::ReturnExisting,
+            OnConflict::Replace,
+            OnConflict::Supersede,
+        ];
+        Self {
+            number: rng.random_range(0..600),
+            unique: Some((until[rng.random_range(0..3)], policies[rng.random_range(0..4)])),
+            ..Self::plain(rng, tenant, "unique", "work")
         }
     }
 
@@ -180,6 +204,12 @@ impl Plan {
         }
         if let Some(key) = &self.key {
             options = options.idempotency_key(key);
+        }
+        if let Some((until, policy)) = self.unique {
+            options = options.unique("one").unique_until(until).on_conflict(policy);
+        }
+        if self.kind == "long" {
+            options = options.heartbeat_timeout(Duration::from_secs(2));
         }
         if let Some(expires) = self.expires {
             options = options.expires_in(expires);

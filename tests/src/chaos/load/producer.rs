@@ -4,7 +4,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_client::{Client, Enqueued, JobId, JobState, ListJobs, Priority};
+use muster_client::{Client, Enqueued, JobId, JobInfo, JobState, ListJobs, Priority};
 use muster_sim::history::{
     Answer, Enqueued as Told, JobSeen, JobState as State, Operation, OperationKind, Priority as Level, Process,
 };
@@ -19,7 +19,7 @@ use crate::chaos::world::World;
 /// Jobs that a client remembers to look at.
 const REMEMBERED: usize = 100;
 /// Tries of a call whose outcome stays unknown.
-const TRIES: usize = 8;
+pub(super) const TRIES: usize = 8;
 
 /// A client of all tenants.
 pub(super) struct Producer {
@@ -87,9 +87,32 @@ impl Producer {
         self.client(if self.is_shared() { TENANTS[0].name } else { tenant })
     }
 
+    pub(super) fn some_tenant(&mut self) -> &'static str {
+        TENANTS[self.rng.random_range(0..TENANTS.len())].name
+    }
+
+    /// Makes a call that is judged by the log alone. True: its outcome is known.
+    pub(super) async fn other<T>(
+        &mut self,
+        kind: OperationKind,
+        what: String,
+        made: impl Future<Output = Result<T, muster_client::Error>>,
+    ) -> bool {
+        let what = what.as_str().into();
+        let call = self.process.invoke(Operation::Other { kind, what });
+        let result = made.await.map(|_| Answer::Done);
+        self.world.settle(kind, call, None, result)
+    }
+
     async fn step(&mut self) {
         match self.rng.random_range(0..100) {
-            0..64 => {
+            0..2 => self.workflow().await,
+            2..6 => {
+                let tenant = self.some_tenant();
+                let plan = Plan::unique(&mut self.rng, tenant);
+                self.enqueue(&plan).await;
+            }
+            6..64 => {
                 let plan = Plan::random(&mut self.rng);
                 self.enqueue(&plan).await;
             }
@@ -189,7 +212,7 @@ impl Producer {
         }
     }
 
-    fn remember(&mut self, job: JobId, tenant: &'static str) {
+    pub(super) fn remember(&mut self, job: JobId, tenant: &'static str) {
         if self.known.len() == REMEMBERED {
             self.known.pop_front();
         }
@@ -221,7 +244,13 @@ impl Producer {
         };
         let call = self.process.invoke(operation);
         let result = match self.client(tenant).get(job).await {
-            Ok(info) => Ok(Some(seen(job, info.state, info.attempts, info.changed_index))),
+            Ok(info) => {
+                let done = Some(info.progress.as_ref().map_or(0, |progress| progress.done));
+                Ok(Some(JobSeen {
+                    done,
+                    ..seen(job, &info)
+                }))
+            }
             Err(error) if error.is_not_found() => Ok(None),
             Err(error) => Err(error),
         };
@@ -232,7 +261,7 @@ impl Producer {
     }
 
     async fn list(&mut self) {
-        let tenant = TENANTS[self.rng.random_range(0..TENANTS.len())].name;
+        let tenant = self.some_tenant();
         let queue = format!("q{}", self.rng.random_range(0..4));
         self.list_queue(tenant, &queue).await;
     }
@@ -251,7 +280,7 @@ impl Producer {
         let result = self.client(tenant).list(&filter).await.map(|page| {
             let jobs = page.jobs.iter().filter_map(|info| {
                 let job = info.id.parse().ok()?;
-                Some(seen(job, info.state, info.attempts, info.changed_index))
+                Some(seen(job, info))
             });
             Answer::Jobs(jobs.collect())
         });
@@ -259,7 +288,13 @@ impl Producer {
     }
 
     async fn cancel_one(&mut self) {
-        if let Some((job, tenant)) = self.some_known() {
+        // The latest one may still run.
+        let chosen = if self.rng.random_bool(0.5) {
+            self.known.back().copied()
+        } else {
+            self.some_known()
+        };
+        if let Some((job, tenant)) = chosen {
             self.cancel(job, tenant).await;
         }
     }
@@ -271,7 +306,12 @@ impl Producer {
                 tenant: tenant.into(),
                 job: id(job),
             });
-            let result = self.client(tenant).cancel(job).await;
+            let result = if self.rng.random_bool(0.5) {
+                let grace = Duration::from_millis(self.rng.random_range(1..300));
+                self.client(tenant).cancel_within(job, grace).await
+            } else {
+                self.client(tenant).cancel(job).await
+            };
             let answer = result.map(|after| Answer::Cancelled(state(after)));
             if self.world.settle(OperationKind::Cancel, call, None, answer) {
                 return;
@@ -341,12 +381,13 @@ fn told(enqueued: Enqueued) -> Told {
     }
 }
 
-pub(super) fn seen(job: JobId, at: JobState, attempts: u32, version: u64) -> JobSeen {
+pub(super) fn seen(job: JobId, info: &JobInfo) -> JobSeen {
     JobSeen {
         job: id(job),
-        state: state(at),
-        attempts,
-        version,
+        state: state(info.state),
+        attempts: info.attempts,
+        version: info.changed_index,
+        done: None,
     }
 }
 

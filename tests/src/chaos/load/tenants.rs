@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use muster_client::{Error, Limit, LimitLevel, LimitSelector, NewTenant, PriorityOrder, Quota, RateLimit};
+use muster_client::{
+    Error, JobState, Limit, LimitLevel, LimitSelector, NewTenant, PriorityOrder, Quota, RateLimit, Retention,
+};
 use muster_sim::history::{
     Answer, LimitLevel as Level, LimitRule, LimitSelector as Selector, Operation, OperationKind, RateLimit as Rate,
 };
@@ -67,7 +69,7 @@ const RULES: [Rule; 6] = [
     (LimitLevel::Key, "*", API, Some((40, 12)), 0),
 ];
 
-/// Creates the tenants and sets the rules. A repeat after an unknown outcome that finds the tenant there is a success.
+/// Creates tenants and schedules, and sets the rules. A repeat after an unknown outcome that finds the tenant there is a success.
 pub(crate) async fn create(world: &World) -> Result<(), Error> {
     let client = world.client(0);
     let mut process = world.recorder.process();
@@ -108,6 +110,13 @@ pub(crate) async fn create(world: &World) -> Result<(), Error> {
             }
         }
     }
+    let kept = [(None, 3), (Some(JobState::Dead), 10)].map(|(state, seconds)| Retention {
+        kind: String::new(),
+        state,
+        time: Some(Duration::from_secs(seconds)),
+    });
+    client.set_tenant_retention(TENANTS[1].name, &kept).await?;
+    super::schedules::create(world).await?;
     client.tenants().await.map(drop)
 }
 

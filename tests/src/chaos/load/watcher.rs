@@ -70,12 +70,13 @@ impl Producer {
             job: id(job),
         });
         let result = match self.client(tenant).wait(job, PATIENCE).await {
-            Ok(info) => Ok(Some(seen(job, info.state, info.attempts, info.changed_index))),
+            Ok(info) => Ok(Some(seen(job, &info))),
             Err(Error::StillLive { state: live, .. }) => Ok(Some(JobSeen {
                 job: id(job),
                 state: state(live),
                 attempts: 0,
                 version: 0,
+                done: None,
             })),
             Err(error) if error.is_not_found() => Ok(None),
             Err(error) => Err(error),

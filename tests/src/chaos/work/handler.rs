@@ -9,8 +9,8 @@ use crate::chaos::load::CALM;
 use crate::chaos::world::World;
 
 /// All kinds of job.
-pub(super) const KINDS: [&str; 6 + CALM.len()] = [
-    "work", "flaky", "moody", "fatal", "doomed", "stuck", CALM[0], CALM[1], CALM[2], CALM[3],
+pub(super) const KINDS: [&str; 7 + CALM.len()] = [
+    "work", "long", "flaky", "moody", "fatal", "doomed", "stuck", CALM[0], CALM[1], CALM[2], CALM[3],
 ];
 /// Wait of a job that is put off.
 pub(super) const SNOOZE: Duration = Duration::from_millis(200);
@@ -40,13 +40,14 @@ impl Attempt {
         log.started(self.job, self.fence, self.number);
         self.write(world, log);
         let time = match self.kind.as_str() {
-            "work" => u64::from(self.argument),
+            "work" | "long" => u64::from(self.argument),
             "stuck" => 60_000,
             _ => 10,
         };
         tokio::select! {
             () = tokio::time::sleep(Duration::from_millis(time)) => {}
-            () = stop => return How::Cancelled,
+            // Some are deaf, so that the grace of a cancel ends.
+            () = stop, if !(self.fence >> 24).is_multiple_of(3) => return How::Cancelled,
         }
         self.write(world, log);
         match self.kind.as_str() {
@@ -59,6 +60,8 @@ impl Attempt {
                 1 => How::Snoozed,
                 _ => How::Throttled,
             },
+            // The next attempt receives its checkpoint and its steps.
+            "long" if self.number == 1 => How::Failed { retry_after_ms: 0 },
             "fatal" => How::FailedForGood,
             "doomed" => How::Failed { retry_after_ms: 0 },
             _ => How::Succeeded,

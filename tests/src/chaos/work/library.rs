@@ -1,5 +1,6 @@
 //! A worker of the client library.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -107,8 +108,35 @@ async fn handle(world: Arc<World>, log: WorkerLog, payload: RawPayload, context:
     let stop = async {
         context.cancelled().await;
     };
-    let how = attempt.run(&world, &log, stop).await;
+    let how = tokio::select! {
+        how = attempt.run(&world, &log, stop) => how,
+        never = talk(&context), if attempt.kind == "long" => match never {},
+    };
     log.ended(attempt.job, attempt.fence, how);
+    result(how)
+}
+
+/// Tells progress, and keeps checkpoints and steps, until it is dropped.
+async fn talk(context: &Context) -> Infallible {
+    let mut done = 0_u64;
+    loop {
+        done += 1;
+        context.progress(done, 0, "parts", "");
+        context
+            .checkpoint(format!("{} {done}", context.fence()))
+            .expect("a small one");
+        // The log tells whether it was kept.
+        let _ = context
+            .step(&format!("step-{}", done / 4), || async {
+                Ok::<_, JobError>(context.fence())
+            })
+            .await;
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+}
+
+/// What a handler returns that ends so.
+pub(super) fn result(how: How) -> Result<Bytes, JobError> {
     match how {
         How::Succeeded => Ok(Bytes::new()),
         How::Failed { retry_after_ms: 0 } => Err(JobError::retry("as planned")),

@@ -1,5 +1,6 @@
-//! Workers: some of the client library, some that are made to hang and lie.
+//! Workers: some of the client library, some without a session, some that are made to hang and lie.
 
+mod fetcher;
 mod handler;
 mod liar;
 mod library;
@@ -13,6 +14,7 @@ use rand::rngs::StdRng;
 pub(crate) use liar::{Liar, Order};
 pub(crate) use library::Library;
 
+use crate::chaos::load::TENANTS;
 use crate::chaos::world::World;
 
 /// Silence after which the cluster gives up a session.
@@ -27,6 +29,9 @@ pub(crate) struct Workers {
 impl Workers {
     /// Starts them.
     pub(crate) fn start(world: &Arc<World>) -> Self {
+        for (number, tenant) in TENANTS.iter().enumerate() {
+            tokio::spawn(fetcher::run(Arc::clone(world), number, tenant.name));
+        }
         Self {
             library: (0..3).map(|number| Library::start(Arc::clone(world), number)).collect(),
             liars: (0..4).map(|number| Liar::start(Arc::clone(world), number)).collect(),

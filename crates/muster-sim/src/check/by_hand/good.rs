@@ -88,6 +88,7 @@ pub fn good() -> Vec<Record> {
             state: JobState::Succeeded,
             attempts: 1,
             version: 4,
+            done: Some(0),
         }))),
         12,
     ));
@@ -155,7 +156,13 @@ pub fn good() -> Vec<Record> {
                 Effect::Waits { job: B, until: NOW },
             ],
         ),
-        first(6, vec![unique(C, "k"), with_retrying(counted(1), 1)]),
+        first(
+            6,
+            vec![
+                unique(C, Until::Finished, OnConflict::Reject),
+                with_retrying(counted(1), 1),
+            ],
+        ),
         first(
             7,
             vec![Effect::Ended {
@@ -225,12 +232,18 @@ pub fn good() -> Vec<Record> {
     history
 }
 
-/// Makes an accepted job one of an ordering key, and one that has to start and to end within a second.
+/// Makes an accepted job one of an ordering key and a workflow, and one that has to start and to end within a second.
 fn in_order_and_time(mut effect: Effect) -> Effect {
     if let Effect::Accepted(job) = &mut effect {
         job.claims.ordering_key = Some("own".into());
         job.expires_in = 1_000;
         job.attempt_timeout = 1_000;
+        job.heartbeat_timeout = 1_000;
+        job.member = Some(Member {
+            workflow: id(70),
+            position: 0,
+            parents: vec![],
+        });
     }
     effect
 }

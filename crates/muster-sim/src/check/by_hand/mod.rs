@@ -189,6 +189,7 @@ pub fn read(process: u32, number: u32, job: Id, state: JobState, version: u64) -
         state,
         attempts: 1,
         version,
+        done: Some(0),
     };
     let get = Operation::Get {
         tenant: "t".into(),
@@ -422,6 +423,8 @@ pub fn accepted(job: Id, due: u64) -> Effect {
         required_labels: vec![],
         preferred_labels: vec![],
         slots: 1,
+        heartbeat_timeout: 0,
+        member: None,
     }))
 }
 
@@ -461,21 +464,29 @@ pub fn limited(level: LimitLevel, names: &str, rate: Option<RateLimit>, concurre
     Effect::Limit(rule(level, names, rate, concurrency))
 }
 
-/// A job with a limit key, accepted.
-pub fn with_key(job: Id, key: &str, cost: u32) -> Effect {
+/// A job that differs from most, accepted.
+pub fn accepted_as(job: Id, change: impl FnOnce(&mut AcceptedJob)) -> Effect {
     let mut effect = accepted(job, 0);
     if let Effect::Accepted(job) = &mut effect {
-        job.claims.limit_keys = vec![(key.into(), cost)];
+        change(job);
     }
     effect
 }
 
-pub fn unique(job: Id, key: &str) -> Effect {
-    let mut effect = accepted(job, 0);
-    if let Effect::Accepted(job) = &mut effect {
-        job.claims.unique_key = Some(key.into());
-    }
-    effect
+/// A job with a limit key, accepted.
+pub fn with_key(job: Id, key: &str, cost: u32) -> Effect {
+    accepted_as(job, |job| job.claims.limit_keys = vec![(key.into(), cost)])
+}
+
+pub fn unique(job: Id, until: Until, on_conflict: OnConflict) -> Effect {
+    let key = "k".into();
+    accepted_as(job, |job| {
+        job.claims.unique = Some(Unique {
+            key,
+            until,
+            on_conflict,
+        });
+    })
 }
 
 pub fn kind_paused(kind: &str, paused: bool) -> Effect {

@@ -1,0 +1,116 @@
+//! When ended jobs leave the history, worked out a second time: from the rules of their tenants and from purges.
+//!
+//! The rules of the cluster keep a job for a day at least, which is longer than any run.
+
+use std::collections::HashMap;
+
+use crate::facts::{Facts, Fast};
+use crate::history::{AcceptedJob, Effect, Id, JobState, Keep, Name, Purge};
+
+/// Instead of a log index that the run did not reach.
+const NEVER: u64 = u64::MAX;
+
+/// An ended job.
+pub(super) struct Departure<'f> {
+    pub(super) job: &'f AcceptedJob,
+    pub(super) state: JobState,
+    /// From this log index on it may be missing.
+    pub(super) may: u64,
+    /// From this one on it must be.
+    pub(super) must: u64,
+    ended: u64,
+    /// It died, and the others of its ordering key wait for it.
+    awaited: bool,
+}
+
+/// The jobs that may be missing by the end of the log.
+pub(super) struct Departures<'f>(pub(super) HashMap<Id, Departure<'f>, Fast>);
+
+impl<'f> Departures<'f> {
+    pub(super) fn of(facts: &'f Facts) -> Self {
+        let times: Vec<(u64, u64)> = facts.entries.iter().map(|(index, entry)| (entry.now, *index)).collect();
+        let index_at = |time: u64| {
+            times
+                .get(times.partition_point(|(now, _)| *now < time))
+                .map_or(NEVER, |(_, index)| *index)
+        };
+        let mut rules: HashMap<&Name, &[Keep], Fast> = HashMap::default();
+        let mut live: HashMap<Id, &AcceptedJob, Fast> = HashMap::default();
+        let mut ended: HashMap<Id, Departure<'f>, Fast> = HashMap::default();
+        // By tenant: ended jobs that a purge may still find.
+        let mut kept: HashMap<&Name, Vec<Id>, Fast> = HashMap::default();
+        for (&index, entry) in &facts.entries {
+            for effect in &entry.effects {
+                match effect {
+                    Effect::Retention { tenant, rules: own } => {
+                        rules.insert(tenant, own);
+                    }
+                    Effect::Accepted(job) => {
+                        live.insert(job.job, job);
+                    }
+                    &Effect::Ended { job: id, state, .. } => {
+                        let Some(job) = live.remove(&id) else { continue };
+                        let awaited = state == JobState::Dead && job.claims.strict;
+                        let mut own = Departure {
+                            job,
+                            state,
+                            may: NEVER,
+                            must: NEVER,
+                            ended: index,
+                            awaited,
+                        };
+                        if let Some(time) = own.time(&rules).filter(|_| !awaited) {
+                            // Dead jobs leave together, up to a 64th of their time later.
+                            let later = if state == JobState::Dead { time / 64 } else { 0 };
+                            (own.may, own.must) = (index_at(entry.now + time), index_at(entry.now + time + later));
+                        }
+                        ended.insert(id, own);
+                        kept.entry(&job.tenant).or_default().push(id);
+                    }
+                    Effect::Released { job } => {
+                        let Some(own) = ended.get_mut(job) else { continue };
+                        own.awaited = false;
+                        // No `must`: a node gives the row its new time with its next checkpoint.
+                        own.may = own.time(&rules).map_or(NEVER, |time| index_at(entry.now + time));
+                    }
+                    Effect::Purged(purge) => {
+                        let stays = |job: &Id| ended.get_mut(job).is_some_and(|own| own.outlives(purge, index));
+                        kept.entry(&purge.tenant).or_default().retain(stays);
+                    }
+                    _ => {}
+                }
+            }
+        }
+        ended.retain(|_, own| own.may != NEVER);
+        Self(ended)
+    }
+
+    /// Whether the job may be missing by the end of the log.
+    pub(super) fn allow(&self, job: Id) -> bool {
+        self.0.contains_key(&job)
+    }
+}
+
+impl Departure<'_> {
+    /// How long the most specific rule keeps it; `None`: for ever.
+    fn time(&self, rules: &HashMap<&Name, &[Keep], Fast>) -> Option<u64> {
+        let rules = rules.get(&self.job.tenant)?;
+        let (kind, state) = (&*self.job.kind, Some(self.state));
+        let rule = |wanted| rules.iter().find(|rule| (&*rule.kind, rule.state) == wanted);
+        let rule = [(kind, state), (kind, None), ("", state), ("", None)]
+            .into_iter()
+            .find_map(rule)?;
+        Some(rule.time).filter(|time| *time > 0)
+    }
+
+    /// Meets a purge of its tenant. True if it may be there afterwards.
+    fn outlives(&mut self, purge: &Purge, index: u64) -> bool {
+        let fits = purge.queue.as_ref().is_none_or(|queue| *queue == self.job.queue)
+            && (purge.states.is_empty() || purge.states.contains(&self.state))
+            && purge.jobs.as_ref().is_none_or(|jobs| jobs.contains(&self.job.job));
+        if fits && !self.awaited && self.ended < index {
+            (self.may, self.must) = (self.may.min(index), self.must.min(index));
+        }
+        self.must > index
+    }
+}

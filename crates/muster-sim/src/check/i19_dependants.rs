@@ -1,0 +1,166 @@
+//! I19: a job of a workflow goes on in the entry in which the last of its parents ends as it demands, never before, and learns how they
+//! ended. It is cancelled in the entry in which one ends otherwise. From inside.
+
+use std::collections::HashMap;
+
+use crate::check::Findings;
+use crate::facts::{Facts, Fast};
+use crate::history::JobState::{Blocked, Dead, Expired, Succeeded};
+use crate::history::{Effect, Id, JobState, Need};
+
+struct Job {
+    state: JobState,
+    parents: Vec<Id>,
+    children: Vec<(Id, Need)>,
+    /// Parents that have not ended as it demands.
+    open: usize,
+    /// It may be blocked by its ordering key, too.
+    ordered: bool,
+}
+
+fn is_met(need: Need, end: JobState) -> bool {
+    matches!(
+        (need, end),
+        (Need::Ended, _) | (Need::Succeeded, Succeeded) | (Need::Failed, Dead | Expired)
+    )
+}
+
+pub(super) fn check(facts: &Facts, findings: &mut Findings) {
+    if !findings.needs_server(facts) {
+        return;
+    }
+    let mut places: HashMap<(Id, u32), Id, Fast> = HashMap::default();
+    let mut jobs: HashMap<Id, Job, Fast> = HashMap::default();
+    for (index, entry) in &facts.entries {
+        // Jobs to look at after the entry; true: a parent ended otherwise.
+        let mut touched: Vec<(Id, bool)> = Vec::new();
+        let mut given: &[(Id, JobState)] = &[];
+        for effect in &entry.effects {
+            match effect {
+                Effect::Accepted(job) => {
+                    let Some(member) = &job.member else { continue };
+                    let mut own = Job {
+                        state: job.state,
+                        parents: Vec::new(),
+                        children: Vec::new(),
+                        open: member.parents.len(),
+                        ordered: job.claims.ordering_key.is_some(),
+                    };
+                    for edge in &member.parents {
+                        if let Some(id) = places.get(&(member.workflow, edge.position))
+                            && let Some(parent) = jobs.get_mut(id)
+                        {
+                            parent.children.push((job.job, edge.need));
+                            own.parents.push(*id);
+                            // Of a workflow that is retried.
+                            own.open -= usize::from(parent.state.is_terminal() && is_met(edge.need, parent.state));
+                        }
+                    }
+                    places.insert((member.workflow, member.position), job.job);
+                    jobs.insert(job.job, own);
+                    touched.push((job.job, false));
+                }
+                Effect::Entered { job, state } | Effect::Ended { job, state, .. } => {
+                    let Some(own) = jobs.get_mut(job) else { continue };
+                    own.state = *state;
+                    touched.push((*job, false));
+                    if state.is_terminal() {
+                        for (child, need) in std::mem::take(&mut own.children) {
+                            let met = is_met(need, *state);
+                            jobs.entry(child).and_modify(|child| child.open -= usize::from(met));
+                            touched.push((child, !met));
+                        }
+                    }
+                }
+                Effect::Given(all) => given = &all.parents,
+                Effect::Granted { job, .. } => {
+                    let parents = jobs.get(job).into_iter().flat_map(|own| &own.parents);
+                    let ends: Vec<_> = parents.map(|parent| (*parent, jobs[parent].state)).collect();
+                    let given = std::mem::take(&mut given);
+                    if given != ends {
+                        findings.refuse([entry.line], || {
+                            format!("at index {index} job {job} is told {given:?} of {ends:?}")
+                        });
+                    }
+                }
+                _ => {}
+            }
+        }
+        for (job, skipped) in touched {
+            findings.judge(1);
+            let wrong = match jobs[&job] {
+                Job { state, .. } if state.is_terminal() => continue,
+                _ if skipped => "lives on, and a parent ended otherwise than it demands",
+                Job {
+                    state: Blocked,
+                    open: 0,
+                    ordered: false,
+                    ..
+                } => "waits for no parent, and is blocked",
+                Job { state: Blocked, .. } | Job { open: 0, .. } => continue,
+                _ => "goes on before its parents have ended",
+            };
+            findings.refuse([entry.line], || format!("at index {index} job {job} {wrong}"));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::check::by_hand::*;
+    use JobState::{Available, Blocked, Cancelled, Dead, Succeeded};
+
+    /// Job 11 needs 9 to succeed and 10 to fail; the three come to these states.
+    fn flow(history: &mut Vec<Record>, states: [JobState; 3]) {
+        let member = |position: u32, needs: &[Need]| {
+            accepted_as(id(9 + u128::from(position)), |job| {
+                let parents = (0..)
+                    .zip(needs)
+                    .map(|(position, &need)| Parent { position, need })
+                    .collect();
+                job.member = Some(Member {
+                    workflow: id(8),
+                    position,
+                    parents,
+                });
+                job.state = if needs.is_empty() { Available } else { Blocked };
+            })
+        };
+        history.push(applied(
+            20,
+            vec![
+                member(0, &[]),
+                member(1, &[]),
+                member(2, &[Need::Succeeded, Need::Failed]),
+            ],
+        ));
+        history.push(applied(
+            21,
+            (9..).zip(states).map(|(job, state)| entered(id(job), state)).collect(),
+        ));
+    }
+
+    #[test]
+    fn refuses() {
+        prove(
+            super::check,
+            &[
+                &|history| flow(history, [Succeeded, Available, Available]),
+                &|history| flow(history, [Succeeded, Dead, Blocked]),
+                &|history| flow(history, [Succeeded, Cancelled, Available]),
+                &|history| flow(history, [Dead, Available, Blocked]),
+                // It is told nothing of its parents.
+                &|history| {
+                    flow(history, [Succeeded, Dead, Available]);
+                    history.push(applied(22, vec![granted(id(11), 22 << 24, 1)]));
+                },
+            ],
+        );
+    }
+
+    #[test]
+    fn accepts() {
+        accept(super::check, &|history| flow(history, [Succeeded, Dead, Available]));
+        accept(super::check, &|history| flow(history, [Dead, Available, Cancelled]));
+    }
+}

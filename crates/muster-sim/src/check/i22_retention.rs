@@ -1,0 +1,137 @@
+//! I22: retention and purges take no live job, no dead one that others wait for, and none before its time; what they took stays away. What
+//! readers and the last scan find is held against the log.
+
+use std::collections::HashMap;
+
+use crate::check::Findings;
+use crate::check::departures::Departures;
+use crate::facts::{End, Facts, Fast};
+use crate::history::{Effect, Id, Micros};
+
+pub(super) fn check(facts: &Facts, findings: &mut Findings) {
+    if !findings.needs_server(facts) {
+        return;
+    }
+    let left = Departures::of(facts);
+    // A node records an entry before anybody can read what it did.
+    let mut first: HashMap<u64, Micros, Fast> = HashMap::default();
+    for (_, applied) in &facts.applied {
+        let at = first.entry(applied.index).or_insert(applied.at);
+        *at = applied.at.min(*at);
+    }
+    let applied_at = |index| first.get(&index).copied().unwrap_or(Micros::MAX);
+    let slack = facts.earliness();
+    let may = |job, at: Micros| left.0.get(&job).is_some_and(|own| applied_at(own.may) <= at + slack);
+    let before = |index, at: Micros| applied_at(index).saturating_add(slack) < at;
+    let must = |job, at| left.0.get(&job).is_some_and(|own| before(own.must, at));
+    let mut accepted: HashMap<Id, u64, Fast> = HashMap::default();
+    for (index, entry) in &facts.entries {
+        for effect in &entry.effects {
+            if let Effect::Accepted(job) = effect {
+                accepted.insert(job.job, *index);
+            }
+        }
+    }
+    for read in &facts.reads {
+        let (job, call) = (facts.id(read.job), facts.call(read.call));
+        let (End::Ok, Some(told), Some(index)) = (call.end, call.completed, accepted.get(&job)) else {
+            continue;
+        };
+        findings.judge(1);
+        if read.seen.is_some() && must(job, call.invoked.at) {
+            findings.refuse([told.line], || format!("job {job} had left the history and is read"));
+        }
+        if read.seen.is_none() && before(*index, call.invoked.at) && !may(job, told.at) {
+            findings.refuse([told.line], || {
+                format!("job {job} is not found, and nothing allowed it to leave")
+            });
+        }
+    }
+    if !facts.last.complete() {
+        return;
+    }
+    let began = facts.calls.iter().map(|call| call.invoked.at).max().unwrap_or(0);
+    for row in &facts.last.jobs {
+        let job = facts.id(row.job);
+        findings.judge(1);
+        accepted.remove(&job);
+        if must(job, began) {
+            findings.refuse([row.line], || {
+                format!("job {job} had left the history and is in the last scan")
+            });
+        }
+    }
+    findings.note(format!("{} jobs left the history", accepted.len()));
+    for (job, index) in accepted.into_iter().filter(|(job, _)| !left.allow(*job)) {
+        findings.refuse([facts.entries[&index].line], || {
+            format!("job {job} is gone, and nothing allowed it to leave")
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::check::by_hand::*;
+
+    const JOB: Id = id(9);
+
+    fn purge() -> Effect {
+        Effect::Purged(Box::new(Purge {
+            tenant: "t".into(),
+            jobs: Some(vec![JOB]),
+            ..Purge::default()
+        }))
+    }
+
+    /// A job that is kept for a second dies, and something happens so many milliseconds later. The last scan does not have it.
+    fn dies(history: &mut Vec<Record>, strict: bool, wait: u64, then: Vec<Effect>) {
+        let rules = vec![Keep {
+            kind: "".into(),
+            state: None,
+            time: 1_000,
+        }];
+        let retention = Effect::Retention {
+            tenant: "t".into(),
+            rules,
+        };
+        let job = accepted_as(JOB, |job| job.claims.strict = strict);
+        history.push(applied(20, vec![retention, job, ended(JOB, JobState::Dead)]));
+        history.push(later(21, wait, then));
+    }
+
+    #[test]
+    fn refuses() {
+        prove(
+            super::check,
+            &[
+                // A live one.
+                &|history| history.extend([applied(20, vec![accepted(JOB, 0)]), applied(21, vec![purge()])]),
+                // Too early.
+                &|history| dies(history, false, 999, vec![]),
+                &|history| {
+                    dies(history, false, 1_000, vec![]);
+                    history.extend(not_found(9, 1, JOB));
+                },
+                // Others wait for it.
+                &|history| dies(history, true, 1_000, vec![purge()]),
+                // It is back.
+                &|history| {
+                    dies(history, false, 1, vec![purge()]);
+                    history.extend(read(9, 1, JOB, JobState::Dead, 20));
+                },
+                &|history| {
+                    dies(history, false, 1, vec![purge()]);
+                    history.push(last_job(JOB, (JobState::Dead, [1, 1, 0])));
+                },
+            ],
+        );
+    }
+
+    #[test]
+    fn accepts() {
+        accept(super::check, &|history| dies(history, false, 1_000, vec![]));
+        accept(super::check, &|history| {
+            dies(history, true, 1, vec![Effect::Released { job: JOB }, purge()]);
+        });
+    }
+}

@@ -1,0 +1,224 @@
+//! I38: the progress of an attempt never goes back, and the next attempt receives the latest checkpoint and all steps. Only the holder of the
+//! lease writes them. From inside; and the progress that readers see is that of the version which they read.
+
+use std::collections::HashMap;
+
+use crate::check::Findings;
+use crate::facts::{Facts, Fast};
+use crate::history::{Effect, Given, Id, Noted, ReportVerdict};
+
+#[derive(Default)]
+struct Job {
+    /// Fence of the lease in force.
+    held: Option<u64>,
+    /// When this attempt last told its progress.
+    said_at: u64,
+    /// The least and the most progress that may be shown.
+    done: (u64, u64),
+    /// What was shown from which log index on.
+    shown: Vec<(u64, u64)>,
+    /// The latest checkpoint: its fence, when it was said, its digest.
+    checkpoint: (u64, u64, u64),
+    steps: Vec<(u64, u64)>,
+    /// It may have steps of the job that it revives.
+    revives: bool,
+}
+
+impl Job {
+    fn hear(&mut self, note: &Noted) {
+        if let Some(done) = note.done {
+            self.done.1 = self.done.1.max(done);
+            // One that others have overtaken need not count.
+            if note.said_at >= self.said_at {
+                (self.said_at, self.done.0) = (note.said_at, self.done.0.max(done));
+            }
+        }
+        // Attempts speak through different nodes, so clocks do not say which one is later.
+        if let Some(digest) = note.checkpoint
+            && (note.fence, note.said_at) >= (self.checkpoint.0, self.checkpoint.1)
+        {
+            self.checkpoint = (note.fence, note.said_at, digest);
+        }
+    }
+
+    fn begin(&mut self, index: u64, fence: u64, given: &Given) -> Option<String> {
+        (self.held, self.said_at, self.done) = (Some(fence), 0, (0, 0));
+        if !self.shown.is_empty() {
+            self.shown.push((index, 0));
+        }
+        if std::mem::take(&mut self.revives) {
+            self.steps.clone_from(&given.steps);
+        }
+        let kept = (self.checkpoint.2, &self.steps);
+        (kept != (given.checkpoint, &given.steps)).then(|| format!("receives {given:?}, and had kept {kept:?}"))
+    }
+
+    fn show(&mut self, index: u64, done: u64) -> Option<String> {
+        let allowed = self.done.0..=self.done.1;
+        self.done.0 = done;
+        self.shown.push((index, done));
+        (!allowed.contains(&done)).then(|| format!("shows a progress of {done}, not of {allowed:?}"))
+    }
+
+    fn keep(&mut self, fence: u64, step: (u64, u64)) -> Option<String> {
+        let known = self.steps.iter().find(|(name, _)| *name == step.0).copied();
+        if known.is_none() {
+            self.steps.push(step);
+        }
+        let wrong = self.held != Some(fence) || known.is_some_and(|known| known != step);
+        wrong.then(|| {
+            format!(
+                "has lease {:?} and step {known:?}, and keeps {step:?} under {fence}",
+                self.held
+            )
+        })
+    }
+}
+
+pub(super) fn check(facts: &Facts, findings: &mut Findings) {
+    if !findings.needs_server(facts) {
+        return;
+    }
+    let mut jobs: HashMap<Id, Job, Fast> = HashMap::default();
+    let nothing = Given::default();
+    let mut given = &nothing;
+    for (&index, entry) in &facts.entries {
+        for effect in &entry.effects {
+            let (job, wrong) = match *effect {
+                Effect::Accepted(ref job) if job.redrives.is_some() => {
+                    jobs.entry(job.job).or_default().revives = true;
+                    continue;
+                }
+                Effect::Reported {
+                    job,
+                    verdict: ReportVerdict::Accepted,
+                    ..
+                }
+                | Effect::Revoked { job, .. } => {
+                    jobs.entry(job).or_default().held = None;
+                    continue;
+                }
+                Effect::Given(ref next) => {
+                    given = next;
+                    continue;
+                }
+                Effect::Granted { job, fence, .. } => {
+                    let given = std::mem::replace(&mut given, &nothing);
+                    (job, jobs.entry(job).or_default().begin(index, fence, given))
+                }
+                Effect::Noted(ref note) => {
+                    let own = jobs.entry(note.job).or_default();
+                    let holds = own.held == Some(note.fence);
+                    if holds {
+                        own.hear(note);
+                    }
+                    (
+                        note.job,
+                        (holds != note.taken).then(|| format!("has lease {:?}: {note:?}", own.held)),
+                    )
+                }
+                Effect::Shows { job, done } => (job, jobs.entry(job).or_default().show(index, done)),
+                Effect::StepKept { job, fence, step } => (job, jobs.entry(job).or_default().keep(fence, step)),
+                _ => continue,
+            };
+            findings.judge(1);
+            if let Some(wrong) = wrong {
+                findings.refuse([entry.line], || format!("at index {index} job {job} {wrong}"));
+            }
+        }
+    }
+    for read in &facts.reads {
+        let (Some(done), Some((.., version @ 1..))) = (read.done, read.seen) else {
+            continue;
+        };
+        let job = facts.id(read.job);
+        let shown = jobs.get(&job).map_or(&[][..], |own| &own.shown);
+        let until_then = &shown[..shown.partition_point(|(index, _)| *index <= version)];
+        let then = until_then.last().map_or(0, |(_, done)| *done);
+        findings.judge(1);
+        if done != then {
+            findings.refuse([facts.call(read.call).invoked.line], || {
+                format!("job {job} is read with a progress of {done} at version {version}, not of {then}")
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::check::by_hand::*;
+
+    const JOB: Id = id(9);
+    const FENCE: u64 = 20 << 24;
+
+    fn note(fence: u64, said_at: u64, done: u64) -> Effect {
+        Effect::Noted(Box::new(Noted {
+            job: JOB,
+            fence,
+            said_at,
+            done: Some(done),
+            checkpoint: Some(done),
+            taken: true,
+        }))
+    }
+
+    fn shows(done: u64) -> Effect {
+        Effect::Shows { job: JOB, done }
+    }
+
+    fn step(fence: u64, result: u64) -> Effect {
+        Effect::StepKept {
+            job: JOB,
+            fence,
+            step: (1, result),
+        }
+    }
+
+    fn again(checkpoint: u64, steps: Vec<(u64, u64)>) -> Vec<Effect> {
+        vec![
+            Effect::Given(Box::new(Given {
+                checkpoint,
+                steps,
+                parents: vec![],
+            })),
+            granted(JOB, FENCE + 1, 2),
+        ]
+    }
+
+    /// An attempt has done 5 parts and a step.
+    fn after(history: &mut Vec<Record>, then: Vec<Effect>) {
+        history.push(applied(
+            20,
+            vec![granted(JOB, FENCE, 1), note(FENCE, 2, 5), step(FENCE, 1), shows(5)],
+        ));
+        history.push(applied(21, then));
+    }
+
+    #[test]
+    fn refuses() {
+        prove(
+            super::check,
+            &[
+                &|history| after(history, vec![note(FENCE, 3, 4), shows(4)]),
+                &|history| after(history, vec![note(FENCE, 3, 6), shows(5)]),
+                &|history| after(history, vec![note(FENCE - 1, 3, 6)]),
+                &|history| after(history, vec![step(FENCE - 1, 1)]),
+                &|history| after(history, vec![step(FENCE, 2)]),
+                &|history| after(history, again(0, vec![(1, 1)])),
+                &|history| after(history, again(5, vec![])),
+                &|history| {
+                    after(history, vec![]);
+                    history.extend(read(9, 1, JOB, JobState::Running, 20));
+                },
+            ],
+        );
+    }
+
+    #[test]
+    fn accepts() {
+        accept(super::check, &|history| {
+            after(history, vec![note(FENCE, 1, 6), shows(5)]);
+        });
+        accept(super::check, &|history| after(history, again(5, vec![(1, 1)])));
+    }
+}

@@ -1,0 +1,142 @@
+//! I39: a lease that needs signs of life ends when there was none for its time, and never earlier. That time is the heartbeat timeout of the job,
+//! or what a worker without a session asked for. From inside, by replicated time.
+
+use std::collections::BTreeMap;
+
+use crate::check::Findings;
+use crate::check::clock::Clock;
+use crate::facts::Facts;
+use crate::history::{Effect, Id, ReportVerdict};
+
+/// The silence of a lease that needs no signs of life.
+const ANY: u64 = u64::MAX;
+
+struct Lease {
+    /// `None` once it has outlived it.
+    session: Option<Id>,
+    silence: u64,
+    heard_at: u64,
+}
+
+impl Lease {
+    fn over(&self) -> u64 {
+        self.heard_at.saturating_add(self.silence)
+    }
+}
+
+pub(super) fn check(facts: &Facts, findings: &mut Findings) {
+    if !findings.needs_server(facts) {
+        return;
+    }
+    let clock = Clock::of(facts);
+    let mut timeouts: BTreeMap<Id, u64> = BTreeMap::new();
+    let mut leases: BTreeMap<Id, Lease> = BTreeMap::new();
+    for (index, entry) in &facts.entries {
+        for effect in &entry.effects {
+            match effect {
+                Effect::Accepted(job) if job.heartbeat_timeout > 0 => {
+                    timeouts.insert(job.job, job.heartbeat_timeout);
+                }
+                Effect::Granted { job, session, .. } => {
+                    let lease = Lease {
+                        session: Some(*session),
+                        silence: timeouts.get(job).copied().unwrap_or(ANY),
+                        heard_at: entry.now,
+                    };
+                    leases.insert(*job, lease);
+                }
+                Effect::Detached { session, lease_for } => {
+                    for lease in leases.values_mut().filter(|lease| lease.session == Some(*session)) {
+                        (lease.session, lease.heard_at) = (None, entry.now);
+                        if *lease_for > 0 {
+                            lease.silence = lease.silence.min(*lease_for);
+                        }
+                    }
+                }
+                Effect::Noted(note) if note.taken => {
+                    leases.entry(note.job).and_modify(|lease| lease.heard_at = entry.now);
+                }
+                Effect::Silent { job } if leases.get(job).is_none_or(|lease| entry.now < lease.over()) => {
+                    findings.refuse([entry.line], || {
+                        format!("at index {index} job {job} loses its lease, and was not silent for long enough")
+                    });
+                }
+                Effect::Reported {
+                    job,
+                    verdict: ReportVerdict::Accepted,
+                    ..
+                }
+                | Effect::Revoked { job, .. } => {
+                    let Some(lease) = leases.remove(job).filter(|lease| lease.silence != ANY) else {
+                        continue;
+                    };
+                    findings.judge(1);
+                    if clock.long_past(lease.over(), entry) {
+                        findings.refuse([entry.line], || {
+                            format!(
+                                "the lease of job {job} ends at index {index}, long after {}",
+                                lease.over()
+                            )
+                        });
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+    for (job, lease) in leases.iter().filter(|(_, lease)| clock.over_at_last(lease.over())) {
+        findings.refuse([1], || {
+            format!("job {job} was to lose its lease at {} and still has it", lease.over())
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::check::by_hand::*;
+
+    const JOB: Id = id(9);
+    const SILENT: Effect = Effect::Silent { job: JOB };
+
+    /// A job that may be silent for a second starts; then something happens at each of these times.
+    fn runs<const N: usize>(history: &mut Vec<Record>, then: [(u64, Effect); N]) {
+        let job = accepted_as(JOB, |job| job.heartbeat_timeout = 1_000);
+        history.push(applied(20, vec![job, granted(JOB, 20 << 24, 1)]));
+        history.extend(
+            (21..)
+                .zip(then)
+                .map(|(index, (wait, effect))| later(index, wait, vec![effect])),
+        );
+    }
+
+    #[test]
+    fn refuses() {
+        let beat = Effect::Noted(Box::new(Noted {
+            job: JOB,
+            taken: true,
+            ..Noted::default()
+        }));
+        let done = reported(JOB, 20 << 24, ReportVerdict::Accepted);
+        prove(
+            super::check,
+            &[
+                &|history| runs(history, [(999, SILENT)]),
+                &|history| runs(history, [(1, beat.clone()), (1_000, SILENT)]),
+                &|history| runs(history, [(1_000, counted(0)), (2_000, counted(0))]),
+                &|history| runs(history, [(1_000, counted(0)), (2_000, done.clone())]),
+            ],
+        );
+    }
+
+    #[test]
+    fn accepts() {
+        let detached = Effect::Detached {
+            session: SESSION,
+            lease_for: 500,
+        };
+        accept(super::check, &|history| runs(history, [(1_000, SILENT)]));
+        accept(super::check, &|history| {
+            runs(history, [(0, detached.clone()), (500, SILENT)]);
+        });
+    }
+}

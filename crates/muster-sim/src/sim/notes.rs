@@ -1,0 +1,31 @@
+//! What attempts say while they run: signs of life, progress, checkpoints and steps.
+
+use bytes::Bytes;
+use muster_core::{Command, JobId, LeaseId, Name, Note, Progress, Step, StepReport};
+
+use crate::sim::rng::Rng;
+
+/// The next words of an attempt that has done about so many parts. Some say less than before, or give a step another result.
+pub(super) fn words(tenant: &Name, (job, lease): (JobId, LeaseId), parts: u64, said_at: u64, rng: &mut Rng) -> Command {
+    let data = Bytes::copy_from_slice(&rng.word().to_le_bytes());
+    if rng.percent(20) {
+        let (tenant, name) = (tenant.clone(), rng.pick(&["fetch", "charge", "ship"]).into());
+        let step = Step { name, result: data };
+        return Command::KeepStep(Box::new(StepReport {
+            tenant,
+            job,
+            lease,
+            step,
+        }));
+    }
+    let progress = Progress {
+        done: parts + rng.below(20),
+        ..Progress::default()
+    };
+    let notes = vec![Note {
+        checkpoint: rng.percent(60).then_some(data),
+        progress: rng.percent(70).then_some(progress),
+        ..Note::heartbeat(job, lease)
+    }];
+    Command::Notes { said_at, notes }
+}

@@ -1,0 +1,47 @@
+//! Schedules that tick each second from the start of a run to its end.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use muster_client::{Client, Enqueue, Error, Overlap, RawJob, Schedule};
+
+use super::TENANTS;
+use crate::chaos::end::DRAIN;
+use crate::chaos::world::World;
+use crate::eventually;
+
+/// Name, policy, and milliseconds that a job works: some runs meet the next tick.
+const SCHEDULES: [(&str, Overlap, &str); 3] = [
+    ("overlaps", Overlap::Allow, "5"),
+    ("skips", Overlap::Skip, "900"),
+    ("cancels", Overlap::CancelRunning, "900"),
+];
+
+fn owner(world: &World) -> Client {
+    world.client(0).with_tenant(TENANTS[0].name).expect("a good name")
+}
+
+pub(super) async fn create(world: &World) -> Result<(), Error> {
+    let client = owner(world);
+    for (name, overlap, time) in SCHEDULES {
+        let schedule = Schedule::cron(
+            name,
+            "* * * * * *",
+            RawJob::new("work", time),
+            Enqueue::new().queue("ticks").attempt_timeout(Duration::from_secs(4)),
+        )?;
+        client.put_schedule(schedule.overlap(overlap), false).await?;
+    }
+    Ok(())
+}
+
+/// Deletes them when the run is over, or it would never drain.
+pub(super) async fn end(world: Arc<World>) {
+    world.over().await;
+    for (name, ..) in SCHEDULES {
+        eventually("a schedule is deleted", DRAIN, || async {
+            owner(&world).delete_schedule(name).await.ok()
+        })
+        .await;
+    }
+}
