@@ -245,6 +245,9 @@ mod tests {
                 slots: 1,
                 heartbeat_timeout: 0,
                 member: None,
+                origin: Default::default(),
+                batch: None,
+                wait: None,
             }))
         };
         let runs = |job, state| Effect::Entered { job, state };

@@ -145,11 +145,11 @@ pub enum Operation {
     },
     /// The jobs of a workflow, all or none; answered with [`Answer::Done`].
     RunWorkflow(Vec<JobArgs>),
-    /// A call that is judged by what the log says of it alone.
+    /// A call whose arguments the log tells.
     Other {
         /// What it does.
         kind: OperationKind,
-        /// To what, for people.
+        /// To what.
         what: Name,
     },
 }
@@ -198,6 +198,16 @@ pub enum OperationKind {
     CancelWorkflow,
     /// Ended jobs taken out of the history.
     Purge,
+    /// A batch opened.
+    OpenBatch,
+    /// A batch sealed; the call names its id.
+    SealBatch,
+    /// A batch cancelled.
+    CancelBatch,
+    /// A rule for events set or deleted.
+    SetEventRule,
+    /// An event published; the call names its id.
+    Publish,
 }
 
 impl Operation {

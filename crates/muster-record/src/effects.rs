@@ -13,7 +13,9 @@ use muster_core::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{AcceptedJob, Claims, Counts, Effect, Enqueued, Given, How, Id, Member, Noted, Purge, ReportVerdict};
+use crate::{
+    AcceptedJob, Claims, Counts, Effect, Enqueued, EventWait, Given, How, Id, Member, Noted, Purge, ReportVerdict, made,
+};
 
 /// What a report says.
 pub fn how(outcome: &AttemptOutcome) -> How {
@@ -194,12 +196,17 @@ fn command_effects(effects: &mut Vec<Effect>, core: &Core, command: &Command, re
             },
             Reply::Reported(replies),
         ) => {
-            effects.extend(
-                results
-                    .iter()
-                    .zip(replies)
-                    .map(|(report, reply)| reported(report, *reply)),
-            );
+            for (report, reply) in results.iter().zip(replies) {
+                effects.push(reported(report, *reply));
+                if let (AttemptOutcome::SucceededWith { children, .. }, ReportReply::Accepted(_)) =
+                    (&report.outcome, reply)
+                {
+                    effects.push(Effect::Children {
+                        job: report.job.into(),
+                        children: children.iter().map(|child| child.id.into()).collect(),
+                    });
+                }
+            }
             effects.push(Effect::Credits {
                 session: (*session).into(),
                 total: *credit_total,
@@ -258,6 +265,8 @@ fn command_effects(effects: &mut Vec<Effect>, core: &Core, command: &Command, re
             session: detachment.session.into(),
             lease_for: detachment.lease_for,
         }),
+        (Command::Batch(command), Reply::Done) => effects.extend(made::batch_asked(command)),
+        (Command::Event(command), _) => effects.extend(made::event_asked(command, reply)),
         (Command::Operate(command), Reply::Done) => {
             if let OperateCommand::DrainWorker { session } = &**command {
                 effects.push(Effect::SessionQuiet {
@@ -350,6 +359,12 @@ fn accepted(
         preferred_labels: spec.options.preferred_labels.clone(),
         slots: spec.options.slots,
         heartbeat_timeout: spec.heartbeat_timeout(),
+        origin: spec.origin,
+        batch: spec.batch().map(|place| place.batch.into()),
+        wait: spec.wait().filter(|wait| !wait.over).map(|wait| EventWait {
+            topic: (wait.name.clone(), wait.key.clone()),
+            timeout: wait.timeout,
+        }),
         member: spec.member().map(|member| Member {
             workflow: member.workflow.into(),
             position: member.position,
@@ -452,9 +467,9 @@ fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &Event, caus
         | Event::HistoryRemoved(_)
         | Event::JobReplaced { .. }
         | Event::WorkerDrained { .. }
-        | Event::BatchChanged(_)
         | Event::Published(_)
         | Event::CallMerged(_) => {}
+        Event::BatchChanged(changed) => effects.extend(made::batch_changed(changed)),
         Event::Ticked(ticked) => ticked_effects(effects, core, ticked),
     }
 }

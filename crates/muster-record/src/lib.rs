@@ -17,6 +17,7 @@ mod fault;
 mod header;
 mod id;
 mod last;
+mod made;
 
 mod reader;
 mod recorder;
@@ -33,13 +34,14 @@ pub use crate::fault::*;
 pub use crate::header::*;
 pub use crate::id::Id;
 pub use crate::last::*;
+pub use crate::made::{BatchEffect, EventRule, EventWait, Published};
 pub use crate::reader::{Malformed, Reader};
 pub use crate::recorder::{CallLog, FaultLog, Process, Recorder, WorkerLog};
 pub use crate::server::*;
 pub use crate::work::*;
 pub use muster_core::{
-    AGING_STRICT, Backoff, JobState, Keep, KindVersions, LimitLevel, LimitRule, LimitSelector, Name, Need, OnConflict,
-    Parent, Priority, Quota, RateLimit, Unique, Until, WorkerClass,
+    AGING_STRICT, Backoff, JobState, Keep, KindVersions, LimitLevel, LimitRule, LimitSelector, Name, Need, Occasion,
+    OnConflict, Origin, Parent, Priority, Quota, RateLimit, Unique, Until, WorkerClass,
 };
 
 /// Microseconds on the monotonic clock of the program that records, from its start.

@@ -1,9 +1,11 @@
 //! What nodes did with the log. Optional: without it a history is judged from outside only.
 
-use muster_core::{Backoff, JobState, Keep, LimitRule, LimitSelector, Name, Parent, Priority, Quota, WorkerClass};
+use muster_core::{
+    Backoff, JobState, Keep, LimitRule, LimitSelector, Name, Origin, Parent, Priority, Quota, WorkerClass,
+};
 use serde::{Deserialize, Serialize};
 
-use crate::{Claims, Counts, How, Id, Micros};
+use crate::{BatchEffect, Claims, Counts, EventRule, EventWait, How, Id, Micros, Published};
 
 /// A node took the lead.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -240,6 +242,26 @@ pub enum Effect {
         /// They end after so many milliseconds without a sign of life; 0 = not for that.
         lease_for: u64,
     },
+    /// Something became of a batch.
+    Batch(Id, Box<BatchEffect>),
+    /// A rule for events from now on.
+    EventRule {
+        /// Owner.
+        tenant: Name,
+        /// Its name.
+        name: Name,
+        /// `None` = it is gone.
+        rule: Option<Box<EventRule>>,
+    },
+    /// An event was published; stands before what comes of it.
+    Published(Box<Published>),
+    /// A report was taken that asks for these jobs with its success.
+    Children {
+        /// The job of the report.
+        job: Id,
+        /// The others.
+        children: Vec<Id>,
+    },
     /// The node's own count of a tenant's live jobs after this entry.
     Counted {
         /// The tenant.
@@ -356,6 +378,15 @@ pub struct AcceptedJob {
     /// Its place in a workflow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member: Option<Member>,
+    /// Who caused it.
+    #[serde(default)]
+    pub origin: Origin,
+    /// The batch that it asks a place in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub batch: Option<Id>,
+    /// The event that it waits for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wait: Option<EventWait>,
 }
 
 fn one() -> u32 {

@@ -287,6 +287,8 @@ fn header(options: &Options) -> Header {
                 (OperationKind::SetKindPaused, seconds / 60),
                 (OperationKind::SetPriority, seconds / 20),
                 (OperationKind::RunWorkflow, seconds / 20),
+                (OperationKind::SealBatch, seconds / 30),
+                (OperationKind::Publish, seconds / 20),
                 (OperationKind::Purge, seconds / 120),
             ]
             .into(),

@@ -21,6 +21,10 @@ impl Effort {
     pub fn command(&mut self, command: &Command, reply: &Reply) {
         match (command, reply) {
             (Command::Enqueue(_) | Command::Redrive { .. }, Reply::Refused(_)) => self.count("refused"),
+            (_, Reply::EnqueuedMany(all)) => all
+                .iter()
+                .filter(|one| one.is_err())
+                .for_each(|_| self.count("refused")),
             (Command::SetLimit(_), Reply::Done) => self.count("rules"),
             (Command::DeleteLimit(_), Reply::Done) => self.count("rules gone"),
             (Command::Report { results, .. }, Reply::Reported(answers)) => {

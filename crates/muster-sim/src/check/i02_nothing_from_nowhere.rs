@@ -6,7 +6,7 @@ use std::collections::HashSet;
 
 use crate::check::Findings;
 use crate::facts::{Ask, End, Facts, Fast, JobNo, Line};
-use crate::history::{Effect, Id, Micros};
+use crate::history::{BatchEffect, Effect, Id, Micros};
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     from_nowhere(facts, findings);
@@ -46,6 +46,27 @@ fn in_part(facts: &Facts, findings: &mut Findings) {
     }
 }
 
+/// Jobs that a tick, a batch, an event or a parent asked for. I17, I20, I40 and I41 say whether they had to.
+fn made(facts: &Facts) -> HashSet<Id, Fast> {
+    let mut made = HashSet::default();
+    for effect in facts.entries.values().flat_map(|entry| &entry.effects) {
+        match effect {
+            Effect::Ticked { job, .. } => {
+                made.insert(*job);
+            }
+            Effect::Batch(_, what) => {
+                if let BatchEffect::CalledBack(_, job) = **what {
+                    made.insert(job);
+                }
+            }
+            Effect::Published(event) => made.extend(event.jobs.iter().flatten().map(|(_, job)| *job)),
+            Effect::Children { children, .. } => made.extend(children),
+            _ => {}
+        }
+    }
+    made
+}
+
 fn from_nowhere(facts: &Facts, findings: &mut Findings) {
     let mut asked: Vec<Option<Micros>> = vec![None; facts.jobs()];
     for ask in facts.asks.iter().filter(|ask| ask.end != End::Fail) {
@@ -53,18 +74,12 @@ fn from_nowhere(facts: &Facts, findings: &mut Findings) {
         let first = &mut asked[ask.job as usize];
         *first = Some(first.map_or(at, |first| first.min(at)));
     }
-    // A schedule asked for these.
-    let effects = facts.entries.values().flat_map(|entry| &entry.effects);
-    let ticked = effects.filter_map(|effect| match effect {
-        Effect::Ticked { job, .. } => Some(*job),
-        _ => None,
-    });
-    let ticked: HashSet<Id, Fast> = ticked.collect();
+    let made = made(facts);
     let mut nowhere = Vec::new();
     let mut seen = |job: JobNo, at: Micros, line: Line, how: &str| {
         findings.judge(1);
         match asked[job as usize] {
-            None if ticked.contains(&facts.id(job)) => {}
+            None if made.contains(&facts.id(job)) => {}
             None => findings.refuse([line], || {
                 format!("job {} was {how}, but no call that could have made it", facts.id(job))
             }),
@@ -82,7 +97,7 @@ fn from_nowhere(facts: &Facts, findings: &mut Findings) {
             let Effect::Accepted(accepted) = effect else { continue };
             match facts.job(accepted.job) {
                 Some(job) => seen(job, Micros::MAX, entry.line, "accepted by the log"),
-                None if ticked.contains(&accepted.job) => {}
+                None if made.contains(&accepted.job) => {}
                 None => nowhere.push((accepted.job, *index, entry.line)),
             }
         }

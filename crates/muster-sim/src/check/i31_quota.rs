@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use crate::check::Findings;
 use crate::facts::{Facts, Fast};
-use crate::history::{Effect, Id, Name, OnConflict, Quota, RateLimit};
+use crate::history::{Effect, Id, Name, OnConflict, Origin, Quota, RateLimit};
 
 /// What a tenant has, and what it may have.
 #[derive(Default)]
@@ -63,6 +63,10 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     let tenant = tenants.entry(job.tenant.clone()).or_default();
                     tenant.jobs += 1;
                     tenant.bytes += job.bytes;
+                    // It was promised when its batch was opened.
+                    if job.origin == Origin::Callback && job.redrives.is_none() {
+                        continue;
+                    }
                     let quota = &tenant.quota;
                     let in_time = tenant.window.as_mut().is_none_or(|window| window.accept(entry.now));
                     // One with a unique key may take the place of another, whose end the log tells afterwards.

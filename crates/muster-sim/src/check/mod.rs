@@ -26,6 +26,7 @@ mod i16_delay;
 mod i17_ticks;
 mod i18_backoff;
 mod i19_dependants;
+mod i20_callbacks;
 mod i21_cancel;
 mod i22_retention;
 mod i23_pause;
@@ -44,6 +45,8 @@ mod i36_credits;
 mod i37_matching;
 mod i38_notes;
 mod i39_silence;
+mod i40_events;
+mod i41_children;
 mod lifecycle;
 mod order;
 mod recount;
@@ -96,6 +99,7 @@ pub const ALL: &[Checker] = &[
         "a job waits for its parents, and no longer",
         i19_dependants::check,
     ),
+    checker("I20", "a batch calls back once, when it is due", i20_callbacks::check),
     checker("I21", "what was cancelled does not start", i21_cancel::check),
     checker("I22", "only what may leave the history does", i22_retention::check),
     checker("I23", "nothing starts that is stopped", i23_pause::check),
@@ -117,6 +121,8 @@ pub const ALL: &[Checker] = &[
     checker("I37", "a job goes to a worker that accepts it", i37_matching::check),
     checker("I38", "progress, checkpoints, steps never go back", i38_notes::check),
     checker("I39", "silence ends a lease in time, not before", i39_silence::check),
+    checker("I40", "an event brings all its jobs, once", i40_events::check),
+    checker("I41", "children come with their parent's success", i41_children::check),
 ];
 
 /// Judges a history by all checkers.

@@ -136,8 +136,11 @@ impl Facts {
                 });
                 (self.count_reads.len() as u32 - 1, 1)
             }
-            Operation::Other { .. }
-            | Operation::List { .. }
+            Operation::Other { what, .. } => {
+                self.others.push((call, what.clone()));
+                (0, 0)
+            }
+            Operation::List { .. }
             | Operation::SetTenant { .. }
             | Operation::SetPriority { .. }
             | Operation::SetQueueWeight { .. }

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, HashMap};
 
 pub use crate::facts::intern::{Fast, Numbers};
 pub use crate::facts::tables::*;
-use crate::history::{Applied, Fault, Header, Id, Leader, Micros, Name, Record};
+use crate::history::{Applied, Fault, Header, Id, Leader, Micros, Name, OperationKind, Record};
 
 /// Clocks that nobody moved on purpose agree to a quarter of a second.
 const EARLINESS: Micros = 250_000;
@@ -38,6 +38,8 @@ pub struct Facts {
     pub pauses: Vec<Pause>,
     /// Changes of the rule book of limits.
     pub rules: Vec<RuleChange>,
+    /// Calls whose arguments the log tells, with what they name.
+    others: Vec<(u32, Name)>,
     /// Limit keys of jobs asked for, and what a start takes of each.
     pub limit_keys: Vec<(NameNo, u32)>,
     /// Attempts as workers saw them.
@@ -81,6 +83,7 @@ impl Facts {
             cancels: Vec::new(),
             pauses: Vec::new(),
             rules: Vec::new(),
+            others: Vec::new(),
             limit_keys: Vec::new(),
             attempts: Vec::new(),
             writes: Vec::new(),
@@ -153,6 +156,14 @@ impl Facts {
     /// The call a row belongs to.
     pub fn call(&self, call: u32) -> &Call {
         &self.calls[call as usize]
+    }
+
+    /// What the calls of this kind name that went well, and where they stand.
+    pub fn acknowledged(&self, kind: OperationKind) -> impl Iterator<Item = (&Name, Line)> {
+        let calls = self.others.iter().map(|(call, what)| (self.call(*call), what));
+        calls
+            .filter(move |(call, _)| (call.kind, call.end) == (kind, End::Ok))
+            .map(|(call, what)| (what, call.invoked.line))
     }
 
     /// Clocks of nodes were moved: replicated time says nothing about the recording clock.

@@ -1,8 +1,8 @@
 //! The calls that scripted clients make.
 
 use muster_core::{
-    AGING_STRICT, Backoff, Command, JobExtras, JobId, JobLimits, JobSpec, LimitKey, Name, OnConflict, OrderingKey,
-    OrderingPolicy, Priority, Quota, RateLimit, TenantSettings, Unique, Until,
+    AGING_STRICT, Backoff, Command, JobExtras, JobId, JobLimits, JobOptions, JobSpec, LimitKey, Name, OnConflict,
+    OrderingKey, OrderingPolicy, Origin, Payload, Priority, Quota, RateLimit, TenantSettings, Unique, Until,
 };
 
 use crate::history::{Claims, Id, JobArgs, Operation, OperationKind};
@@ -10,6 +10,8 @@ use crate::sim::rng::{Rng, mix};
 use crate::sim::{kept, limits};
 
 pub(crate) const TENANTS: [&str; 4] = ["default", "acme", "umbra", "zeta"];
+/// The tenant without a quota. Its jobs have children: a worker is not told that they were refused, so its history would be wrong.
+pub(crate) const UNBOUNDED: &str = TENANTS[3];
 pub(crate) const QUEUES: [&str; 3] = ["mail", "media", "index"];
 pub(crate) const KINDS: [&str; 3] = ["resize", "send", "scan"];
 pub(crate) const LIMIT_KEYS: [&str; 4] = ["api", "api:1", "api:2", "disk"];
@@ -32,7 +34,39 @@ pub(super) fn new_id(rng: &mut Rng) -> JobId {
     JobId(u128::from(rng.word()) << 64 | u128::from(rng.word()))
 }
 
-/// A call that is judged by the log alone.
+/// A job with nothing special.
+pub(super) fn plain(tenant: &str, id: JobId) -> JobSpec {
+    let options = JobOptions {
+        max_attempts: 2,
+        backoff: Backoff::Fixed { delay: 20 },
+        ..JobOptions::default()
+    };
+    JobSpec {
+        id,
+        tenant: name(tenant),
+        queue: name(QUEUES[0]),
+        kind: name(KINDS[0]),
+        schema_version: 1,
+        payload: Payload::default(),
+        priority: Priority::Normal,
+        available_at: 0,
+        idempotency_key: None,
+        options: options.into(),
+        ordering: None,
+        metadata: Vec::new(),
+        seed: 0,
+        origin: Origin::Api,
+        history_searched: 0,
+        start: Default::default(),
+        extras: None,
+    }
+}
+
+pub(super) fn enqueue(spec: JobSpec) -> Call {
+    (Operation::Enqueue(args(&spec)), Some(Command::Enqueue(Box::new(spec))))
+}
+
+/// A call whose arguments the log tells.
 pub(super) fn other(kind: OperationKind, what: impl ToString, command: Command) -> Call {
     let what = name(&what.to_string());
     (Operation::Other { kind, what }, Some(command))
@@ -219,7 +253,11 @@ pub(super) fn weigh(tenant: &str, queue: &str, rng: &mut Rng) -> Call {
 pub(super) fn settings(tenant: &str, rng: &mut Rng) -> Call {
     let settings = TenantSettings {
         weight: rng.between(1, 300) as u32,
-        quota: quota(rng),
+        quota: if tenant == UNBOUNDED {
+            Quota::default()
+        } else {
+            quota(rng)
+        },
         aging: aging(rng),
         guaranteed_slots: guaranteed_slots(rng),
         retention: kept::retention(rng),

@@ -4,19 +4,20 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use muster_core::{
-    CancelCommand, Command, JobFilter, JobId, JobOptions, JobRow, JobSpec, LogIndex, Name, Origin as JobOrigin,
-    Payload, Priority, Refusal, Reply, RequestId,
+    CancelCommand, Command, EventCommand, JobFilter, JobId, JobOptions, JobRow, JobSpec, LogIndex, Name,
+    Origin as JobOrigin, Payload, Priority, Refusal, Reply, RequestId,
 };
 
 use crate::history::{
-    Answer, Complete, FaultKind, Invoke, JobSeen, Micros, Operation, Outcome, Record, counts, done, enqueued,
+    Answer, Complete, FaultKind, Invoke, JobSeen, Micros, Operation, OperationKind, Outcome, Record, counts, done,
+    enqueued,
 };
 use crate::sim::bug::LogBug;
 use crate::sim::calls::*;
-use crate::sim::limits;
 use crate::sim::rng::{Rng, mix};
 use crate::sim::script::{PlannedCall, Script};
 use crate::sim::world::{EPOCH_MS, Origin, What, World};
+use crate::sim::{events, limits};
 
 const PATIENCE: Micros = 250_000;
 /// Most repeats of a call of unknown outcome.
@@ -88,7 +89,7 @@ impl World<'_> {
             } else {
                 self.choose(&mut rng)
             };
-            let command = command.map(|command| self.once(number, command));
+            let command = command.map(|command| self.once(number, operation.kind(), command));
             self.clients[number as usize].current = Some(Current {
                 operation,
                 command,
@@ -101,8 +102,12 @@ impl World<'_> {
     }
 
     /// Settings carry the id of their request: a late copy must not undo what another client did in between.
-    fn once(&self, client: u32, command: Command) -> Command {
-        if !command.is_administrative() {
+    fn once(&self, client: u32, kind: OperationKind, command: Command) -> Command {
+        let has_own_id = matches!(
+            kind,
+            OperationKind::RunWorkflow | OperationKind::OpenBatch | OperationKind::Publish
+        );
+        if has_own_id || !command.is_administrative() {
             return command;
         }
         let call = self.clients[client as usize].calls + 1;
@@ -234,10 +239,9 @@ impl World<'_> {
         match rng.below(100) {
             0..3 => self.workflow(tenant, rng),
             3 => self.purge(tenant, rng),
-            4..62 => {
-                let spec = self.spec(tenant, new_id(rng), rng);
-                (Operation::Enqueue(args(&spec)), Some(Command::Enqueue(Box::new(spec))))
-            }
+            4..13 => self.batch(tenant, rng),
+            13..19 => events::call(rng),
+            19..62 => enqueue(self.spec(tenant, new_id(rng), rng)),
             62..70 => {
                 let mut jobs: Vec<JobSpec> = (0..rng.between(1, 9))
                     .map(|_| self.spec(tenant, new_id(rng), rng))
@@ -322,7 +326,12 @@ impl World<'_> {
         };
         let from = row.spec.id;
         let mut spec = (*row.spec).clone();
-        spec.id = new_id(rng);
+        // Only under this id it takes the place of the dead one in a batch.
+        spec.id = if spec.batch().is_some() {
+            from.revived()
+        } else {
+            new_id(rng)
+        };
         spec.extras = row.revived(spec.id, 0, 0).extras;
         spec.available_at = 0;
         let operation = Operation::Redrive {
@@ -408,6 +417,13 @@ impl World<'_> {
         mut command: Command,
         origin: Origin,
     ) -> Option<(Command, Origin)> {
+        if let Command::Event(event) = &mut command
+            && let EventCommand::Publish(event) = &mut **event
+            && self.was_published(leader, &mut event.call)
+        {
+            self.answer_read(leader, origin, Outcome::Ok(Answer::Done));
+            return None;
+        }
         let upto = self.nodes[leader].applied();
         let specs: Vec<&mut JobSpec> = match &mut command {
             Command::Enqueue(spec) | Command::Redrive { spec, .. } => vec![&mut **spec],

@@ -1,9 +1,11 @@
 //! The simulator: the queue core on a modelled replicated log, in one thread, under faults. The seed decides
 //! everything.
 
+mod batches;
 mod bug;
 mod calls;
 mod clients;
+mod events;
 mod faults;
 mod kept;
 mod limits;

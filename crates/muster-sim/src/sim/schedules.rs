@@ -2,12 +2,9 @@
 
 use std::sync::Arc;
 
-use muster_core::{
-    CatchUp, Command, JobId, JobOptions, JobSpec, Name, Origin as JobOrigin, Overlap, Payload, Priority,
-    ScheduleCommand, ScheduleSpec, Timing,
-};
+use muster_core::{CatchUp, Command, JobId, Name, Overlap, ScheduleCommand, ScheduleSpec, Timing};
 
-use crate::sim::calls::{KINDS, QUEUES, TENANTS, name};
+use crate::sim::calls::{TENANTS, name, plain};
 use crate::sim::world::{Origin, World};
 
 /// The shortest period there is: most runs take a few seconds.
@@ -28,25 +25,7 @@ fn spec(overlap: Overlap, jitter: u64) -> ScheduleSpec {
         except: Vec::new(),
         overlap,
         catch_up: CatchUp::default(),
-        job: JobSpec {
-            id: JobId(0),
-            tenant: name(TENANTS[0]),
-            queue: name(QUEUES[0]),
-            kind: name(KINDS[0]),
-            schema_version: 1,
-            payload: Payload::default(),
-            priority: Priority::Normal,
-            available_at: 0,
-            idempotency_key: None,
-            options: JobOptions::default().into(),
-            ordering: None,
-            metadata: Vec::new(),
-            seed: 0,
-            origin: JobOrigin::Api,
-            history_searched: 0,
-            start: Default::default(),
-            extras: None,
-        },
+        job: plain(TENANTS[0], JobId(0)),
     }
 }
 

@@ -9,7 +9,7 @@ use muster_core::{
 };
 
 use crate::history::{Answered, Ended, FaultKind, Micros, Record, Started, Wrote, how};
-use crate::sim::calls::{KINDS, QUEUES, TENANTS};
+use crate::sim::calls::{KINDS, QUEUES, TENANTS, UNBOUNDED, new_id, plain};
 use crate::sim::log::TTL_MS;
 use crate::sim::notes;
 use crate::sim::rng::{Rng, mix};
@@ -289,7 +289,7 @@ impl World<'_> {
             return;
         };
         let mut rng = Rng::new(mix(self.options.seed ^ fence ^ 0xe4d));
-        run.outcome = Some(given.unwrap_or_else(|| outcome(&mut rng, &run.keys)));
+        run.outcome = Some(given.unwrap_or_else(|| outcome(&mut rng, run)));
         let (job, slots) = (run.job, run.slots);
         let highest = self.resource.entry(job).or_insert(0);
         let accepted = fence >= *highest;
@@ -561,7 +561,7 @@ fn class(number: usize) -> WorkerClass {
     }
 }
 
-fn outcome(rng: &mut Rng, keys: &[Name]) -> AttemptOutcome {
+fn outcome(rng: &mut Rng, run: &Run) -> AttemptOutcome {
     let failed = |retryable, retry_after| AttemptOutcome::Failed {
         error: JobError {
             class: "Oops".into(),
@@ -571,6 +571,10 @@ fn outcome(rng: &mut Rng, keys: &[Name]) -> AttemptOutcome {
         retry_after,
     };
     match rng.below(100) {
+        0..10 if &*run.tenant == UNBOUNDED => AttemptOutcome::SucceededWith {
+            result: Bytes::new(),
+            children: (0..2).map(|_| plain(UNBOUNDED, new_id(rng))).collect(),
+        },
         0..74 => AttemptOutcome::Succeeded {
             result: Bytes::from_static(b"fine"),
         },
@@ -583,7 +587,7 @@ fn outcome(rng: &mut Rng, keys: &[Name]) -> AttemptOutcome {
             why: JobError::default(),
         },
         97..99 => AttemptOutcome::Throttled {
-            key: keys.first().cloned().unwrap_or_else(|| "none".into()),
+            key: run.keys.first().cloned().unwrap_or_else(|| "none".into()),
             retry_after: rng.between(1, 300),
             why: JobError::default(),
         },

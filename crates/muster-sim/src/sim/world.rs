@@ -168,6 +168,8 @@ pub(crate) struct World<'w> {
     pub(crate) removals: Vec<Arc<Removal>>,
     /// Workflows asked for so far, with their tenants.
     pub(crate) workflows: Vec<(JobId, Name)>,
+    /// Batches that clients take for open, with their tenants.
+    pub(crate) batches: Vec<(JobId, Name)>,
     /// Where administrative requests stand in the log for the first time: index, position in the entry.
     pub(crate) requests: BTreeMap<RequestId, (LogIndex, usize)>,
     /// State hash after each index, from the node that came there first.
@@ -224,6 +226,7 @@ impl<'w> World<'w> {
             dead: Vec::new(),
             removals: Vec::new(),
             workflows: Vec::new(),
+            batches: Vec::new(),
             requests: BTreeMap::new(),
             hashes: Vec::new(),
             resource: HashMap::default(),

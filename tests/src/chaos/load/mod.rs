@@ -1,5 +1,7 @@
 //! Clients: tenants, producers, readers, operators.
 
+mod batches;
+mod events;
 mod operator;
 mod plan;
 mod producer;
@@ -14,7 +16,7 @@ use std::time::Duration;
 
 use tokio::task::JoinHandle;
 
-pub(crate) use plan::{CALM, id};
+pub(crate) use plan::{CALM, follower, id};
 pub(crate) use producer::state;
 pub(crate) use tenants::{API, TENANTS, create};
 

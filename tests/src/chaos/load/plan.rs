@@ -2,7 +2,9 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use muster_client::{Backoff, Enqueue, JobId, OnConflict, OrderingPolicy, Priority, RawJob, UniqueUntil};
+use muster_client::{
+    Backoff, Enqueue, JobId, NewJob, OnConflict, OrderingPolicy, Priority, RawJob, UniqueUntil, WaitFor,
+};
 use muster_sim::history::{Backoff as Wait, Claims, Id, JobArgs};
 use rand::distr::Alphanumeric;
 use rand::rngs::StdRng;
@@ -34,6 +36,8 @@ pub(crate) struct Plan {
     pub(super) claims: Claims,
     /// How it holds the one unique key of its tenant and kind.
     pub(super) unique: Option<(UniqueUntil, OnConflict)>,
+    pub(super) batch: Option<JobId>,
+    pub(super) wait: Option<WaitFor>,
     /// Length of its payload.
     pub(super) bytes: usize,
 }
@@ -104,6 +108,8 @@ impl Plan {
             },
             claims: claims(rng, kind),
             unique: None,
+            batch: None,
+            wait: None,
             bytes: PAYLOAD_BYTES,
         }
     }
@@ -208,6 +214,12 @@ impl Plan {
         if let Some((until, policy)) = self.unique {
             options = options.unique("one").unique_until(until).on_conflict(policy);
         }
+        if let Some(batch) = self.batch {
+            options = options.batch(batch);
+        }
+        if let Some(wait) = &self.wait {
+            options = options.wait_for(wait.clone());
+        }
         if self.kind == "long" {
             options = options.heartbeat_timeout(Duration::from_secs(2));
         }
@@ -249,6 +261,19 @@ fn claims(rng: &mut StdRng, kind: &str) -> Claims {
         claims.strict = rng.random_bool(0.3);
     }
     claims
+}
+
+/// Options of the jobs that the cluster enqueues by itself. Like all others they end soon after the last fault.
+pub(super) fn made() -> Enqueue {
+    Enqueue::new()
+        .queue("made")
+        .attempt_timeout(Duration::from_secs(4))
+        .backoff(Backoff::Fixed(Duration::from_millis(300)))
+}
+
+/// A callback, or a child.
+pub(crate) fn follower() -> NewJob {
+    NewJob::raw(RawJob::new("work", "5"), made()).expect("a good job")
 }
 
 /// One of the queues of most jobs.

@@ -91,7 +91,7 @@ impl Producer {
         TENANTS[self.rng.random_range(0..TENANTS.len())].name
     }
 
-    /// Makes a call that is judged by the log alone. True: its outcome is known.
+    /// Makes a call whose arguments the log tells. True: its outcome is known.
     pub(super) async fn other<T>(
         &mut self,
         kind: OperationKind,
@@ -112,7 +112,9 @@ impl Producer {
                 let plan = Plan::unique(&mut self.rng, tenant);
                 self.enqueue(&plan).await;
             }
-            6..64 => {
+            6 => self.batch().await,
+            7..9 => self.event().await,
+            9..64 => {
                 let plan = Plan::random(&mut self.rng);
                 self.enqueue(&plan).await;
             }

@@ -1,11 +1,11 @@
 //! Schedules that tick each second from the start of a run to its end.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use muster_client::{Client, Enqueue, Error, Overlap, RawJob, Schedule};
+use muster_client::{Client, Error, Overlap, RawJob, Schedule};
 
 use super::TENANTS;
+use super::plan::made;
 use crate::chaos::end::DRAIN;
 use crate::chaos::world::World;
 use crate::eventually;
@@ -24,12 +24,7 @@ fn owner(world: &World) -> Client {
 pub(super) async fn create(world: &World) -> Result<(), Error> {
     let client = owner(world);
     for (name, overlap, time) in SCHEDULES {
-        let schedule = Schedule::cron(
-            name,
-            "* * * * * *",
-            RawJob::new("work", time),
-            Enqueue::new().queue("ticks").attempt_timeout(Duration::from_secs(4)),
-        )?;
+        let schedule = Schedule::cron(name, "* * * * * *", RawJob::new("work", time), made())?;
         client.put_schedule(schedule.overlap(overlap), false).await?;
     }
     Ok(())

@@ -69,7 +69,7 @@ const RULES: [Rule; 6] = [
     (LimitLevel::Key, "*", API, Some((40, 12)), 0),
 ];
 
-/// Creates tenants and schedules, and sets the rules. A repeat after an unknown outcome that finds the tenant there is a success.
+/// Creates tenants and schedules, and sets all rules. A repeat after an unknown outcome that finds the tenant there is a success.
 pub(crate) async fn create(world: &World) -> Result<(), Error> {
     let client = world.client(0);
     let mut process = world.recorder.process();
@@ -117,6 +117,7 @@ pub(crate) async fn create(world: &World) -> Result<(), Error> {
     });
     client.set_tenant_retention(TENANTS[1].name, &kept).await?;
     super::schedules::create(world).await?;
+    super::events::create_rules(world).await?;
     client.tenants().await.map(drop)
 }
 

@@ -40,14 +40,17 @@ impl Attempt {
         log.started(self.job, self.fence, self.number);
         self.write(world, log);
         let time = match self.kind.as_str() {
-            "work" | "long" => u64::from(self.argument),
+            "work" => u64::from(self.argument),
+            // Not every time: some workers send no heartbeats, and would lose it again and again.
+            "long" if self.number <= 2 => u64::from(self.argument),
             "stuck" => 60_000,
             _ => 10,
         };
+        // So that the grace of some cancels ends.
+        let deaf = self.kind != "stuck" && (self.fence >> 24).is_multiple_of(3);
         tokio::select! {
             () = tokio::time::sleep(Duration::from_millis(time)) => {}
-            // Some are deaf, so that the grace of a cancel ends.
-            () = stop, if !(self.fence >> 24).is_multiple_of(3) => return How::Cancelled,
+            () = stop, if !deaf => return How::Cancelled,
         }
         self.write(world, log);
         match self.kind.as_str() {

@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 
 use super::TTL;
 use super::handler::{Attempt, KINDS, SNOOZE};
-use crate::chaos::load::{API, id};
+use crate::chaos::load::{API, follower, id};
 use crate::chaos::world::World;
 
 /// Attempts at once.
@@ -105,6 +105,11 @@ async fn handle(world: Arc<World>, log: WorkerLog, payload: RawPayload, context:
         kind: context.kind().to_owned(),
         argument: Attempt::argument(&payload.data),
     };
+    // Also of attempts that fail, which must leave none.
+    if attempt.kind == "flaky" && attempt.argument == 1 {
+        context.enqueue_on_success_with(follower())?;
+        context.enqueue_on_success_with(follower())?;
+    }
     let stop = async {
         context.cancelled().await;
     };

@@ -129,6 +129,8 @@ pub fn good() -> Vec<Record> {
                     },
                 },
                 opened(),
+                batch(id(71), None, &[]),
+                published("first", &[]),
                 Effect::Credits {
                     session: SESSION,
                     total: 4,
@@ -145,6 +147,10 @@ pub fn good() -> Vec<Record> {
             4,
             vec![
                 reported(A, 2 << 24, ReportVerdict::Accepted),
+                Effect::Children {
+                    job: A,
+                    children: vec![],
+                },
                 ended(A, JobState::Succeeded),
             ],
         ),

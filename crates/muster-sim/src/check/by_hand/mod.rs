@@ -425,6 +425,9 @@ pub fn accepted(job: Id, due: u64) -> Effect {
         slots: 1,
         heartbeat_timeout: 0,
         member: None,
+        origin: Default::default(),
+        batch: None,
+        wait: None,
     }))
 }
 
@@ -487,6 +490,28 @@ pub fn unique(job: Id, until: Until, on_conflict: OnConflict) -> Effect {
             on_conflict,
         });
     })
+}
+
+/// A call that went well.
+pub fn other(kind: OperationKind, what: &str) -> [Record; 2] {
+    let what = what.into();
+    late(9, 1, Operation::Other { kind, what }, Answer::Done, 0)
+}
+
+pub fn batch(id: Id, parent: Option<Id>, occasions: &[Occasion]) -> Effect {
+    let occasions = occasions.to_vec();
+    Effect::Batch(id, Box::new(BatchEffect::Opened { parent, occasions }))
+}
+
+/// An event `paid` of which these rules made these jobs.
+pub fn published(id: &str, jobs: &[(&str, Id)]) -> Effect {
+    Effect::Published(Box::new(Published {
+        tenant: "t".into(),
+        id: id.into(),
+        topic: ("paid".into(), "".into()),
+        metadata: vec![],
+        jobs: Some(jobs.iter().map(|&(rule, job)| (rule.into(), job)).collect()),
+    }))
 }
 
 pub fn kind_paused(kind: &str, paused: bool) -> Effect {

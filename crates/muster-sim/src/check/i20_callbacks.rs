@@ -1,0 +1,247 @@
+//! I20: each callback of a batch is enqueued once, in the entry that makes it due. Nothing comes into a sealed batch from outside, and its counts
+//! equal a recount. From inside; and a seal that was acknowledged is in the log.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use crate::check::Findings;
+use crate::facts::{Facts, Fast};
+use crate::history::{AcceptedJob, BatchEffect, Effect, Id, JobState, Occasion, OperationKind, Origin};
+
+#[derive(Debug, Default)]
+struct Batch {
+    /// Itself, and those around it.
+    chain: Vec<Id>,
+    /// Callbacks that it still has to make.
+    owed: Vec<Occasion>,
+    sealed: bool,
+    cancelled: bool,
+    // All that follows counts the batches within it too.
+    unsealed: u64,
+    jobs: u64,
+    live: u64,
+    succeeded: u64,
+    has_failed: bool,
+}
+
+impl Batch {
+    fn is_due(&self, on: Occasion) -> bool {
+        let over = self.unsealed == 0 && self.live == 0;
+        match on {
+            Occasion::Failure => self.has_failed,
+            Occasion::Complete => over,
+            Occasion::Success => over && !self.cancelled && self.succeeded == self.jobs,
+        }
+    }
+
+    /// Whether the node was right to say this, as the batch stands after the entry.
+    fn agrees(&mut self, said: &BatchEffect, accepted: &HashSet<Id, Fast>) -> bool {
+        match *said {
+            BatchEffect::Ended { jobs, succeeded } => {
+                self.is_due(Occasion::Complete) && (jobs, succeeded) == (self.jobs, self.succeeded)
+            }
+            BatchEffect::CalledBack(on, job) => {
+                let owed = self.owed.contains(&on);
+                self.owed.retain(|other| *other != on);
+                owed && self.is_due(on) && accepted.contains(&job)
+            }
+            _ => true,
+        }
+    }
+}
+
+#[derive(Default)]
+struct Batches {
+    all: BTreeMap<Id, Batch>,
+    of_job: HashMap<Id, Id, Fast>,
+    /// By this entry.
+    touched: BTreeSet<Id>,
+}
+
+impl Batches {
+    fn of(&mut self, batch: Id) -> &mut Batch {
+        self.all.entry(batch).or_default()
+    }
+
+    /// Changes a batch and those around it.
+    fn count(&mut self, batch: Id, mut change: impl FnMut(&mut Batch)) {
+        for id in self.of(batch).chain.clone() {
+            change(self.of(id));
+            self.touched.insert(id);
+        }
+    }
+
+    fn follow(&mut self, id: Id, what: &BatchEffect) {
+        match what {
+            BatchEffect::Opened { parent, occasions } if !self.all.contains_key(&id) => {
+                let mut chain = parent.map(|parent| self.of(parent).chain.clone()).unwrap_or_default();
+                chain.push(id);
+                self.all.insert(
+                    id,
+                    Batch {
+                        chain,
+                        owed: occasions.clone(),
+                        ..Batch::default()
+                    },
+                );
+                self.count(id, |batch| batch.unsealed += 1);
+            }
+            BatchEffect::Sealed | BatchEffect::Cancelled => {
+                self.of(id).cancelled |= *what == BatchEffect::Cancelled;
+                if !std::mem::replace(&mut self.of(id).sealed, true) {
+                    self.count(id, |batch| batch.unsealed -= 1);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// False: it should not have come in.
+    fn join(&mut self, id: Id, job: &AcceptedJob) -> bool {
+        let (revives, mut cancelled) = (job.redrives.is_some(), false);
+        self.count(id, |batch| cancelled |= batch.cancelled);
+        if cancelled {
+            // One that is revived runs without its place.
+            return revives;
+        }
+        self.of_job.insert(job.job, id);
+        self.count(id, |batch| {
+            batch.live += 1;
+            batch.jobs += u64::from(!revives);
+        });
+        revives || job.origin != Origin::Api || !self.of(id).sealed
+    }
+
+    fn leave(&mut self, job: Id, state: JobState) {
+        let Some(id) = self.of_job.remove(&job) else { return };
+        self.count(id, |batch| {
+            batch.live -= 1;
+            batch.succeeded += u64::from(state == JobState::Succeeded);
+            batch.has_failed |= matches!(state, JobState::Dead | JobState::Expired);
+        });
+    }
+}
+
+pub(super) fn check(facts: &Facts, findings: &mut Findings) {
+    if !findings.needs_server(facts) {
+        return;
+    }
+    let mut batches = Batches::default();
+    for (index, entry) in &facts.entries {
+        let mut accepted: HashSet<Id, Fast> = HashSet::default();
+        for effect in &entry.effects {
+            match effect {
+                Effect::Batch(id, what) => batches.follow(*id, what),
+                Effect::Accepted(job) => {
+                    accepted.insert(job.job);
+                    if let Some(id) = job.batch
+                        && !batches.join(id, job)
+                    {
+                        findings.refuse([entry.line], || {
+                            format!("at index {index} job {} comes into the closed batch {id}", job.job)
+                        });
+                    }
+                }
+                Effect::Ended { job, state, .. } => batches.leave(*job, *state),
+                _ => {}
+            }
+        }
+        for effect in &entry.effects {
+            if let Effect::Batch(id, said) = effect
+                && !batches.of(*id).agrees(said, &accepted)
+            {
+                findings.refuse([entry.line], || {
+                    format!(
+                        "at index {index} batch {id} says {said:?}, and is {:?}",
+                        batches.all[id]
+                    )
+                });
+            }
+        }
+        for id in std::mem::take(&mut batches.touched) {
+            let batch = &batches.all[&id];
+            findings.judge(1);
+            if let Some(on) = batch.owed.iter().find(|on| batch.is_due(**on)) {
+                findings.refuse([entry.line], || {
+                    format!("at index {index} batch {id} does not call back for {on:?}")
+                });
+            }
+        }
+    }
+    for (id, line) in facts.acknowledged(OperationKind::SealBatch) {
+        findings.judge(1);
+        if !id.parse().is_ok_and(|id| batches.of(id).sealed) {
+            findings.refuse([line], || {
+                format!("the seal of batch {id} was acknowledged and is not in the log")
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::check::by_hand::*;
+    use JobState::{Dead, Succeeded};
+    use Occasion::{Failure, Success};
+
+    const OUTER: Id = id(7);
+    const INNER: Id = id(8);
+
+    /// The one job of a batch within another one ends so, and the outer one calls back for these.
+    fn ends(history: &mut Vec<Record>, sealed: &[Id], state: JobState, calls: &[Occasion]) {
+        let job = accepted_as(id(9), |job| job.batch = Some(INNER));
+        let mut effects = vec![
+            batch(OUTER, None, &[Failure, Success]),
+            batch(INNER, Some(OUTER), &[]),
+            job,
+        ];
+        effects.extend(
+            sealed
+                .iter()
+                .map(|id| Effect::Batch(*id, Box::new(BatchEffect::Sealed))),
+        );
+        effects.push(ended(id(9), state));
+        for (job, on) in (10..).map(id).zip(calls) {
+            effects.extend([
+                accepted(job, 0),
+                Effect::Batch(OUTER, Box::new(BatchEffect::CalledBack(*on, job))),
+            ]);
+        }
+        history.push(applied(20, effects));
+    }
+
+    #[test]
+    fn refuses() {
+        let then = |history: &mut Vec<Record>, effect| {
+            ends(history, &[OUTER, INNER], Dead, &[Failure]);
+            history.push(applied(21, vec![effect]));
+        };
+        prove(
+            super::check,
+            &[
+                &|history| ends(history, &[OUTER, INNER], Succeeded, &[]),
+                &|history| ends(history, &[OUTER, INNER], Succeeded, &[Success, Success]),
+                &|history| ends(history, &[OUTER, INNER], Dead, &[Failure, Success]),
+                &|history| ends(history, &[OUTER], Succeeded, &[Success]),
+                &|history| then(history, accepted_as(id(20), |job| job.batch = Some(INNER))),
+                &|history| {
+                    then(
+                        history,
+                        Effect::Batch(OUTER, Box::new(BatchEffect::Ended { jobs: 1, succeeded: 1 })),
+                    )
+                },
+                &|history| history.extend(other(OperationKind::SealBatch, &OUTER.to_string())),
+            ],
+        );
+    }
+
+    #[test]
+    fn accepts() {
+        accept(super::check, &|history| {
+            ends(history, &[OUTER, INNER], Succeeded, &[Success])
+        });
+        accept(super::check, &|history| {
+            ends(history, &[OUTER, INNER], Dead, &[Failure])
+        });
+        accept(super::check, &|history| ends(history, &[OUTER], Succeeded, &[]));
+    }
+}

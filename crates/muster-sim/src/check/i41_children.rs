@@ -1,0 +1,99 @@
+//! I41: the children of a report are accepted in the entry in which their parent succeeds, into its batch; none is if it does not succeed or its
+//! batch is cancelled. From inside. Children of runs that are judged have no keys and name no batch.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use crate::check::Findings;
+use crate::facts::{Facts, Fast};
+use crate::history::{BatchEffect, Effect, Id, JobState};
+
+pub(super) fn check(facts: &Facts, findings: &mut Findings) {
+    if !findings.needs_server(facts) {
+        return;
+    }
+    // Of all accepted jobs; `None`: it is in none.
+    let mut batch_of: HashMap<Id, Option<Id>, Fast> = HashMap::default();
+    let mut cancelled: HashSet<Id, Fast> = HashSet::default();
+    // These may have lost their place in a batch.
+    let mut revived: HashSet<Id, Fast> = HashSet::default();
+    for (index, entry) in &facts.entries {
+        // By parent: its children, and whether they are to come.
+        let mut asked: BTreeMap<Id, (&[Id], bool)> = BTreeMap::new();
+        for effect in &entry.effects {
+            match effect {
+                Effect::Accepted(job) => {
+                    batch_of.insert(job.job, job.batch);
+                    revived.extend(job.redrives.and(job.batch).and(Some(job.job)));
+                }
+                Effect::Batch(id, what) if **what == BatchEffect::Cancelled => {
+                    cancelled.insert(*id);
+                }
+                Effect::Children { job, children } if !revived.contains(job) => {
+                    asked.insert(*job, (children, false));
+                }
+                Effect::Ended {
+                    job,
+                    state: JobState::Succeeded,
+                    ..
+                } => {
+                    if let (Some((_, come)), Some(batch)) = (asked.get_mut(job), batch_of.get(job)) {
+                        *come = batch.is_none_or(|batch| !cancelled.contains(&batch));
+                    }
+                }
+                _ => {}
+            }
+        }
+        for (job, (children, come)) in asked {
+            let wanted = batch_of.get(&job).filter(|_| come);
+            findings.judge(1);
+            for child in children.iter().filter(|child| batch_of.get(child) != wanted) {
+                findings.refuse([entry.line], || {
+                    format!(
+                        "at index {index} child {child} of job {job} has the place {:?}, not {wanted:?}",
+                        batch_of.get(child)
+                    )
+                });
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::check::by_hand::*;
+
+    /// A job of a batch asks for two children and ends so; children are accepted into these batches.
+    fn ends(history: &mut Vec<Record>, state: JobState, batches: &[Option<Id>]) {
+        let asks = Effect::Children {
+            job: id(9),
+            children: vec![id(10), id(11)],
+        };
+        let mut effects = vec![accepted_as(id(9), |job| job.batch = OWN), asks, ended(id(9), state)];
+        effects.extend(
+            (10..)
+                .zip(batches)
+                .map(|(job, batch)| accepted_as(id(job), |job| job.batch = *batch)),
+        );
+        history.push(applied(20, effects));
+    }
+
+    const OWN: Option<Id> = Some(id(8));
+
+    #[test]
+    fn refuses() {
+        prove(
+            super::check,
+            &[
+                &|history| ends(history, JobState::Succeeded, &[OWN]),
+                &|history| ends(history, JobState::Succeeded, &[OWN, None]),
+                &|history| ends(history, JobState::Dead, &[OWN, OWN]),
+            ],
+        );
+    }
+
+    #[test]
+    fn accepts() {
+        accept(super::check, &|history| ends(history, JobState::Succeeded, &[OWN, OWN]));
+        accept(super::check, &|history| ends(history, JobState::Dead, &[]));
+    }
+}
