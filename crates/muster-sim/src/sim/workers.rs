@@ -13,6 +13,7 @@ use crate::sim::calls::{KINDS, QUEUES, TENANTS, UNBOUNDED, new_id, plain};
 use crate::sim::log::TTL_MS;
 use crate::sim::notes;
 use crate::sim::rng::{Rng, mix};
+use crate::sim::script::Mode;
 use crate::sim::world::{Origin, What, World};
 
 const WORKERS: usize = 6;
@@ -462,7 +463,15 @@ impl World<'_> {
     pub(crate) fn drop_streams(&mut self, node: usize) {
         for number in 0..self.workers.len() {
             let worker = &self.workers[number];
-            if worker.up && worker.gateway == node && worker.session.is_some() {
+            if worker.up
+                && worker.gateway == node
+                && let Some(session) = worker.session
+            {
+                // A modelled leader counts silence from its election, and here none leads for long enough.
+                if self.options.mode == Mode::Ticks {
+                    let lost = vec![(Command::LoseSession { session }, Origin::Nobody)];
+                    self.after(700_000, What::Deliver(node, lost));
+                }
                 self.disconnect(number);
             }
         }
