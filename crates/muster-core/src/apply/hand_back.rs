@@ -82,7 +82,7 @@ impl Core {
     }
 
     /// Notes that an attempt came back without a result; returns how many did in a row.
-    pub(super) fn came_back(&mut self, number: u32, why: JobError) -> u32 {
+    pub(crate) fn came_back(&mut self, number: u32, why: JobError) -> u32 {
         let mut times = 1;
         self.change_rare(number, |rare| {
             let returned = rare.returned.get_or_insert_default();

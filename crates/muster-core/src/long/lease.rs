@@ -7,7 +7,7 @@ use crate::apply::out_of_range;
 use crate::core::Core;
 use crate::hash::Effect;
 use crate::ids::{JobId, LeaseId, Millis, SessionId, Timestamp};
-use crate::job::JobState;
+use crate::job::{JobError, JobState};
 use crate::level::SECOND_RELEASE;
 use crate::ranges::{DETACHED_MAX, LEASE_FOR};
 use crate::reply::{Event, Refusal, Reply};
@@ -162,6 +162,14 @@ impl Core {
             let state = self.stopped_state(number);
             self.end_job(number, state, bytes::Bytes::new(), None);
             return;
+        }
+        // It keeps its start, so it expires like one that a worker handed back.
+        if self.jobs[number].spec.unique().is_some() {
+            let why = JobError {
+                class: "preempted".into(),
+                message: "no worker received it".into(),
+            };
+            self.came_back(number, why);
         }
         self.move_job(number, JobState::Available, |job| {
             job.attempts = job.attempts.saturating_sub(1);

@@ -286,3 +286,25 @@ fn times_out_of_range_are_refused() {
         );
     }
 }
+
+#[test]
+fn a_unique_job_that_no_worker_received_still_expires() {
+    let mut bed = Bed::new();
+    bed.open(1, 1);
+    let mut spec = job(1);
+    spec.options = JobOptions {
+        expires_in: SECOND,
+        ..Default::default()
+    }
+    .into();
+    spec.extras.get_or_insert_default().unique = Some(Unique {
+        key: "k".into(),
+        until: Until::Finished,
+        on_conflict: OnConflict::Reject,
+    });
+    bed.enqueue(spec);
+    assert_eq!(bed.one(detach(1, vec![], 0)), Reply::Done);
+    bed.now += SECOND;
+    bed.one(Command::Tick);
+    assert_eq!(bed.ended(1).state, JobState::Expired);
+}
