@@ -36,6 +36,10 @@ pub enum Scenario {
     WorkerKill,
     /// CPU time of a cluster that has nothing to do (with --spawn or --server-pids)
     Idle,
+    /// --jobs at the last --rate while ended ones are kept for a minute: times and size of the history each --seconds (with --spawn)
+    Retention,
+    /// Time to find jobs among --jobs ended ones, by each sort of filter
+    Search,
 }
 
 impl Scenario {

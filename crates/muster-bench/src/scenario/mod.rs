@@ -4,6 +4,7 @@ pub(crate) mod batch;
 pub(crate) mod deep;
 pub(crate) mod drain;
 pub(crate) mod enqueue;
+pub(crate) mod history;
 pub(crate) mod idle;
 pub(crate) mod leader_kill;
 mod leftover;

@@ -1,0 +1,121 @@
+//! Ended jobs: what it costs that they leave, and how fast they are found.
+
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context, Result, ensure};
+use muster_client::{Client, HistoryChange, JobSearch, JobState, Retention};
+use tokio::time::Instant;
+
+use super::{Bench, Runner, bar, payload, start, to};
+use crate::report::{Figures, Operation};
+
+/// How long `retention` keeps ended jobs.
+const KEPT: Duration = Duration::from_mins(1);
+/// Jobs that `search` enqueues at once. The first of them is tagged, and all have one correlation id.
+const ROUND: u64 = 2_000;
+/// How often each search is made.
+const TRIES: u64 = 21;
+
+/// Runs `--jobs` at the last `--rate`, with a row for each `--seconds`.
+pub(crate) async fn retention(bench: &mut Bench) -> Result<Vec<Figures>> {
+    ensure!(
+        bench.args.spawn,
+        "this scenario changes how long ended jobs are kept: it needs --spawn"
+    );
+    let rule = Retention {
+        time: Some(KEPT),
+        ..Retention::default()
+    };
+    let change = HistoryChange {
+        retention: Some(vec![rule]),
+        ..HistoryChange::default()
+    };
+    bench
+        .client
+        .set_history(change)
+        .await
+        .context("setting the retention")?;
+    let rate = *bench.args.rate.last().context("--rate is empty")?;
+    let (begin, mut ended, mut rows) = (Instant::now(), 0, Vec::new());
+    while ended < bench.args.jobs {
+        let mut row = start::run(bench, rate).await?;
+        ended += row.jobs;
+        let history = bench.client.history().await.context("asking for the history's size")?;
+        let (seconds, mib) = (begin.elapsed().as_secs(), history.bytes >> 20);
+        row.name = format!("retention, after {seconds} s, history {mib} MiB");
+        rows.push(row);
+    }
+    Ok(rows)
+}
+
+/// Lets `--jobs` end, then asks for the first page by each sort of filter.
+pub(crate) async fn search(bench: &mut Bench) -> Result<Vec<Operation>> {
+    let queue = bench.queue();
+    let times = fill(bench, &queue).await?;
+    // Each try is about another round, so that it does not find the blocks of the one before in a cache.
+    let rounds = (0..TRIES).map(|number| (number * times.len() as u64 / TRIES) as usize);
+    type Filter<'a> = &'a dyn Fn(&mut JobSearch, usize);
+    let filters: [(&str, Filter); 6] = [
+        ("the newest", &|_, _| {}),
+        ("by queue", &|search, _| search.queue = Some(queue.clone())),
+        ("by a state that no job has", &|search, _| {
+            search.states = vec![JobState::Dead]
+        }),
+        ("by time", &|search, round| search.ended_before = Some(times[round])),
+        ("by a rare tag and time", &|search, round| {
+            search.tag = Some("rare".to_owned());
+            search.ended_before = Some(times[round]);
+        }),
+        ("by correlation id", &|search, round| {
+            search.correlation_id = Some(format!("{queue}-{round}"))
+        }),
+    ];
+    let mut operations = Vec::new();
+    for (name, filter) in filters {
+        let mut operation = Operation::new(&format!("search, {name}"), "ms");
+        for round in rounds.clone() {
+            let mut search = JobSearch::default();
+            filter(&mut search, round);
+            operation.values.push(first_page(&bench.client, search).await?);
+        }
+        operations.push(operation);
+    }
+    Ok(operations)
+}
+
+/// Runs the jobs in rounds. Returns when each round was enqueued.
+async fn fill(bench: &Bench, queue: &str) -> Result<Vec<SystemTime>> {
+    let (all, now) = (bench.args.jobs, Instant::now());
+    let bar = bar("filling the history", all);
+    let runner = Runner::start(bench, queue, ROUND as u32, |_, _| {}).await?;
+    let mut times = Vec::new();
+    for round in 0..all.div_ceil(ROUND) {
+        let before = round * ROUND;
+        let jobs = (before..all.min(before + ROUND)).map(|number| {
+            let options = to(queue).correlation_id(format!("{queue}-{round}"));
+            let options = if number == before { options.tag("rare") } else { options };
+            (payload(bench.args.payload_bytes, now, now), options)
+        });
+        for accepted in bench.client.enqueue_many_raw(jobs).await {
+            accepted.context("filling the history")?;
+        }
+        runner.until_succeeded(before, &bar).await?;
+        times.push(SystemTime::now());
+    }
+    runner.until_succeeded(all, &bar).await?;
+    bar.finish_and_clear();
+    runner.stop().await?;
+    Ok(times)
+}
+
+/// Milliseconds until a page has jobs, or it is known that there are none.
+async fn first_page(client: &Client, mut search: JobSearch) -> Result<f64> {
+    let begin = Instant::now();
+    loop {
+        let page = client.search(&search).await.context("searching")?;
+        if !page.jobs.is_empty() || page.next.is_none() {
+            return Ok(begin.elapsed().as_secs_f64() * 1e3);
+        }
+        search.page = page.next;
+    }
+}
