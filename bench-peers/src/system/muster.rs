@@ -28,7 +28,7 @@ struct Lane {
 
 impl Muster {
     pub async fn start(args: &Args) -> Result<Self> {
-        let cluster = Cluster::start(Some(&args.server), 3, &args.dir, false).await?;
+        let cluster = Cluster::start(Some(&args.server), 3, &args.dir, muster_bench::Setup::Plain).await?;
         let client = Client::connect(&cluster.addresses).await?;
         let version = client.cluster_status().await?.version;
         Ok(Self { cluster, version })

@@ -66,6 +66,9 @@ pub struct BenchArgs {
     /// Start a cluster for the measurement, as processes on this machine, and end it afterwards
     #[arg(long)]
     pub spawn: bool,
+    /// The nodes of --spawn speak TLS and ask for keys
+    #[arg(long, requires = "spawn")]
+    pub secure: bool,
     /// Nodes to start with --spawn, 1-7
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=7))]
     pub nodes: u32,
@@ -138,6 +141,11 @@ impl BenchArgs {
                 );
             }
         }
+        let restarts = |scenario: &Scenario| scenario.is_upkeep() || *scenario == Scenario::LeaderKill;
+        ensure!(
+            !self.secure || !self.scenarios.iter().any(restarts),
+            "--secure does not go with restart, snapshot, backup and leader-kill"
+        );
         Ok(())
     }
 

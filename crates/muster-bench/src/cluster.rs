@@ -7,14 +7,25 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
-use muster_client::Client;
+use anyhow::{Context, Result, bail, ensure};
+use muster_client::{Client, ClientBuilder};
 use tempfile::TempDir;
 use tokio::time::Instant;
 
 /// From the start of the processes to a leader.
 const START_TIME: Duration = Duration::from_secs(30);
 const LOG_LINES: usize = 20;
+
+/// What the nodes of a cluster are set up for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Setup {
+    /// All is as by default.
+    Plain,
+    /// Restarts, snapshots and backups.
+    Upkeep,
+    /// TLS on all connections, and a key with each call.
+    Secure,
+}
 
 /// Running nodes. Dropping it ends them, by their ids, and removes their data.
 pub struct Cluster {
@@ -23,6 +34,8 @@ pub struct Cluster {
     nodes: Vec<Child>,
     /// Of its public interface, node by node.
     pub addresses: Vec<String>,
+    /// Of the administrator, if keys are asked for.
+    key: Option<String>,
     // Dropped after the nodes are ended.
     dir: TempDir,
 }
@@ -40,10 +53,11 @@ impl Drop for Cluster {
 }
 
 impl Cluster {
-    /// Starts `count` nodes of `server` under `parent` and waits for their leader. `upkeep`: with settings for those scenarios.
-    pub async fn start(server: Option<&Path>, count: u32, parent: &Path, upkeep: bool) -> Result<Self> {
+    /// Starts `count` nodes of `server` under `parent` and waits for their leader.
+    pub async fn start(server: Option<&Path>, count: u32, parent: &Path, setup: Setup) -> Result<Self> {
         let server = match server {
-            Some(server) => server.to_owned(),
+            // Commands run in the cluster's directory. A bare name is looked for in PATH.
+            Some(server) => server.canonicalize().unwrap_or_else(|_| server.to_owned()),
             None => std::env::current_exe().context("finding this program's own file")?,
         };
         let dir = tempfile::Builder::new()
@@ -57,8 +71,10 @@ impl Cluster {
             config: dir.path().join("cluster.toml"),
             nodes: Vec::new(),
             addresses: Vec::new(),
+            key: None,
             dir,
         };
+        let scheme = if setup == Setup::Secure { "https" } else { "http" };
         for (id, ports) in (1..=count).zip(ports.chunks_exact(3)) {
             let [api, peer, metrics] = ports else { continue };
             let data = cluster.path().join(format!("node-{id}"));
@@ -68,17 +84,59 @@ impl Cluster {
                  metrics = \"127.0.0.1:{metrics}\"\ndata = '{}'\n",
                 data.display()
             )?;
-            cluster.addresses.push(format!("http://127.0.0.1:{api}"));
+            cluster.addresses.push(format!("{scheme}://127.0.0.1:{api}"));
         }
-        if upkeep {
-            config.push_str(&crate::scenario::upkeep::tables(cluster.path()));
+        match setup {
+            Setup::Plain => {}
+            Setup::Upkeep => config.push_str(&crate::scenario::upkeep::tables(cluster.path())),
+            Setup::Secure => {
+                config.push_str("\n[tls]\n[identity]\nrequired = true\n");
+                cluster.command("tls init")?;
+                for id in 1..=count {
+                    cluster.command(&format!("tls issue {id} --host 127.0.0.1"))?;
+                }
+            }
         }
         fs::write(&cluster.config, config).context("writing cluster.toml")?;
         for node in 0..count as usize {
             cluster.spawn(node)?;
         }
+        if setup == Setup::Secure {
+            cluster.key = Some(cluster.first_key().await?);
+        }
         cluster.wait_for_leader().await?;
         Ok(cluster)
+    }
+
+    /// How clients reach it.
+    pub(crate) fn client(&self) -> ClientBuilder {
+        let client = Client::builder().addresses(&self.addresses);
+        match &self.key {
+            Some(key) => client.ca(self.path().join("tls/ca.pem")).key(key),
+            None => client,
+        }
+    }
+
+    /// What a command of the nodes' program prints in the cluster's directory.
+    fn command(&self, line: &str) -> Result<String> {
+        let mut command = Command::new(&self.server);
+        let output = command.args(line.split(' ')).current_dir(self.path()).output();
+        let output = output.with_context(|| format!("starting {}", self.server.display()))?;
+        let said = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "muster {line}: {said}");
+        Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    }
+
+    /// Makes it as soon as a node answers.
+    async fn first_key(&self) -> Result<String> {
+        let deadline = Instant::now() + START_TIME;
+        loop {
+            let key = self.command("admin init --config cluster.toml");
+            if key.is_ok() || Instant::now() >= deadline {
+                return key;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
     }
 
     /// Starts a node, counted from 0, that is new or was killed.
@@ -165,10 +223,7 @@ impl Cluster {
 
     async fn wait_for_leader(&mut self) -> Result<()> {
         let deadline = Instant::now() + START_TIME;
-        let client = Client::builder()
-            .addresses(&self.addresses)
-            .deadline(Duration::from_secs(1))
-            .connect_lazy()?;
+        let client = self.client().deadline(Duration::from_secs(1)).connect_lazy()?;
         loop {
             for (id, node) in (1..).zip(&mut self.nodes) {
                 if let Some(status) = node.try_wait().context("looking at a node")? {
@@ -216,7 +271,7 @@ mod tests {
     async fn a_server_that_ends_at_once_is_reported_with_its_log() {
         let dir = tempfile::tempdir().unwrap();
         let server = Path::new("/bin/false");
-        let error = Cluster::start(Some(server), 1, dir.path(), false)
+        let error = Cluster::start(Some(server), 1, dir.path(), Setup::Plain)
             .await
             .err()
             .expect("no cluster");

@@ -19,7 +19,7 @@ mod scenario;
 
 pub use args::{BenchArgs, Scenario};
 pub use clock::Clock;
-pub use cluster::{Cluster, free_ports};
+pub use cluster::{Cluster, Setup, free_ports};
 pub use measure::{Quantiles, Times};
 pub use probe::syncs_per_second;
 pub use report::{Figures, Operation, Report};

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, bail};
 use muster_client::Client;
 
 use crate::args::{BenchArgs, Scenario};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Setup};
 use crate::probe;
 use crate::process;
 use crate::report::Report;
@@ -85,18 +85,21 @@ async fn begin(args: &BenchArgs) -> Result<(Bench, Option<Cluster>, Report)> {
     let upkeep = args.scenarios().into_iter().any(Scenario::is_upkeep);
     let cluster = if args.spawn {
         muster_print::remark(format_args!("starting {} nodes in {}", args.nodes, dir.display()));
-        Some(Cluster::start(args.server.as_deref(), args.nodes, &dir, upkeep).await?)
+        let setup = match (args.secure, upkeep) {
+            (true, _) => Setup::Secure,
+            (false, true) => Setup::Upkeep,
+            (false, false) => Setup::Plain,
+        };
+        Some(Cluster::start(args.server.as_deref(), args.nodes, &dir, setup).await?)
     } else {
         None
     };
-    let addresses = cluster
+    let clients = cluster
         .as_ref()
-        .map_or_else(|| args.address.clone(), |cluster| cluster.addresses.clone());
+        .map_or_else(|| Client::builder().addresses(&args.address), Cluster::client)
+        .tenant(&args.tenant);
     let pids = cluster.as_ref().map_or_else(|| args.server_pids.clone(), Cluster::pids);
-    let client = Client::builder()
-        .addresses(&addresses)
-        .tenant(&args.tenant)
-        .deadline(Duration::from_secs(10));
+    let client = clients.clone().deadline(Duration::from_secs(10));
     let client = client.connect().await.context("connecting to the cluster")?;
     let status = client
         .cluster_status()
@@ -116,7 +119,7 @@ async fn begin(args: &BenchArgs) -> Result<(Bench, Option<Cluster>, Report)> {
         operations: Vec::new(),
         plots: Vec::new(),
     };
-    Ok((Bench::new(client, addresses, pids, args), cluster, report))
+    Ok((Bench::new(client, clients, pids, args), cluster, report))
 }
 
 /// Measures one scenario after the other.

@@ -25,7 +25,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use indicatif::{ProgressBar, ProgressStyle};
-use muster_client::{Client, Context, Enqueue, JobError, JobId, RawJob, RawPayload, Worker, WorkerStats};
+use muster_client::{
+    Client, ClientBuilder, Context, Enqueue, JobError, JobId, RawJob, RawPayload, Worker, WorkerStats,
+};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -46,7 +48,8 @@ const STALL: Duration = Duration::from_secs(15);
 /// What the scenarios share.
 pub(crate) struct Bench {
     pub client: Client,
-    addresses: Vec<String>,
+    /// Makes further ones.
+    clients: ClientBuilder,
     pids: Vec<u32>,
     pub args: BenchArgs,
     run: String,
@@ -56,11 +59,11 @@ pub(crate) struct Bench {
 }
 
 impl Bench {
-    pub(crate) fn new(client: Client, addresses: Vec<String>, pids: Vec<u32>, args: &BenchArgs) -> Self {
+    pub(crate) fn new(client: Client, clients: ClientBuilder, pids: Vec<u32>, args: &BenchArgs) -> Self {
         let run = JobId::new().as_uuid().simple().to_string();
         Self {
             client,
-            addresses,
+            clients,
             pids,
             args: args.clone(),
             run,
@@ -110,8 +113,11 @@ impl Bench {
 
     /// A second connection, as a worker in another process would have.
     async fn other_client(&self) -> Result<Client> {
-        let builder = Client::builder().addresses(&self.addresses).tenant(&self.args.tenant);
-        builder.connect().await.context("connecting for the worker")
+        self.clients
+            .clone()
+            .connect()
+            .await
+            .context("connecting for the worker")
     }
 
     async fn meter(&self, name: String) -> Result<Meter> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use indicatif::ProgressBar;
-use muster_client::{Client, Context, JobError, JobId, RawPayload, Worker};
+use muster_client::{Context, JobError, JobId, RawPayload, Worker};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{Instant, sleep};
 
@@ -105,8 +105,7 @@ impl Victim {
     async fn start(bench: &Bench, queue: &str, held: Held) -> Result<Self> {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime = runtime.context("starting a runtime for the victim")?;
-        let client = Client::builder().addresses(&bench.addresses).tenant(&bench.args.tenant);
-        let client = runtime.spawn(client.connect());
+        let client = runtime.spawn(bench.clients.clone().connect());
         let victim = Self(Some(runtime));
         let client = client.await.context("joining the victim")??;
         let worker = Worker::builder(&client)
