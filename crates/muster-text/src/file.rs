@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
 /// Why bytes are not read as text.
@@ -30,6 +30,18 @@ pub fn read(path: &Path) -> io::Result<String> {
     let bytes = fs::read(path)?;
     let text = decode(&bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
     Ok(text.into_owned())
+}
+
+/// Reads a text file with a secret. Only its owner and its group may have access to it.
+pub fn read_secret(path: &Path) -> io::Result<String> {
+    if fs::metadata(path)?.permissions().mode() & 0o007 != 0 {
+        let reason = format!(
+            "everybody on this machine has access to it: chmod o-rwx {}",
+            path.display()
+        );
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
+    }
+    read(path)
 }
 
 /// Who may read a file that is written.

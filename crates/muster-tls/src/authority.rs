@@ -74,7 +74,7 @@ impl Authority {
 
     /// Reads one that [`Authority::create`] made. The file of certificates may have others as well.
     pub fn open(certificate: &Path, key: &Path) -> Result<Self, Error> {
-        let text = String::from_utf8(file::read(key)?).map_err(|error| Error::file(key, error))?;
+        let text = file::read_key(key)?;
         let pair = KeyPair::from_pem(&text).map_err(|error| Error::file(key, error))?;
         let public = pair.subject_public_key_info();
         for der in file::certificates(certificate)? {

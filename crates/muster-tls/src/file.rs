@@ -15,7 +15,13 @@ pub(crate) fn write(path: &Path, text: &str, readers: Readers) -> Result<(), Err
 }
 
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Error> {
-    std::fs::read(path).map_err(|error| Error::file(path, format!("cannot be read: {error}")))
+    let text =
+        muster_text::file::read(path).map_err(|error| Error::file(path, format!("cannot be read as PEM: {error}")))?;
+    Ok(text.into_bytes())
+}
+
+pub(crate) fn read_key(path: &Path) -> Result<String, Error> {
+    muster_text::file::read_secret(path).map_err(|error| Error::file(path, format!("cannot be used as a key: {error}")))
 }
 
 /// PEM as its parser takes it, however an editor saved it. Comments in it may be of any code page.

@@ -36,7 +36,7 @@ impl Files {
             Ok(Pair {
                 // In the order in which they are written: a new certificate is never taken with the old key.
                 certificate: file::read(certificate)?,
-                key: file::read(key)?,
+                key: file::read_key(key)?.into_bytes(),
             })
         };
         let api = options.api_certificate.as_ref().zip(options.api_key.as_ref());

@@ -203,6 +203,35 @@ mod tests {
     }
 
     #[test]
+    fn keys_that_everybody_can_read_are_refused() {
+        use std::os::unix::fs::PermissionsExt;
+        let (dir, _) = folder(&[1]);
+        let own = options(dir.path(), 1);
+        for (mode, refused) in [(0o644, true), (0o640, false)] {
+            for key in [&own.key, &own.authority_key] {
+                std::fs::set_permissions(key, std::fs::Permissions::from_mode(mode)).unwrap();
+            }
+            let errors = [
+                Tls::load(own.clone(), 1).err(),
+                Authority::open(&own.authority, &own.authority_key).err(),
+            ];
+            let told = errors.map(|error| error.map(|error| error.to_string().contains("chmod o-rwx")));
+            assert_eq!(told, [refused.then_some(true); 2], "{mode:o}");
+        }
+    }
+
+    #[test]
+    fn files_are_read_as_windows_saves_them() {
+        let (dir, _) = folder(&[1]);
+        let own = options(dir.path(), 1);
+        for file in [&own.authority, &own.certificate, &own.key] {
+            let text = std::fs::read_to_string(file).unwrap().replace('\n', "\r\n");
+            std::fs::write(file, format!("\u{feff}{text}")).unwrap();
+        }
+        assert_eq!(Tls::load(own, 1).err(), None);
+    }
+
+    #[test]
     fn what_others_would_not_trust_is_refused_at_once() {
         let (dir, _) = folder(&[1, 2]);
         let refused = |options: TlsOptions, node, words: &str| {
