@@ -1,7 +1,7 @@
 //! `cluster.toml`: one file for all nodes of a cluster. `docs/configuration.md` is its reference.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -79,6 +79,13 @@ pub struct NodeConfig {
     pub metrics: Option<SocketAddr>,
     /// Data directory; relative to the file.
     pub data: PathBuf,
+}
+
+impl NodeConfig {
+    /// Tells machines apart; `None`: this one.
+    fn machine(&self) -> Option<IpAddr> {
+        Some(self.peer.ip()).filter(|ip| !ip.is_loopback())
+    }
 }
 
 /// The `[raft]` table.
@@ -223,7 +230,7 @@ impl ServerConfig {
                 node.id, node.api
             ));
         }
-        let mut seen: Vec<(String, u64, &str)> = Vec::new();
+        let mut seen: Vec<(String, &NodeConfig, &str)> = Vec::new();
         for node in &self.nodes {
             if node.id == 0 {
                 return Err("id of a [[node]] is 0, must be from 1".to_owned());
@@ -236,13 +243,17 @@ impl ServerConfig {
                 (format!("id {}", node.id), "id"),
             ];
             for (place, key) in places.into_iter().chain(metrics) {
-                if let Some((_, other, other_key)) = seen.iter().find(|(known, ..)| *known == place) {
+                // Each machine has directories of its own, and its own 0.0.0.0.
+                let apart = |other: &NodeConfig| matches!(key, "data" | "metrics") && other.machine() != node.machine();
+                if let Some((_, other, other_key)) =
+                    seen.iter().find(|(known, other, _)| *known == place && !apart(other))
+                {
                     return Err(format!(
-                        "{key} of node {} is {place}, already used as {other_key} of node {other}",
-                        node.id
+                        "{key} of node {} is {place}, already used as {other_key} of node {}",
+                        node.id, other.id
                     ));
                 }
-                seen.push((place, node.id, key));
+                seen.push((place, node, key));
             }
             for (key, address) in [("api", node.api), ("peer", node.peer)] {
                 if address.port() == 0 {
@@ -461,6 +472,16 @@ mod tests {
         let dial = config.raft_options(1).dial;
         assert_eq!(dial.get(&2).map(String::as_str), Some("127.0.0.1:9102"));
         assert_eq!(dial.len(), 2, "also of nodes that join later");
+    }
+
+    #[test]
+    fn nodes_on_different_machines_may_name_the_same_directory() {
+        let together = format!(
+            "{}\n[tls]",
+            GOOD.replace("node-2", "node-1").replace("127.0.0.", "10.0.0.")
+        );
+        assert!(load(&together).unwrap_err().contains("already used as data of node 1"));
+        assert_eq!(load(&together.replace("10.0.0.1:7102", "10.0.0.2:7102")).err(), None);
     }
 
     #[test]
