@@ -48,6 +48,9 @@ pub struct ServerConfig {
     /// Who may call.
     #[serde(default)]
     pub identity: IdentityOptions,
+    /// Who may scrape.
+    #[serde(default)]
+    pub metrics: MetricsTable,
     /// Backups and the archive of the log.
     #[serde(default)]
     pub backup: BackupOptions,
@@ -135,6 +138,14 @@ impl Default for RaftTable {
     }
 }
 
+/// The `[metrics]` table.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct MetricsTable {
+    /// File with the key that scrapers must show. Default: none is asked for.
+    pub key_file: Option<PathBuf>,
+}
+
 /// The `[store]` table.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -185,6 +196,7 @@ impl ServerConfig {
         }
         config.tls = config.tls.map(|tls| tls.beside(base));
         config.identity = config.identity.beside(base);
+        config.metrics.key_file = config.metrics.key_file.map(|file| base.join(file));
         config.backup.sign_key = config.backup.sign_key.map(|key| base.join(key));
         for worker in &mut config.server.http_workers {
             worker.ca = worker.ca.take().map(|file| base.join(file));
@@ -192,8 +204,11 @@ impl ServerConfig {
         Ok(config)
     }
 
-    /// Checks the files of certificates that a node reads when it starts.
+    /// Checks the files of certificates and keys that a node reads when it starts.
     pub(crate) fn check_files(&self) -> Result<(), String> {
+        if let Some(file) = &self.metrics.key_file {
+            crate::metrics::key(file)?;
+        }
         self.identity
             .check_files()
             .map_err(|error| format!("[identity] {error}"))?;

@@ -49,7 +49,7 @@ async fn serve(args: DevArgs) -> Result<(), Error> {
 
     // First, or figures of the nodes go nowhere.
     if let Some(address) = config.nodes[0].metrics {
-        crate::metrics::serve(config.nodes[0].id, address, None)?;
+        crate::metrics::serve(config.nodes[0].id, address, None, None)?;
     }
     // Started at the same time: a new cluster waits for all of its nodes.
     let mut starting = JoinSet::new();

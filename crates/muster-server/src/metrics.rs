@@ -2,13 +2,14 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
 
 use futures::StreamExt;
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
-use muster_net::{Connection, Port, ServerTls, files, incoming};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use muster_net::{Port, ServerTls, files, incoming};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::Error;
 use crate::run::listen;
@@ -18,17 +19,29 @@ use crate::series::begin_at_zero;
 const LOOK: Duration = Duration::from_secs(5);
 /// Longest request that is read: a browser's has less.
 const REQUEST_BYTES_MAX: usize = 16 << 10;
+/// Wrong tries are not slowed down, so a key must be too long to guess.
+const KEY_BYTES_MIN: usize = 16;
 
 /// Serves `/metrics` on `address` for this process. Call on the runtime that is to serve it, once a process.
-pub(crate) fn serve(node: u64, address: SocketAddr, tls: Option<ServerTls>) -> Result<(), Error> {
+pub(crate) fn serve(
+    node: u64,
+    address: SocketAddr,
+    tls: Option<ServerTls>,
+    key_file: Option<PathBuf>,
+) -> Result<(), Error> {
     let failed = |reason: String| Error::Node { node, reason };
     let listener = listen(node, "metrics", address)?;
     let listener = tokio::net::TcpListener::from_std(listener).map_err(|error| failed(error.to_string()))?;
     let recorder = PrometheusBuilder::new().install_recorder();
     let figures = recorder.map_err(|error| failed(error.to_string()))?;
     begin_at_zero();
-    if tls.is_none() && !address.ip().is_loopback() {
-        tracing::warn!(node, %address, "metrics are served in plain text to every machine that reaches this address");
+    if !address.ip().is_loopback() {
+        if tls.is_none() {
+            tracing::warn!(node, %address, "metrics are served in plain text: set metrics = true in [tls]");
+        }
+        if key_file.is_none() {
+            tracing::warn!(node, %address, "metrics are served to whoever reaches this address: set key_file in [metrics]");
+        }
     }
     tokio::spawn(keep(figures.clone()));
     let port = Port {
@@ -41,10 +54,10 @@ pub(crate) fn serve(node: u64, address: SocketAddr, tls: Option<ServerTls>) -> R
     tokio::spawn(async move {
         let mut scrapes = pin!(incoming(listener, port));
         while let Some(Ok(scrape)) = scrapes.next().await {
-            let figures = figures.clone();
+            let (figures, key_file) = (figures.clone(), key_file.clone());
             tokio::spawn(async move {
                 // Whoever goes away before the answer asks again.
-                let _gone = answer(scrape, &figures).await;
+                let _gone = answer(scrape, &figures, key_file).await;
             });
         }
     });
@@ -52,25 +65,62 @@ pub(crate) fn serve(node: u64, address: SocketAddr, tls: Option<ServerTls>) -> R
 }
 
 /// One request and its answer: scrapes are seconds apart.
-async fn answer(mut scrape: Connection, figures: &PrometheusHandle) -> io::Result<()> {
+async fn answer(
+    mut scrape: impl AsyncRead + AsyncWrite + Unpin,
+    figures: &PrometheusHandle,
+    key_file: Option<PathBuf>,
+) -> io::Result<()> {
     let mut request = Vec::new();
     while !request.ends_with(b"\r\n\r\n") {
         if request.len() > REQUEST_BYTES_MAX || scrape.read_buf(&mut request).await? == 0 {
             return Ok(());
         }
     }
-    let body = if request.starts_with(b"GET /health ") {
-        "OK".to_owned()
+    let (status, body) = if request.starts_with(b"GET /health ") {
+        ("200 OK", "OK".to_owned())
+    } else if let Some(file) = key_file
+        && !tokio::task::spawn_blocking(move || shows_key(&request, &file)).await?
+    {
+        let help = "send the key of [metrics] key_file as Authorization: Bearer KEY\n";
+        ("401 Unauthorized\r\nwww-authenticate: Bearer", help.to_owned())
     } else {
-        figures.render()
+        ("200 OK", figures.render())
     };
     let head = format!(
-        "HTTP/1.1 200 OK\r\ncontent-type: text/plain; version=0.0.4; charset=utf-8\r\ncontent-length: {}\r\nconnection: close\r\n\r\n",
+        "HTTP/1.1 {status}\r\ncontent-type: text/plain; version=0.0.4; charset=utf-8\r\ncontent-length: {}\r\nconnection: close\r\n\r\n",
         body.len()
     );
     scrape.write_all(head.as_bytes()).await?;
     scrape.write_all(body.as_bytes()).await?;
     scrape.shutdown().await
+}
+
+/// The hash of the scrapers' key: hashes are compared in constant time. It is no API key, since metrics matter most while a node
+/// has no state to look one up in.
+pub(crate) fn key(file: &Path) -> Result<blake3::Hash, String> {
+    let wrong = |reason: String| format!("[metrics] key_file {}: {reason}", file.display());
+    let text = muster_text::file::read_secret(file).map_err(|error| wrong(error.to_string()))?;
+    let key = text.trim();
+    if key.len() < KEY_BYTES_MIN || key.contains('\n') {
+        let (bytes, lines) = (key.len(), key.lines().count());
+        return Err(wrong(format!(
+            "has {bytes} bytes in {lines} lines, must be one line of at least {KEY_BYTES_MIN}"
+        )));
+    }
+    Ok(blake3::hash(key.as_bytes()))
+}
+
+/// Reads the file each time, so that a new key needs no restart.
+fn shows_key(request: &[u8], file: &Path) -> bool {
+    let request = String::from_utf8_lossy(request);
+    let shown = request.lines().find_map(|line| {
+        let (name, value) = line.split_once(':')?;
+        let (scheme, key) = value.trim().split_once(' ')?;
+        let is_key = name.eq_ignore_ascii_case("authorization") && scheme.eq_ignore_ascii_case("bearer");
+        is_key.then(|| blake3::hash(key.trim().as_bytes()))
+    });
+    let key = key(file).inspect_err(|reason| tracing::warn!(reason, "a scrape is refused"));
+    key.is_ok_and(|key| shown == Some(key))
 }
 
 async fn keep(figures: PrometheusHandle) {
@@ -82,5 +132,40 @@ async fn keep(figures: PrometheusHandle) {
         }
         figures.run_upkeep();
         tokio::time::sleep(LOOK).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use muster_text::file::{Readers, write};
+
+    use super::*;
+
+    async fn status(path: &str, header: &str, key_file: Option<&Path>) -> String {
+        let (mut scraper, port) = tokio::io::duplex(4_096);
+        let request = format!("GET {path} HTTP/1.1\r\n{header}\r\n\r\n");
+        scraper.write_all(request.as_bytes()).await.unwrap();
+        let figures = PrometheusBuilder::new().build_recorder().handle();
+        answer(port, &figures, key_file.map(Path::to_owned)).await.unwrap();
+        let mut response = String::new();
+        scraper.read_to_string(&mut response).await.unwrap();
+        response.split(' ').nth(1).unwrap().to_owned()
+    }
+
+    #[tokio::test]
+    async fn a_scrape_needs_the_key_that_is_in_the_file_now() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("metrics.key");
+        let (bare, shown) = ("Host: node", "Authorization: Bearer 0123456789abcdef");
+        write(&file, "0123456789abcdef\r\n", Readers::Owner).unwrap();
+        assert_eq!(status("/metrics", bare, None).await, "200");
+        assert_eq!(status("/metrics", bare, Some(&file)).await, "401");
+        assert_eq!(status("/health", bare, Some(&file)).await, "200");
+        assert_eq!(status("/metrics", shown, Some(&file)).await, "200");
+        write(&file, "fedcba9876543210", Readers::Owner).unwrap();
+        assert_eq!(status("/metrics", shown, Some(&file)).await, "401");
+        write(&file, "", Readers::Owner).unwrap();
+        assert_eq!(status("/metrics", bare, Some(&file)).await, "401");
+        assert!(key(&file).unwrap_err().contains("at least 16"));
     }
 }

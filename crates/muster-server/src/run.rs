@@ -86,7 +86,8 @@ async fn serve(args: ServerArgs) -> Result<(), Error> {
     }
     if let Some(address) = node.metrics {
         let encrypted = config.tls.as_ref().is_some_and(|tls| tls.metrics);
-        metrics::serve(node.id, address, client_tls(&config).filter(|_| encrypted))?;
+        let tls = client_tls(&config).filter(|_| encrypted);
+        metrics::serve(node.id, address, tls, config.metrics.key_file.clone())?;
     }
     if let Some(tls) = config.certificates.clone() {
         tokio::spawn(tls.keep());
