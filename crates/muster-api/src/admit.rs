@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_core::Name;
-use muster_raft::{Holder, Shares, beyond_share};
+use muster_raft::{Shareholder, Shares, beyond_share};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::errors::Error;
 
 /// Permits of one sort of call. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Gate(Arc<Inner>);
+pub(crate) struct Permits(Arc<Inner>);
 
 struct Inner {
     what: &'static str,
@@ -29,8 +29,8 @@ pub(crate) struct Permit {
 
 /// A tenant's part of a gate; given back on drop.
 struct Part {
-    gate: Gate,
-    holder: Holder,
+    gate: Permits,
+    holder: Shareholder,
     weight: usize,
 }
 
@@ -40,7 +40,7 @@ impl Drop for Part {
     }
 }
 
-impl Gate {
+impl Permits {
     pub(crate) fn new(what: &'static str, limit: usize, retry_after: Duration) -> Self {
         Self(Arc::new(Inner {
             what,
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn what_is_over_the_limit_is_told_when_to_come_back() {
-        let gate = Gate::new("calls", 1, SOON);
+        let gate = Permits::new("calls", 1, SOON);
         let tenant = Name::from("acme");
         let first = gate.enter(&tenant).expect("room for one");
         let error = gate.enter(&tenant).err().expect("full");
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn weights_add_up() {
-        let gate = Gate::new("bytes of jobs", 100, SOON);
+        let gate = Permits::new("bytes of jobs", 100, SOON);
         let tenant = Name::from("acme");
         let first = gate.enter_with_jobs(&tenant, 60).expect("room");
         let error = gate.enter_with_jobs(&tenant, 41).err().expect("101");
@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn a_flood_leaves_room_for_the_others() {
-        let gate = Gate::new("calls", 1_000, SOON);
+        let gate = Permits::new("calls", 1_000, SOON);
         let (greedy, quiet) = (Name::from("greedy"), Name::from("quiet"));
         let enqueue = |tenant| gate.enter_with_jobs(tenant, 1);
         let mut held: Vec<_> = (0..1_000).map_while(|_| enqueue(&greedy).ok()).collect();

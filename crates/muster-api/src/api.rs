@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Request;
 
-use crate::admit::{Gate, Permit};
+use crate::admit::{Permit, Permits};
 use crate::audit::{Asked, Notes};
 use crate::errors::Error;
 use crate::identity::Access;
@@ -39,11 +39,11 @@ struct Shared {
     node: Node,
     backups: Option<Backups>,
     options: ApiOptions,
-    calls: Gate,
-    waits: Gate,
-    streams: Gate,
-    follows: Gate,
-    job_bytes: Gate,
+    calls: Permits,
+    waits: Permits,
+    streams: Permits,
+    follows: Permits,
+    job_bytes: Permits,
     notes: Notes,
     stopping: CancellationToken,
 }
@@ -76,11 +76,11 @@ impl Api {
     ) -> Self {
         let soon = Duration::from_millis(100);
         Self(Arc::new(Shared {
-            calls: Gate::new("calls", options.calls_max, soon),
-            waits: Gate::new("waiting calls", options.waits_max, Duration::from_secs(1)),
-            streams: Gate::new("streams", options.streams_max, Duration::from_secs(1)),
-            follows: Gate::new("streams of many jobs", FOLLOWS_MAX, Duration::from_secs(1)),
-            job_bytes: Gate::new("bytes of new jobs", options.job_bytes_max, soon),
+            calls: Permits::new("calls", options.calls_max, soon),
+            waits: Permits::new("waiting calls", options.waits_max, Duration::from_secs(1)),
+            streams: Permits::new("streams", options.streams_max, Duration::from_secs(1)),
+            follows: Permits::new("streams of many jobs", FOLLOWS_MAX, Duration::from_secs(1)),
+            job_bytes: Permits::new("bytes of new jobs", options.job_bytes_max, soon),
             node,
             backups,
             options,
@@ -114,24 +114,24 @@ impl Api {
         self.raft().store().state()
     }
 
-    pub(crate) fn calls(&self) -> &Gate {
+    pub(crate) fn calls(&self) -> &Permits {
         &self.0.calls
     }
 
-    pub(crate) fn waits(&self) -> &Gate {
+    pub(crate) fn waits(&self) -> &Permits {
         &self.0.waits
     }
 
-    pub(crate) fn streams(&self) -> &Gate {
+    pub(crate) fn streams(&self) -> &Permits {
         &self.0.streams
     }
 
-    pub(crate) fn follows(&self) -> &Gate {
+    pub(crate) fn follows(&self) -> &Permits {
         &self.0.follows
     }
 
     /// Bounds what new jobs take while they are on their way into the log.
-    pub(crate) fn job_bytes(&self) -> &Gate {
+    pub(crate) fn job_bytes(&self) -> &Permits {
         &self.0.job_bytes
     }
 
@@ -172,7 +172,7 @@ impl Api {
         request: Request<Q>,
         run: impl AsyncFnOnce(Caller, Q) -> Result<A, Error>,
     ) -> Result<tonic::Response<A>, tonic::Status> {
-        self.admitted(verb, request, Gate::enter, run).await
+        self.admitted(verb, request, Permits::enter, run).await
     }
 
     /// The same for one that brings jobs.
@@ -182,7 +182,7 @@ impl Api {
         request: Request<Q>,
         run: impl AsyncFnOnce(Caller, Q) -> Result<A, Error>,
     ) -> Result<tonic::Response<A>, tonic::Status> {
-        let enter = |gate: &Gate, tenant: &Name| gate.enter_with_jobs(tenant, 1);
+        let enter = |gate: &Permits, tenant: &Name| gate.enter_with_jobs(tenant, 1);
         self.admitted(verb, request, enter, run).await
     }
 
@@ -190,7 +190,7 @@ impl Api {
         &self,
         verb: &'static str,
         request: Request<Q>,
-        enter: impl FnOnce(&Gate, &Name) -> Result<Permit, Error>,
+        enter: impl FnOnce(&Permits, &Name) -> Result<Permit, Error>,
         run: impl AsyncFnOnce(Caller, Q) -> Result<A, Error>,
     ) -> Result<tonic::Response<A>, tonic::Status> {
         let started = Instant::now();

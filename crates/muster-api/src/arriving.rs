@@ -15,7 +15,7 @@ use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::server::NamedService;
 
-use crate::admit::{Gate, Permit};
+use crate::admit::{Permit, Permits};
 use crate::errors::Error;
 use crate::identity::Access;
 use crate::quota::refused_for_load;
@@ -24,13 +24,13 @@ use crate::quota::refused_for_load;
 #[derive(Clone)]
 pub(crate) struct Metered<S> {
     service: S,
-    gate: Gate,
+    gate: Permits,
     patience: Duration,
 }
 
 impl<S> Metered<S> {
     /// `patience`: how long a message may be on its way, whatever the client allows.
-    pub(crate) fn new(service: S, gate: Gate, patience: Duration) -> Self {
+    pub(crate) fn new(service: S, gate: Permits, patience: Duration) -> Self {
         Self {
             service,
             gate,
@@ -72,7 +72,7 @@ impl<S: Service<http::Request<Body>>> Service<http::Request<Body>> for Metered<S
 /// The body of a request.
 struct Arriving {
     body: Body,
-    gate: Gate,
+    gate: Permits,
     tenant: Name,
     patience: Duration,
     messages: Messages,
@@ -231,7 +231,7 @@ mod tests {
     }
 
     /// A body of which these parts have arrived; no more come, and it does not end.
-    fn arriving(parts: Vec<Vec<u8>>, gate: &Gate) -> Arriving {
+    fn arriving(parts: Vec<Vec<u8>>, gate: &Permits) -> Arriving {
         let frames = parts.into_iter().map(|part| Ok(Frame::data(Bytes::from(part))));
         Arriving {
             body: Body::new(Parts(
@@ -265,7 +265,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_is_not_whole_is_bounded_and_what_is_whole_makes_room() {
-        let gate = Gate::new("bytes of calls that arrive", 100, Duration::from_millis(100));
+        let gate = Permits::new("bytes of calls that arrive", 100, Duration::from_millis(100));
         let whole = message(60);
         let halves = || vec![whole[..30].to_vec(), whole[30..].to_vec()];
         let (mut first, mut second) = (arriving(halves(), &gate), arriving(halves(), &gate));
@@ -286,7 +286,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_client_that_stops_half_way_keeps_nobody_out() {
-        let gate = Gate::new("bytes of calls that arrive", 100, Duration::from_millis(100));
+        let gate = Permits::new("bytes of calls that arrive", 100, Duration::from_millis(100));
         let patience = Duration::from_millis(50);
         let mut body = Arriving {
             patience,

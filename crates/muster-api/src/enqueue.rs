@@ -113,7 +113,7 @@ impl Api {
             positions,
         };
         if let Err(error) = self.settle(pending, deadline, &mut outcomes).await {
-            befall(error, &mut outcomes)?;
+            fail_rest(error, &mut outcomes)?;
         }
         let new = outcomes
             .iter()
@@ -262,7 +262,7 @@ impl Api {
 
 /// An error on the way is that of the whole call, unless some of its jobs are accepted already: then it is that of those which have no
 /// outcome yet. Who is told "not done" must be able to rely on it.
-fn befall(error: Error, outcomes: &mut [Option<Outcome>]) -> Result<(), Error> {
+fn fail_rest(error: Error, outcomes: &mut [Option<Outcome>]) -> Result<(), Error> {
     if !outcomes.iter().any(|outcome| matches!(outcome, Some(Ok(_)))) {
         return Err(error);
     }
@@ -427,10 +427,13 @@ mod tests {
             existed: false,
         };
         let mut outcomes = vec![Some(Ok(accepted)), None];
-        assert!(befall(Error::Stopping, &mut outcomes).is_ok());
+        assert!(fail_rest(Error::Stopping, &mut outcomes).is_ok());
         assert!(matches!(outcomes[..], [Some(Ok(_)), Some(Err(Error::Stopping))]));
         let mut outcomes = vec![None, None];
-        assert!(matches!(befall(Error::Stopping, &mut outcomes), Err(Error::Stopping)));
+        assert!(matches!(
+            fail_rest(Error::Stopping, &mut outcomes),
+            Err(Error::Stopping)
+        ));
     }
 
     #[test]

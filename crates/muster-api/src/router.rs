@@ -34,7 +34,7 @@ use tonic::service::Routes;
 use tonic::transport::server::Router;
 use tonic::transport::{self, Server};
 
-use crate::admit::Gate;
+use crate::admit::Permits;
 use crate::api::Api;
 use crate::arriving::Metered;
 use crate::audit::Notes;
@@ -122,7 +122,7 @@ impl Services {
         let (reporter, health) = tonic_health::server::health_reporter();
         tokio::spawn(health::follow(node.clone(), reporter, stopping.clone()));
         tokio::spawn(cancel_when_node_stops(node.clone(), stopping.clone()));
-        let arriving = Gate::new(
+        let arriving = Permits::new(
             "bytes of calls that arrive",
             options.job_bytes_max,
             Duration::from_millis(100),

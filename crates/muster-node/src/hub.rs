@@ -14,7 +14,7 @@ use crate::feed::{JobFeed, JobFeeds};
 use crate::mailbox::Mailbox;
 use crate::metrics::{self, EntryCounts};
 use crate::scheduler::SchedulerMsg;
-use crate::session::{Delivery, Link, PayloadSource, Stop, StopReason};
+use crate::session::{Delivery, PayloadSource, SharedSession, Stop, StopReason};
 use crate::sessions::SessionsMsg;
 use crate::watch::{JobChange, JobWatch, JobWatches};
 
@@ -27,7 +27,7 @@ pub struct NodeHub {
     own: OnceLock<NodeId>,
     /// Whether this node is drained.
     drained: watch::Sender<bool>,
-    links: RwLock<HashMap<SessionId, Arc<Link>>>,
+    links: RwLock<HashMap<SessionId, Arc<SharedSession>>>,
     watches: Arc<JobWatches>,
     feeds: Arc<JobFeeds>,
     payloads: OnceLock<PayloadSource>,
@@ -94,7 +94,7 @@ impl NodeHub {
     }
 
     /// False when the node holds `max` sessions already.
-    pub(crate) fn register(&self, link: Arc<Link>, max: usize) -> bool {
+    pub(crate) fn register(&self, link: Arc<SharedSession>, max: usize) -> bool {
         let mut links = self.links.write();
         if links.len() >= max {
             return false;
@@ -110,12 +110,12 @@ impl NodeHub {
         metrics::sessions(links.len());
     }
 
-    pub(crate) fn link(&self, session: SessionId) -> Option<Arc<Link>> {
+    pub(crate) fn link(&self, session: SessionId) -> Option<Arc<SharedSession>> {
         self.links.read().get(&session).cloned()
     }
 
     /// All sessions of this node by id, also such as are being opened.
-    pub(crate) fn links(&self) -> Vec<Arc<Link>> {
+    pub(crate) fn links(&self) -> Vec<Arc<SharedSession>> {
         let mut links: Vec<_> = self.links.read().values().cloned().collect();
         links.sort_unstable_by_key(|link| link.id);
         links

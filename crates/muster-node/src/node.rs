@@ -23,7 +23,7 @@ use crate::hub::NodeHub;
 use crate::local::HandlerRegistry;
 use crate::notes::{Hearer, Notes, say};
 use crate::options::NodeOptions;
-use crate::session::{Link, SessionEnd, SessionHandle, SessionHello};
+use crate::session::{SessionEnd, SessionHandle, SessionHello, SharedSession};
 use crate::sessions::SessionsMsg;
 use crate::supervisor::{NodeSupervisor, SupervisorMsg};
 use crate::watch::JobWatch;
@@ -215,7 +215,7 @@ impl Node {
     }
 }
 
-async fn all_ended(links: &[Arc<Link>], timeout: Duration) {
+async fn all_ended(links: &[Arc<SharedSession>], timeout: Duration) {
     let ends = links.iter().map(|link| async {
         let mut end = link.ended();
         let _ = end.wait_for(Option::is_some).await;
@@ -249,7 +249,7 @@ pub(crate) async fn open_session(
     let session = SessionId(rand::random());
     let ttl = Duration::from_millis(hello.ttl);
     let reports_max = context.options.session_reports_max;
-    let link = Link::new(session, ttl, hello.message_bytes_max, reports_max, local);
+    let link = SharedSession::new(session, ttl, hello.message_bytes_max, reports_max, local);
     let link = Arc::new(link.fetching_from(context.hub.payloads()));
     let limit = context.options.sessions_max;
     // Before the proposal: its effects may be applied before its answer is here.

@@ -13,7 +13,7 @@ use crate::consensus::read;
 use crate::context::Context;
 use crate::metrics;
 use crate::propose::insist;
-use crate::session::{Link, SessionActor, SessionArgs, SessionEnd, close_without_actor, reconcile};
+use crate::session::{SessionActor, SessionArgs, SessionEnd, SharedSession, close_without_actor, reconcile};
 use crate::supervision::{Restarts, Verdict};
 use crate::task::OwnedTask;
 
@@ -164,7 +164,11 @@ impl Actor for Sessions {
 }
 
 impl SessionsState {
-    async fn start(&mut self, myself: &ActorRef<SessionsMsg>, link: Arc<Link>) -> Result<(), ActorProcessingErr> {
+    async fn start(
+        &mut self,
+        myself: &ActorRef<SessionsMsg>,
+        link: Arc<SharedSession>,
+    ) -> Result<(), ActorProcessingErr> {
         let session = link.id;
         let args = SessionArgs {
             context: Arc::clone(&self.context),
@@ -272,7 +276,7 @@ async fn follow_drain(mut drained: tokio::sync::watch::Receiver<bool>, sessions:
     }
 }
 
-async fn vouch(context: Arc<Context>, links: Vec<Arc<Link>>) {
+async fn vouch(context: Arc<Context>, links: Vec<Arc<SharedSession>>) {
     let now = Instant::now();
     let sessions = links.iter().map(|link| link.id).collect();
     failpoint!("lease.vouch.before");

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::Error;
 use crate::facts::{EVERY, Facts};
-use crate::storage::Applied;
+use crate::storage::AppliedState;
 use crate::types::OpenRaft;
 
 /// Hashes that a node remembers.
@@ -53,7 +53,7 @@ impl HashBook {
     }
 
     /// What was noted, and the state as it is now.
-    fn with_present(&self, state: &Mutex<Applied>) -> BTreeMap<LogIndex, u64> {
+    fn with_present(&self, state: &Mutex<AppliedState>) -> BTreeMap<LogIndex, u64> {
         let mut hashes = self.hashes.lock().clone();
         let state = state.lock();
         // Entries without commands change no hash, so the present one is that of the last entry applied.
@@ -127,7 +127,7 @@ pub(crate) struct Agreement {
     pub(crate) node: NodeId,
     pub(crate) raft: OpenRaft,
     pub(crate) store: Store,
-    pub(crate) state: Arc<Mutex<Applied>>,
+    pub(crate) state: Arc<Mutex<AppliedState>>,
     pub(crate) book: HashBook,
     pub(crate) facts: Facts,
 }

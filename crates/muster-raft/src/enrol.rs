@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use muster_core::{JoinTokenRow, NodeId, NodeState};
 use muster_proto::peer as wire;
-use muster_tls::{Certificate, Holder, Signed, Tls, first_contact};
+use muster_tls::{Certificate, Signed, Subject, Tls, first_contact};
 use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::time::Instant;
 use tonic::Request;
@@ -141,7 +141,7 @@ async fn ask(
 
 /// What a certificate is to say.
 pub(crate) struct Terms {
-    pub(crate) holder: Holder,
+    pub(crate) holder: Subject,
     pub(crate) days: u32,
 }
 
@@ -156,7 +156,7 @@ pub(crate) fn terms(
     if !request.secret.is_empty() {
         let hosts =
             hosts(running, request).ok_or("it does not know the token, or the token was used or has expired")?;
-        let holder = Holder::Node { node, hosts };
+        let holder = Subject::Node { node, hosts };
         return Ok(Terms { holder, days: DAYS });
     }
     if tls.caller(caller)? != node {
@@ -171,7 +171,7 @@ pub(crate) fn terms(
     let days = old.life().as_secs() / (24 * 60 * 60);
     let hosts = old.hosts();
     Ok(Terms {
-        holder: Holder::Node { node, hosts },
+        holder: Subject::Node { node, hosts },
         days: days.try_into().unwrap_or(DAYS).max(1),
     })
 }

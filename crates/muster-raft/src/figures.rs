@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::freshness::Confirmations;
 use crate::membership::Membership;
-use crate::storage::Applied;
+use crate::storage::AppliedState;
 use crate::types::{LogId, OpenRaft};
 
 const EVERY: Duration = Duration::from_secs(1);
@@ -20,7 +20,7 @@ const EVERY: Duration = Duration::from_secs(1);
 pub(crate) struct Figures {
     pub(crate) node: NodeId,
     pub(crate) raft: OpenRaft,
-    pub(crate) state: Arc<Mutex<Applied>>,
+    pub(crate) state: Arc<Mutex<AppliedState>>,
     pub(crate) confirmations: Confirmations,
 }
 

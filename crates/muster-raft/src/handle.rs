@@ -31,7 +31,7 @@ use crate::reads::ReadCall;
 use crate::role::{RaftStatus, Role};
 use crate::silence::answered;
 use crate::sink::ApplySink;
-use crate::storage::{Holder, PinnedState};
+use crate::storage::{PinnedState, StateUser};
 use crate::surroundings::{WallClock, wall_clock};
 use crate::types::LogId;
 
@@ -67,7 +67,7 @@ pub struct CheckpointStats {
     /// How long the write took.
     pub took: Duration,
     /// What was written.
-    pub written: muster_store::CheckpointStats,
+    pub written: muster_store::CheckpointSize,
 }
 
 /// How old what a node has applied may be.
@@ -158,7 +158,7 @@ impl Raft {
             stop,
             runtime,
             ended,
-            held: Holder::Reader.histogram(),
+            held: StateUser::Reader.histogram(),
             _stop_with_last_handle: guard,
         })))
     }

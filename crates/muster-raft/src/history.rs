@@ -15,7 +15,7 @@ use crate::blocking::blocking;
 use crate::facts::Facts;
 use crate::leadership::Lead;
 use crate::proposer::Submitter;
-use crate::storage::Applied;
+use crate::storage::AppliedState;
 use crate::types::OpenRaft;
 
 /// Between two looks. What is removed is counted at the next flush of the state, which comes sooner.
@@ -28,7 +28,7 @@ pub(crate) struct HistoryWatch {
     pub(crate) node: NodeId,
     pub(crate) raft: OpenRaft,
     pub(crate) store: Store,
-    pub(crate) state: Arc<Mutex<Applied>>,
+    pub(crate) state: Arc<Mutex<AppliedState>>,
     pub(crate) facts: Facts,
     pub(crate) lead: watch::Receiver<Lead>,
     pub(crate) submitter: Submitter,

@@ -62,7 +62,7 @@ pub use crate::memory::MemoryUse;
 pub use crate::options::{MemberConfig, RaftOptions};
 pub use crate::refill::wait_for_leader;
 pub use crate::role::{RaftStatus, Role};
-pub use crate::shares::{Holder, SHARE, Shares, beyond_share};
+pub use crate::shares::{SHARE, Shareholder, Shares, beyond_share};
 pub use crate::sink::{AppliedEntry, ApplySink, ApplyWitness, WitnessedEntry};
 pub use crate::storage::{PinnedState, StateFacts};
 pub use crate::surroundings::WallClock;

@@ -40,7 +40,7 @@ use crate::options::RaftOptions;
 use crate::peer::{
     Channels, Guard, Lane, MESSAGE_BYTES_MAX, Network, PeerServer, Running, SILENCE, WINDOW, session_out,
 };
-use crate::proposer::{Call, Gates, Proposed, Proposer, Submitter};
+use crate::proposer::{Call, Capacity, Proposed, Proposer, Submitter};
 use crate::pulse::keep_time;
 use crate::purge::Purger;
 use crate::reads::{ReadCall, Reader, confirm};
@@ -49,7 +49,7 @@ use crate::role::Role;
 use crate::room::{self, RoomWatch};
 use crate::silence::report_silence;
 use crate::sink::ApplySink;
-use crate::storage::{Applied, Checkpointer, LogAdapter, Machine, MachineParts, Watches};
+use crate::storage::{AppliedState, CheckpointWriter, LogAdapter, Machine, MachineParts, Watches};
 use crate::succession::{Ours, watch_succession};
 use crate::surroundings::{self, WallClock};
 use crate::types::{Address, LeaderId, OpenRaft};
@@ -68,8 +68,8 @@ pub(crate) struct Seed {
 /// What the handle gets of a node that takes part.
 pub(crate) struct Started {
     pub(crate) raft: OpenRaft,
-    pub(crate) state: Arc<Mutex<Applied>>,
-    pub(crate) checkpointer: Checkpointer,
+    pub(crate) state: Arc<Mutex<AppliedState>>,
+    pub(crate) checkpointer: CheckpointWriter,
     pub(crate) submitter: Submitter,
     pub(crate) reads: mpsc::UnboundedSender<ReadCall>,
     pub(crate) vouches: mpsc::Sender<VouchCall>,
@@ -183,7 +183,7 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
     channels.bind(cluster);
     check_cluster(&state, cluster)?;
     check_level(&state, &options)?;
-    let checkpointer = Checkpointer::new(store.clone(), state.clone());
+    let checkpointer = CheckpointWriter::new(store.clone(), state.clone());
     let applied = watch::Sender::new(0);
     let applied_lead = watch::Sender::new(None::<LeaderId>);
     let changed = watch::Sender::new(0);
@@ -244,7 +244,7 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
     let (vouches, received_vouches) = mpsc::channel(64);
     let submitter = Submitter::new(&options, calls.clone());
     let witnesses = Witnesses::default();
-    let (facts, gate) = (Facts::new(options.level_max, clock.clone()), room::Gate::default());
+    let (facts, disk_alarm) = (Facts::new(options.level_max, clock.clone()), room::DiskAlarm::default());
     facts.set_jobs_memory(memory.own());
     let parts = membership::Parts {
         options: options.clone(),
@@ -307,7 +307,7 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
         raft: raft.clone(),
         store: store.clone(),
         facts: facts.clone(),
-        gate: gate.clone(),
+        disk_alarm: disk_alarm.clone(),
         lead: lead.subscribe(),
     };
     tokio::spawn(room.run(stop.clone()));
@@ -392,8 +392,8 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
             reads: received_reads,
             vouches: received_vouches,
         },
-        Gates {
-            room: gate,
+        Capacity {
+            room: disk_alarm,
             memory: memory.clone(),
         },
         &stop,
@@ -469,11 +469,11 @@ fn spawn_tasks(
     options: &RaftOptions,
     channels: &Channels,
     received: Received,
-    gates: Gates,
+    capacity: Capacity,
     stop: &CancellationToken,
 ) {
     let raft = &handle.raft;
-    let proposer = Proposer::new(options.clone(), handle, channels.clone(), received.calls, gates);
+    let proposer = Proposer::new(options.clone(), handle, channels.clone(), received.calls, capacity);
     tokio::spawn(proposer.run(stop.clone()));
     let reader = Reader {
         raft: raft.clone(),
@@ -554,13 +554,13 @@ fn serve(
     }))
 }
 
-async fn load(store: &Store) -> Result<Applied, Error> {
+async fn load(store: &Store) -> Result<AppliedState, Error> {
     let store = store.clone();
     let begun = Instant::now();
     let loaded = blocking(move || {
         let loaded = store.state().load()?;
         let (rows, read) = (loaded.rows.len(), begun.elapsed());
-        let applied = Applied::restore(loaded, store.state().pager())?;
+        let applied = AppliedState::restore(loaded, store.state().pager())?;
         tracing::info!(rows, ?read, took = ?begun.elapsed(), "the saved state is loaded");
         Ok(applied)
     });
@@ -568,7 +568,7 @@ async fn load(store: &Store) -> Result<Applied, Error> {
 }
 
 /// A state without a cluster is one from before the first command.
-fn check_cluster(state: &Mutex<Applied>, identity: u128) -> Result<(), Error> {
+fn check_cluster(state: &Mutex<AppliedState>, identity: u128) -> Result<(), Error> {
     let state = state.lock().core.meta().cluster;
     if state == 0 || state == identity {
         return Ok(());
@@ -577,7 +577,7 @@ fn check_cluster(state: &Mutex<Applied>, identity: u128) -> Result<(), Error> {
 }
 
 /// Data of a level that this program does not understand.
-fn check_level(state: &Mutex<Applied>, options: &RaftOptions) -> Result<(), Error> {
+fn check_level(state: &Mutex<AppliedState>, options: &RaftOptions) -> Result<(), Error> {
     let state = state.lock();
     let needed = state.core.level();
     if needed > options.level_max {
@@ -595,7 +595,7 @@ fn check_level(state: &Mutex<Applied>, options: &RaftOptions) -> Result<(), Erro
 /// the log turns out to be another cluster's.
 async fn first_command(
     mut role: watch::Receiver<Role>,
-    state: Arc<Mutex<Applied>>,
+    state: Arc<Mutex<AppliedState>>,
     submitter: Submitter,
     cluster: u128,
     new: NewCluster,

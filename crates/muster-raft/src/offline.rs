@@ -7,7 +7,7 @@ use muster_store::{Identity, LogEntry, LogPosition, Store};
 use crate::convert;
 use crate::error::Error;
 use crate::options::MemberConfig;
-use crate::storage::{Applied, Decoded, StateFacts};
+use crate::storage::{AppliedState, Decoded, StateFacts};
 use crate::types::{LeaderId, LogId, Vote};
 
 /// Rows that changed, or jobs that ended, until they are written back: bounds the memory of a long replay.
@@ -39,13 +39,13 @@ pub struct Beginning {
 /// The applied state of an open data directory that no node runs on.
 pub struct OfflineState {
     store: Store,
-    applied: Applied,
+    applied: AppliedState,
 }
 
 impl OfflineState {
     /// Loads the state as it was saved.
     pub fn open(store: Store) -> Result<Self, Error> {
-        let applied = Applied::restore(store.state().load()?, store.state().pager())?;
+        let applied = AppliedState::restore(store.state().load()?, store.state().pager())?;
         understood(applied.core.level(), applied.core.meta().applied)?;
         Ok(Self { store, applied })
     }

@@ -35,9 +35,9 @@ pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// Which commands this node takes as the leader, by the room on disks. Cheap to clone.
 #[derive(Clone, Default)]
-pub(crate) struct Gate(Arc<AtomicU8>);
+pub(crate) struct DiskAlarm(Arc<AtomicU8>);
 
-impl Gate {
+impl DiskAlarm {
     fn set(&self, room: Room) {
         self.0.store(room as u8, Ordering::Relaxed);
     }
@@ -98,7 +98,7 @@ pub(crate) struct RoomWatch {
     pub(crate) raft: OpenRaft,
     pub(crate) store: Store,
     pub(crate) facts: Facts,
-    pub(crate) gate: Gate,
+    pub(crate) disk_alarm: DiskAlarm,
     pub(crate) lead: watch::Receiver<Lead>,
 }
 
@@ -139,7 +139,7 @@ impl RoomWatch {
                 None
             };
             let room = room.unwrap_or_default();
-            self.gate.set(room);
+            self.disk_alarm.set(room);
             if room != refused {
                 report(refused, room);
                 refused = room;
@@ -270,16 +270,16 @@ mod tests {
 
     #[test]
     fn new_jobs_are_refused_first() {
-        let gate = Gate::default();
+        let disk_alarm = DiskAlarm::default();
         let enqueue = || vec![Command::Tick, crate::proposer::testing::enqueue("default", 0)];
         for (room, jobs, others) in [
             (Room::Enough, false, false),
             (Room::Low, true, false),
             (Room::Out, true, true),
         ] {
-            gate.set(room);
+            disk_alarm.set(room);
             assert_eq!(
-                (gate.refuses(&enqueue()), gate.refuses(&[Command::Tick])),
+                (disk_alarm.refuses(&enqueue()), disk_alarm.refuses(&[Command::Tick])),
                 (jobs, others),
                 "{room:?}"
             );

@@ -12,12 +12,12 @@ pub const SHARE: u64 = 4;
 
 /// Somebody who holds something, known by a hash that differs from start to start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Holder(pub(crate) u64);
+pub struct Shareholder(pub(crate) u64);
 
 /// What everybody holds of `N` sorts of room. Takes memory only for those who hold something.
 #[derive(Debug)]
 pub struct Shares<const N: usize> {
-    held: Mutex<HashMap<Holder, [usize; N]>>,
+    held: Mutex<HashMap<Shareholder, [usize; N]>>,
     hasher: RandomState,
 }
 
@@ -32,12 +32,12 @@ impl<const N: usize> Default for Shares<N> {
 
 impl<const N: usize> Shares<N> {
     /// Whoever is called so.
-    pub fn holder(&self, name: impl Hash) -> Holder {
-        Holder(self.hasher.hash_one(name))
+    pub fn holder(&self, name: impl Hash) -> Shareholder {
+        Shareholder(self.hasher.hash_one(name))
     }
 
     /// Adds to what somebody holds; returns what it held before.
-    pub fn add(&self, holder: Holder, more: [usize; N]) -> [usize; N] {
+    pub fn add(&self, holder: Shareholder, more: [usize; N]) -> [usize; N] {
         let mut held = self.held.lock();
         let now = held.entry(holder).or_insert([0; N]);
         let before = *now;
@@ -48,7 +48,7 @@ impl<const N: usize> Shares<N> {
     }
 
     /// Takes off again what was added.
-    pub fn take_off(&self, holder: Holder, less: [usize; N]) {
+    pub fn take_off(&self, holder: Shareholder, less: [usize; N]) {
         let mut held = self.held.lock();
         let Entry::Occupied(mut now) = held.entry(holder) else {
             return;

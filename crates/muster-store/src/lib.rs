@@ -65,7 +65,7 @@ pub use crate::probe::disk_sync_rate;
 pub use crate::refill::DamagedStore;
 pub use crate::space::{Room, Space};
 pub use crate::state::{
-    Checkpoint, CheckpointStats, DeadGroup, HistoryCursor, KeyHolder, KnownJob, Loaded, Moved, Pager, PinnedSnapshot,
+    Checkpoint, CheckpointSize, DeadGroup, HistoryCursor, KeyHolder, KnownJob, Loaded, Moved, Pager, PinnedSnapshot,
     SnapshotFile, SnapshotInfo, StateCounts, StateStore,
 };
 pub use crate::store::Store;

@@ -24,7 +24,7 @@ const SKEW: Duration = Duration::hours(1);
 
 /// Whose a certificate is to be.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Holder {
+pub enum Subject {
     /// A node, which is reached at these names and addresses.
     Node {
         /// Its id.
@@ -102,7 +102,7 @@ impl Authority {
 
     /// Makes a key and a certificate, and writes them to `NAME.key` and `NAME.pem`: the key first, so that whoever reads them again
     /// when the certificate changes finds both.
-    pub fn issue(&self, holder: &Holder, days: u32, certificate: &Path, key: &Path) -> Result<Certificate, Error> {
+    pub fn issue(&self, holder: &Subject, days: u32, certificate: &Path, key: &Path) -> Result<Certificate, Error> {
         let pair = crate::new_key()?;
         let made = self.sign(holder, days, &pair)?;
         file::write(key, &pair.serialize_pem(), Readers::Owner)?;
@@ -113,12 +113,12 @@ impl Authority {
     /// Signs a certificate for a key that stays where it is.
     pub(crate) fn sign(
         &self,
-        holder: &Holder,
+        holder: &Subject,
         days: u32,
         key: &impl PublicKeyData,
     ) -> Result<rcgen::Certificate, Error> {
         let (name, purposes, hosts) = match holder {
-            Holder::Node { node, hosts } => {
+            Subject::Node { node, hosts } => {
                 let name = NodeName {
                     node: *node,
                     domain: self.domain.clone(),
@@ -126,14 +126,14 @@ impl Authority {
                 let purposes = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
                 (name.to_string(), purposes, hosts.as_slice())
             }
-            Holder::Client(name) => (name.clone(), vec![ExtendedKeyUsagePurpose::ClientAuth], &[][..]),
+            Subject::Client(name) => (name.clone(), vec![ExtendedKeyUsagePurpose::ClientAuth], &[][..]),
         };
         let mut params = params(&name, i64::from(days));
         params.not_after = params.not_after.min(self.until);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = purposes;
         params.use_authority_key_identifier_extension = true;
-        if let Holder::Node { .. } = holder {
+        if let Subject::Node { .. } = holder {
             params.subject_alt_names.push(dns(&name)?);
         }
         for host in hosts {
@@ -220,11 +220,11 @@ mod tests {
         let authority = Authority::open(&path("tls/ca.pem"), &path("tls/ca.key")).unwrap();
         assert_eq!(authority.domain(), made.domain());
 
-        let node = |hosts: &[&str]| Holder::Node {
+        let node = |hosts: &[&str]| Subject::Node {
             node: 2,
             hosts: hosts.iter().map(|host| (*host).to_owned()).collect(),
         };
-        let issue = |holder: &Holder| authority.issue(holder, 30, &path("a.pem"), &path("a.key"));
+        let issue = |holder: &Subject| authority.issue(holder, 30, &path("a.pem"), &path("a.key"));
         let certificate = issue(&node(&["10.0.0.2", "jobs.example"])).unwrap();
         let own = format!("node-2.{}", authority.domain());
         assert_eq!(certificate.names, [own.as_str(), "jobs.example"]);
@@ -236,7 +236,7 @@ mod tests {
             assert_eq!(mode & 0o777, 0o600, "{key}");
         }
 
-        let client = issue(&Holder::Client("billing".into())).unwrap();
+        let client = issue(&Subject::Client("billing".into())).unwrap();
         assert!(
             client.subject.contains("billing") && client.names.is_empty(),
             "{client:?}"

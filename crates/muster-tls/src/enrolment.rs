@@ -4,7 +4,7 @@ use muster_text::file::Readers;
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData, SignatureAlgorithm};
 
 use crate::file;
-use crate::{Authority, Error, Holder, TlsOptions};
+use crate::{Authority, Error, Subject, TlsOptions};
 
 /// What a member answers, in PEM.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ impl PublicKeyData for Point {
 
 impl Authority {
     /// Signs for the key that a node has made.
-    pub(crate) fn enrol(&self, holder: &Holder, days: u32, public_key: &[u8]) -> Result<String, Error> {
+    pub(crate) fn enrol(&self, holder: &Subject, days: u32, public_key: &[u8]) -> Result<String, Error> {
         let point = public_key.try_into().map(Point).ok().filter(|point| point.0[0] == 4);
         let point = point.ok_or_else(|| Error::make("the node showed no key that can be used"))?;
         let made = self.sign(holder, days, &point)?;

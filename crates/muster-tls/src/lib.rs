@@ -16,7 +16,7 @@ mod options;
 mod tls;
 mod web;
 
-pub use authority::{Authority, Holder};
+pub use authority::{Authority, Subject};
 pub use certificate::Certificate;
 pub use enrolment::{Enrolment, Signed};
 pub use error::Error;

@@ -11,7 +11,7 @@ use rustls::{ClientConfig, ServerConfig};
 use crate::enrolment::Signed;
 use crate::material::{Files, Material};
 use crate::name::NodeName;
-use crate::{Authority, Certificate, Digest, Error, Holder, TlsOptions, file};
+use crate::{Authority, Certificate, Digest, Error, Subject, TlsOptions, file};
 
 /// Between two looks at the files.
 const LOOK: Duration = Duration::from_secs(2);
@@ -94,7 +94,7 @@ impl Tls {
     }
 
     /// Signs for the key that a node has made, if the authority's key is on this machine.
-    pub fn sign(&self, holder: &Holder, days: u32, public_key: &[u8]) -> Result<Signed, Error> {
+    pub fn sign(&self, holder: &Subject, days: u32, public_key: &[u8]) -> Result<Signed, Error> {
         let options = &self.0.options;
         let authority = Authority::open(&options.authority, &options.authority_key)?;
         let trusted = file::read(&options.authority)?;
@@ -177,7 +177,7 @@ mod tests {
     fn issue(authority: &Authority, dir: &Path, node: u64) {
         let options = options(dir, node);
         let hosts = vec!["127.0.0.1".to_owned()];
-        let holder = Holder::Node { node, hosts };
+        let holder = Subject::Node { node, hosts };
         authority
             .issue(&holder, 30, &options.certificate, &options.key)
             .unwrap();
@@ -296,7 +296,7 @@ mod tests {
         let client = dir.path().join("client.pem");
         authority
             .issue(
-                &Holder::Client("billing".into()),
+                &Subject::Client("billing".into()),
                 30,
                 &client,
                 &dir.path().join("client.key"),
@@ -318,7 +318,7 @@ mod tests {
         let tls = Tls::load(options(dir.path(), 1), 1).unwrap();
         let enrolment = crate::Enrolment::begin().unwrap();
         let hosts = vec!["10.0.0.4".to_owned()];
-        let holder = Holder::Node { node: 4, hosts };
+        let holder = Subject::Node { node: 4, hosts };
         let signed = tls.sign(&holder, 90, enrolment.public_key()).unwrap();
         assert!(tls.sign(&holder, 90, b"no key").is_err());
         let machine = tempfile::tempdir().unwrap();

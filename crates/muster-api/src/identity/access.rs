@@ -21,13 +21,13 @@ pub(crate) struct Access {
     /// The tenant that the call is for.
     pub(crate) tenant: Name,
     /// `None`: nobody asked who it is, so it may do everything.
-    holder: Option<Holder>,
+    holder: Option<Principal>,
     origin: Origin,
 }
 
 /// Somebody who is known.
 #[derive(Clone)]
-pub(super) struct Holder {
+pub(super) struct Principal {
     pub(super) proof: Proof,
     /// For people.
     pub(super) name: Name,
@@ -48,7 +48,7 @@ pub(super) struct Origin {
 
 impl Origin {
     /// What the audit log says of the call, without its request.
-    pub(super) fn audited(&self, tenant: &Name, holder: Option<&Holder>) -> AuditedCall {
+    pub(super) fn audited(&self, tenant: &Name, holder: Option<&Principal>) -> AuditedCall {
         let unknown = if self.local { "admin.sock" } else { "local" };
         let right = self.call.as_ref().and_then(|call| call.right);
         let key = match holder.map(|holder| holder.proof) {
@@ -85,7 +85,7 @@ pub(super) enum Proof {
 
 impl Access {
     /// `holder`: unless nobody asked who it is.
-    pub(super) fn new(tenant: Name, holder: Option<Holder>, origin: Origin) -> Self {
+    pub(super) fn new(tenant: Name, holder: Option<Principal>, origin: Origin) -> Self {
         Self { tenant, holder, origin }
     }
 

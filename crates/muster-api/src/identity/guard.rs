@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::codegen::http::HeaderMap;
 
-use super::access::{Access, Holder, Origin, Proof, permit, right, role_in};
+use super::access::{Access, Origin, Principal, Proof, permit, right, role_in};
 use super::failures::Failures;
 use super::key::Key;
 use super::options::IdentityOptions;
@@ -134,7 +134,7 @@ impl Guard {
             if row.used_at < hour(now) {
                 self.uses.note(row.id);
             }
-            let holder = Holder {
+            let holder = Principal {
                 proof: Proof::Key(row.id),
                 name: row.name.clone(),
                 grants: Arc::clone(&row.grants),
@@ -154,7 +154,7 @@ impl Guard {
     ) -> Result<Access, Error> {
         let proof = standing.until.map_or(Proof::Certificate, Proof::Token);
         self.raft.read(|core| {
-            let holder = Holder {
+            let holder = Principal {
                 proof,
                 name: standing.caller.clone(),
                 grants: standing.grants(core),
@@ -168,7 +168,7 @@ impl Guard {
     fn let_in(
         &self,
         core: &Core,
-        holder: Holder,
+        holder: Principal,
         wanted: Option<Name>,
         right: Right,
         origin: Origin,

@@ -30,7 +30,7 @@ use tower::{Layer, Service, ServiceExt};
 use self::ask::Form;
 use self::calls::{Call, Calls};
 pub(crate) use self::payload::Fields;
-use crate::admit::Gate;
+use crate::admit::Permits;
 use crate::errors::Error;
 use crate::identity::Access;
 use crate::options::ApiOptions;
@@ -45,7 +45,7 @@ pub(crate) struct JsonLayer(Arc<Door>);
 struct Door {
     calls: Calls,
     /// Bounds the memory of requests that arrive and are read.
-    arriving: Gate,
+    arriving: Permits,
     /// How long a request may take to arrive.
     patience: Duration,
     /// Browsers may change nothing.
@@ -58,7 +58,7 @@ impl JsonLayer {
     pub(crate) fn new(options: &ApiOptions) -> Result<Self, DescriptorError> {
         Ok(Self(Arc::new(Door {
             calls: Calls::new()?,
-            arriving: Gate::new(
+            arriving: Permits::new(
                 "bytes of JSON that arrive",
                 options.job_bytes_max,
                 Duration::from_millis(100),

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use clap::Subcommand;
-use muster_tls::{Authority, Certificate, Holder};
+use muster_tls::{Authority, Certificate, Subject};
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
@@ -64,13 +64,13 @@ pub(super) fn run(output: Output, verb: Verb) -> Result<(), Failure> {
             days,
             dir,
             ..
-        } => issue(output, &Holder::Client(client), days, &dir),
+        } => issue(output, &Subject::Client(client), days, &dir),
         Verb::Issue {
             node, host, days, dir, ..
         } => {
             // Without a client there is a node, as clap sees to.
             let node = node.unwrap_or_default();
-            issue(output, &Holder::Node { node, hosts: host }, days, &dir)
+            issue(output, &Subject::Node { node, hosts: host }, days, &dir)
         }
         Verb::Show { files } => show_files(output, &files),
     }
@@ -107,13 +107,13 @@ fn init(output: Output, dir: &Path, domain: Option<&str>) -> Result<(), Failure>
     Ok(())
 }
 
-fn issue(output: Output, holder: &Holder, days: u32, dir: &Path) -> Result<(), Failure> {
+fn issue(output: Output, holder: &Subject, days: u32, dir: &Path) -> Result<(), Failure> {
     let (name, who) = match holder {
-        Holder::Node { node, .. } => (format!("node-{node}"), format!("node {node}")),
-        Holder::Client(name) => (format!("client-{name}"), format!("the client {name}")),
+        Subject::Node { node, .. } => (format!("node-{node}"), format!("node {node}")),
+        Subject::Client(name) => (format!("client-{name}"), format!("the client {name}")),
     };
     let action = format!("make a certificate for {who}");
-    if let Holder::Node { node: 0, .. } = holder {
+    if let Subject::Node { node: 0, .. } = holder {
         return Err(Failure::usage(action, "ids of nodes begin at 1"));
     }
     let (certificate, key) = authority(dir);

@@ -23,7 +23,7 @@ const TURNED_AWAY_MAX: u32 = 2;
 /// A change of stream because of a hint happens at most this often: two nodes may name each other for a moment.
 const FOLLOW_PAUSE: Duration = Duration::from_millis(500);
 
-enum Link {
+enum ConnectionState {
     Down,
     Opening(BoxFuture<'static, Result<Box<Connection>, OpenFailure>>),
     Up(Box<Connection>),
@@ -35,7 +35,7 @@ enum Event {
     Broken(Attempt),
 }
 
-impl Link {
+impl ConnectionState {
     /// What happens next on it. Cancel-safe; never, while it is down.
     async fn next(&mut self) -> Event {
         match self {
@@ -60,7 +60,7 @@ pub(super) struct Driver {
     bytes: usize,
     /// To be sent later.
     delayed: Vec<(Instant, Ticket)>,
-    link: Link,
+    link: ConnectionState,
     /// Frames in a row of which every job was turned away.
     turned_away: u32,
     followed_at: Option<Instant>,
@@ -88,7 +88,7 @@ impl Driver {
             jobs: 0,
             bytes: 0,
             delayed: Vec::new(),
-            link: Link::Down,
+            link: ConnectionState::Down,
             turned_away: 0,
             followed_at: None,
             obstacle: None,
@@ -129,25 +129,25 @@ impl Driver {
     }
 
     fn has_work(&self) -> bool {
-        let in_flight = matches!(&self.link, Link::Up(connection) if !connection.is_idle());
+        let in_flight = matches!(&self.link, ConnectionState::Up(connection) if !connection.is_idle());
         in_flight || !self.queue.is_empty() || !self.delayed.is_empty()
     }
 
     /// Sends what waits, as far as the stream has room; opens one if there is none.
     fn send(&mut self) {
         while !self.queue.is_empty() {
-            if matches!(&self.link, Link::Up(connection) if connection.leaving && connection.is_idle()) {
-                self.link = Link::Down;
+            if matches!(&self.link, ConnectionState::Up(connection) if connection.leaving && connection.is_idle()) {
+                self.link = ConnectionState::Down;
             }
             match &mut self.link {
-                Link::Opening(_) => return,
-                Link::Down => {
+                ConnectionState::Opening(_) => return,
+                ConnectionState::Down => {
                     let pick = self.members.pick();
                     let opening = open(Arc::clone(&self.members), self.caller.clone(), pick.address, pick.wait);
-                    self.link = Link::Opening(Box::pin(opening));
+                    self.link = ConnectionState::Opening(Box::pin(opening));
                     return;
                 }
-                Link::Up(connection) => {
+                ConnectionState::Up(connection) => {
                     if !connection.has_room_for(self.jobs, self.bytes) {
                         return;
                     }
@@ -178,10 +178,10 @@ impl Driver {
             Event::Opened(Ok(connection)) => {
                 self.turned_away = 0;
                 self.obstacle = None;
-                self.link = Link::Up(connection);
+                self.link = ConnectionState::Up(connection);
             }
             Event::Opened(Err(failure)) => {
-                self.link = Link::Down;
+                self.link = ConnectionState::Down;
                 match failure.attempt {
                     Attempt::Refused(reason) | Attempt::Strange(reason) => self.refuse_queue(&reason),
                     Attempt::Retry(reason) | Attempt::Unanswered(reason) => {
@@ -206,7 +206,9 @@ impl Driver {
 
     fn on_response(&mut self, response: v1::EnqueueStreamResponse) {
         self.doubt = None;
-        let Link::Up(connection) = &mut self.link else { return };
+        let ConnectionState::Up(connection) = &mut self.link else {
+            return;
+        };
         let now = Instant::now();
         let mut results = response.results.into_iter();
         let mut some_answered = false;
@@ -250,7 +252,7 @@ impl Driver {
     /// The stream is gone: what it left unanswered goes to the next one, under the same ids.
     fn on_broken(&mut self, attempt: Attempt, leave_for: Duration) {
         self.doubt = None;
-        let Link::Up(connection) = std::mem::replace(&mut self.link, Link::Down) else {
+        let ConnectionState::Up(connection) = std::mem::replace(&mut self.link, ConnectionState::Down) else {
             return;
         };
         let address = connection.address.clone();
@@ -280,7 +282,7 @@ impl Driver {
 
     /// The node has not answered for `time`: another one gets its frames, and it is left alone for as long as an attempt takes.
     fn leave_silent(&mut self, time: Duration) {
-        if let Link::Up(connection) = &self.link {
+        if let ConnectionState::Up(connection) = &self.link {
             let attempt = Attempt::Unanswered(silent(time, &connection.address));
             self.on_broken(attempt, self.members.timing().attempt);
         }
@@ -297,7 +299,7 @@ impl Driver {
 
     /// Gives up what is past its deadline, queues what has waited out its pause, leaves a silent node.
     fn sweep(&mut self, now: Instant) {
-        if let Link::Up(connection) = &mut self.link {
+        if let ConnectionState::Up(connection) = &mut self.link {
             connection.expire(now);
             let limit = self.members.timing().attempt_with(connection.awaited_bytes());
             let silent_for = |time| {

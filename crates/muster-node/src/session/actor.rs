@@ -8,7 +8,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::time::Instant;
 
 use super::inbox::{Flight, Step};
-use super::link::Link;
+use super::shared::SharedSession;
 use super::types::SessionEnd;
 use crate::context::Context;
 use crate::notes::settle;
@@ -34,12 +34,12 @@ pub(crate) struct SessionActor;
 
 pub(crate) struct SessionArgs {
     pub context: Arc<Context>,
-    pub link: Arc<Link>,
+    pub link: Arc<SharedSession>,
 }
 
 pub(crate) struct SessionState {
     context: Arc<Context>,
-    link: Arc<Link>,
+    link: Arc<SharedSession>,
     /// Dropped with the actor, so that a successor does not meet the proposals of its predecessor.
     tasks: Vec<OwnedTask>,
 }
@@ -102,7 +102,7 @@ impl Actor for SessionActor {
 }
 
 /// Makes one proposal until it is answered, then tells the actor.
-async fn propose(context: Arc<Context>, link: Arc<Link>, step: Step, actor: ActorRef<SessionMsg>) {
+async fn propose(context: Arc<Context>, link: Arc<SharedSession>, step: Step, actor: ActorRef<SessionMsg>) {
     let session = link.id;
     if let Step::Report(flight) = &step {
         // What an attempt said last counts only as long as its lease is in force.
@@ -144,7 +144,7 @@ async fn propose(context: Arc<Context>, link: Arc<Link>, step: Step, actor: Acto
     };
 }
 
-fn landed(flight: &Flight, reply: Reply, link: &Link) -> SessionMsg {
+fn landed(flight: &Flight, reply: Reply, link: &SharedSession) -> SessionMsg {
     let replies = match reply {
         Reply::Reported(replies) => replies,
         Reply::Refused(Refusal::SessionClosed) => {
@@ -163,7 +163,7 @@ fn landed(flight: &Flight, reply: Reply, link: &Link) -> SessionMsg {
 }
 
 /// Proposes the end of a session whose actor is beyond repair, as long as `until` at most.
-pub(crate) async fn close_without_actor(context: &Context, link: &Link, end: SessionEnd, until: Instant) {
+pub(crate) async fn close_without_actor(context: &Context, link: &SharedSession, end: SessionEnd, until: Instant) {
     let session = link.id;
     // The applied end is announced before the answer is here; it should carry the right reason.
     let end = link.close_as(end);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use muster_core::SessionId;
 
-use super::link::Link;
+use super::shared::SharedSession;
 use super::types::{SessionEnd, SessionInput, SessionOutput};
 use crate::context::Context;
 use crate::notes::{Hearer, say};
@@ -27,18 +27,18 @@ pub struct SessionHandle {
 /// The half into which the worker's frames go. Dropping it without a bye means that the worker vanished.
 #[derive(Debug)]
 pub struct SessionSender {
-    link: Arc<Link>,
+    link: Arc<SharedSession>,
     context: Arc<Context>,
 }
 
 /// The half from which frames for the worker come. Dropping it before a bye means that the worker vanished.
 #[derive(Debug)]
 pub struct SessionReceiver {
-    link: Arc<Link>,
+    link: Arc<SharedSession>,
 }
 
 impl SessionHandle {
-    pub(crate) fn new(link: Arc<Link>, context: Arc<Context>) -> Self {
+    pub(crate) fn new(link: Arc<SharedSession>, context: Arc<Context>) -> Self {
         Self {
             id: link.id,
             sender: SessionSender {
@@ -117,7 +117,7 @@ impl SessionReceiver {
     }
 }
 
-async fn ended(link: &Link) -> SessionEnd {
+async fn ended(link: &SharedSession) -> SessionEnd {
     let mut end = link.ended();
     match end.wait_for(Option::is_some).await.map(|end| *end) {
         Ok(Some(end)) => end,

@@ -3,10 +3,10 @@
 mod actor;
 mod handle;
 mod inbox;
-mod link;
 mod outbox;
 mod payloads;
 mod reconcile;
+mod shared;
 mod size;
 mod types;
 
@@ -18,6 +18,6 @@ pub use types::{ReportAck, SessionEnd, SessionHello, SessionInput, SessionOutput
 #[cfg(test)]
 pub(crate) use actor::SessionMsg;
 pub(crate) use actor::{SessionActor, SessionArgs, close_without_actor};
-pub(crate) use link::Link;
 pub(crate) use outbox::Delivery;
 pub(crate) use reconcile::reconcile;
+pub(crate) use shared::SharedSession;

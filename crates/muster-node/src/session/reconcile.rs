@@ -7,8 +7,8 @@ use bytes::Bytes;
 use muster_core::{Assignment, JobFilter, JobRow, JobState, SessionId};
 use muster_failpoint::failpoint;
 
-use super::link::Link;
 use super::outbox::Delivery;
+use super::shared::SharedSession;
 use crate::consensus::read;
 use crate::context::Context;
 
@@ -20,7 +20,7 @@ const SCAN: usize = 2_000;
 pub(crate) async fn reconcile(context: &Context) {
     failpoint!("session.reconcile.before");
     let links = context.hub.links();
-    let links: BTreeMap<SessionId, Arc<Link>> = links
+    let links: BTreeMap<SessionId, Arc<SharedSession>> = links
         .into_iter()
         .filter(|link| link.is_open())
         .map(|link| (link.id, link))

@@ -32,7 +32,7 @@ use crate::options::{MemberConfig, RaftOptions};
 use crate::peer::Channels;
 use crate::proposer::Submitter;
 use crate::role::Role;
-use crate::storage::Applied;
+use crate::storage::AppliedState;
 use crate::types::{Address, OpenRaft, StoredMembership};
 
 /// The membership as Raft has it on this node: the one in force, which may not be committed yet.
@@ -79,7 +79,7 @@ pub(crate) struct Parts {
     pub(crate) options: RaftOptions,
     pub(crate) raft: OpenRaft,
     pub(crate) store: Store,
-    pub(crate) state: Arc<Mutex<Applied>>,
+    pub(crate) state: Arc<Mutex<AppliedState>>,
     pub(crate) channels: Channels,
     pub(crate) submitter: Submitter,
     pub(crate) role: watch::Receiver<Role>,

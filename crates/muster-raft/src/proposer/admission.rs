@@ -109,16 +109,16 @@ impl Drop for Permit {
 mod tests {
     use super::*;
     use crate::proposer::call::testing::enqueue;
-    use crate::shares::Holder;
+    use crate::shares::Shareholder;
 
-    const ONE: Line = Line::Jobs(Holder(1));
-    const OTHER: Line = Line::Jobs(Holder(2));
+    const ONE: Line = Line::Jobs(Shareholder(1));
+    const OTHER: Line = Line::Jobs(Shareholder(2));
 
     #[test]
     fn new_jobs_leave_room_for_what_ends_them() {
         let admission = Arc::new(Admission::new(16, 1_600));
         let jobs: Vec<_> = (0..16)
-            .map_while(|tenant| admission.admit(1, 100, Line::Jobs(Holder(tenant))).ok())
+            .map_while(|tenant| admission.admit(1, 100, Line::Jobs(Shareholder(tenant))).ok())
             .collect();
         assert_eq!(jobs.len(), 14);
         assert!(admission.admit(2, 200, Line::Others).is_ok());

@@ -21,7 +21,7 @@ use crate::proposer::entry::doubted;
 const STREAM_DEPTH: usize = 64;
 
 /// The streams to one leader. Dropping it ends them.
-pub(super) struct Link {
+pub(super) struct LeaderLink {
     pub(super) leader: NodeId,
     /// Tells this link's signals from those of an earlier one.
     pub(super) generation: u64,
@@ -33,7 +33,7 @@ pub(super) struct Link {
     _end: DropGuard,
 }
 
-impl Link {
+impl LeaderLink {
     /// Opens the streams in the background; their outcome comes as signals. If one ends, so does the link.
     pub(super) fn open(channels: &Channels, leader: NodeId, generation: u64, signals: UnboundedSender<Signal>) -> Self {
         let end = CancellationToken::new();

@@ -6,9 +6,9 @@
 
 mod admission;
 mod call;
+mod capacity;
 mod entry;
 mod forward;
-mod gates;
 mod proposed;
 mod submit;
 mod waiting;
@@ -39,8 +39,8 @@ use crate::node::Started;
 use crate::options::RaftOptions;
 use crate::peer::Channels;
 use crate::proposer::call::Group;
-use crate::proposer::forward::Link;
-pub(crate) use crate::proposer::gates::Gates;
+pub(crate) use crate::proposer::capacity::Capacity;
+use crate::proposer::forward::LeaderLink;
 pub(crate) use crate::proposer::proposed::Proposed;
 use crate::proposer::waiting::Waiting;
 use crate::types::OpenRaft;
@@ -75,12 +75,12 @@ pub(crate) struct Proposer {
     waiting: Waiting,
     swept_at: Instant,
     entries_in_flight: usize,
-    link: Option<Link>,
+    link: Option<LeaderLink>,
     links_opened: u64,
     pause_until: Option<Instant>,
     clock: Arc<ReplicatedClock>,
     proposed: Proposed,
-    gates: Gates,
+    capacity: Capacity,
     /// When an entry of this leader was last applied.
     applied_at: Option<Instant>,
     /// When another leader was last heard.
@@ -93,7 +93,7 @@ impl Proposer {
         node: &Started,
         channels: Channels,
         calls: UnboundedReceiver<Call>,
-        gates: Gates,
+        capacity: Capacity,
     ) -> Self {
         Self {
             options,
@@ -110,7 +110,7 @@ impl Proposer {
             pause_until: None,
             clock: node.clock.clone(),
             proposed: node.proposed.clone(),
-            gates,
+            capacity,
             applied_at: None,
             contact: node.membership.contact.clone(),
         }
@@ -164,7 +164,7 @@ impl Proposer {
             && call.fate.certain()
             && let Some(full) = self.late(call.line)
         {
-            gates::count_refused("late");
+            capacity::count_refused("late");
             call.refuse(full);
             return;
         }
@@ -284,7 +284,7 @@ impl Proposer {
             let Some(group) = self.gather(Some(jobs)) else { continue };
             if self.link.is_none() {
                 self.links_opened += 1;
-                self.link = Some(Link::open(
+                self.link = Some(LeaderLink::open(
                     &self.channels,
                     leader,
                     self.links_opened,

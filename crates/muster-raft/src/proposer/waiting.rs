@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use tokio::time::Instant;
 
 use super::call::Call;
-use crate::shares::Holder;
+use crate::shares::Shareholder;
 
 /// Where a call waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -17,7 +17,7 @@ pub(crate) enum Line {
     /// It brings no new jobs: it ends what is there, or is rare.
     Others,
     /// It brings new jobs, of this tenant or from this node.
-    Jobs(Holder),
+    Jobs(Shareholder),
 }
 
 /// What lines are served, on one scale for all that share a place.
@@ -73,9 +73,9 @@ impl Calls {
 pub(super) struct Waiting {
     others: Calls,
     /// Of new jobs: those that have calls, and those that were served more than their turn.
-    lines: HashMap<Holder, Calls>,
+    lines: HashMap<Shareholder, Calls>,
     /// Lines of new jobs that have calls, by tag.
-    turns: BTreeSet<(u64, Holder)>,
+    turns: BTreeSet<(u64, Shareholder)>,
     /// What all lines of new jobs together were served, on the scale of `others`.
     jobs_tag: u64,
     /// Of `others` and new jobs.
@@ -249,8 +249,8 @@ mod tests {
     use super::*;
     use crate::proposer::call::testing;
 
-    const GREEDY: Line = Line::Jobs(Holder(1));
-    const QUIET: Line = Line::Jobs(Holder(2));
+    const GREEDY: Line = Line::Jobs(Shareholder(1));
+    const QUIET: Line = Line::Jobs(Shareholder(2));
 
     fn call(line: Line, bytes: usize) -> Call {
         testing::call(line, bytes).0

@@ -12,9 +12,9 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::error::Error;
 use crate::handle::CheckpointStats;
-use crate::storage::held::Holder;
+use crate::storage::held::StateUser;
 use crate::storage::snapshot::SnapshotData;
-use crate::storage::state::{Applied, StateFacts};
+use crate::storage::state::{AppliedState, StateFacts};
 
 /// Rows of jobs that are taken under one lock of the state: about a millisecond.
 const PART: usize = 2_000;
@@ -33,9 +33,9 @@ pub struct PinnedState {
 /// Everything that writes the state store goes through here, one at a time: a checkpoint taken before a snapshot was
 /// installed must not be written after it.
 #[derive(Clone)]
-pub(crate) struct Checkpointer {
+pub(crate) struct CheckpointWriter {
     store: Store,
-    state: Arc<Mutex<Applied>>,
+    state: Arc<Mutex<AppliedState>>,
     turn: Arc<Mutex<()>>,
     /// How long it held the state at a stretch to take rows.
     held_for_rows: Histogram,
@@ -43,14 +43,14 @@ pub(crate) struct Checkpointer {
     held_for_paging: Histogram,
 }
 
-impl Checkpointer {
-    pub(crate) fn new(store: Store, state: Arc<Mutex<Applied>>) -> Self {
+impl CheckpointWriter {
+    pub(crate) fn new(store: Store, state: Arc<Mutex<AppliedState>>) -> Self {
         Self {
             store,
             state,
             turn: Arc::default(),
-            held_for_rows: Holder::Checkpoint.histogram(),
-            held_for_paging: Holder::Paging.histogram(),
+            held_for_rows: StateUser::Checkpoint.histogram(),
+            held_for_paging: StateUser::Paging.histogram(),
         }
     }
 
@@ -62,7 +62,7 @@ impl Checkpointer {
     }
 
     /// Writes a checkpoint and looks at the very state that it holds.
-    fn write_in_turn<R>(&self, look: impl FnOnce(&Applied) -> R) -> Result<(CheckpointStats, R), Error> {
+    fn write_in_turn<R>(&self, look: impl FnOnce(&AppliedState) -> R) -> Result<(CheckpointStats, R), Error> {
         failpoint!("checkpoint.take.before", Error::injected);
         let begun = Instant::now();
         let mut ahead = Vec::new();
@@ -147,7 +147,7 @@ impl Checkpointer {
     /// The same, with what a backup says of it. `None` before the first entry.
     pub(crate) fn pin(&self) -> Result<Option<PinnedState>, Error> {
         let _turn = self.turn.lock();
-        let (_, facts) = self.write_in_turn(Applied::facts)?;
+        let (_, facts) = self.write_in_turn(AppliedState::facts)?;
         let Some(facts) = facts else { return Ok(None) };
         let snapshot = self.store.state().pin_snapshot()?;
         Ok(Some(PinnedState { snapshot, facts }))
@@ -172,7 +172,7 @@ impl Checkpointer {
         }
         let begun = Instant::now();
         failpoint!("snapshot.install.before_restore", Error::injected);
-        let restored = Applied::restore(self.store.state().load_prepared(&path)?, self.store.state().pager())?;
+        let restored = AppliedState::restore(self.store.state().load_prepared(&path)?, self.store.state().pager())?;
         // An older program must not open what comes now.
         self.store.raise_level(prepared.level)?;
         let info = self.store.state().install_snapshot(&path)?;

@@ -4,7 +4,7 @@ use metrics::Histogram;
 
 /// All but the thread that applies, as far as they may hold it for longer than it takes to read a number.
 #[derive(Clone, Copy)]
-pub(crate) enum Holder {
+pub(crate) enum StateUser {
     /// A checkpoint takes the rows that changed.
     Checkpoint,
     /// Payloads have moved out of memory.
@@ -13,7 +13,7 @@ pub(crate) enum Holder {
     Reader,
 }
 
-impl Holder {
+impl StateUser {
     pub(crate) fn histogram(self) -> Histogram {
         let by = match self {
             Self::Checkpoint => "checkpoint",

@@ -23,9 +23,9 @@ use crate::error::Error;
 use crate::memory::Memory;
 use crate::proposer::Proposed;
 use crate::sink::{AppliedEntry, ApplySink, WitnessedEntry};
-use crate::storage::checkpoint::Checkpointer;
+use crate::storage::checkpoint::CheckpointWriter;
 use crate::storage::snapshot::{Builder, SnapshotData, StateSnapshot, own};
-use crate::storage::state::{Applied, Decoded};
+use crate::storage::state::{AppliedState, Decoded};
 use crate::types::{LeaderId, LogId, Replies, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// A long replay gives way to heartbeats after this long.
@@ -43,9 +43,9 @@ pub(crate) struct Watches {
 
 /// Applies entries to the core and tells everyone who waits for it.
 pub(crate) struct Machine {
-    state: Arc<Mutex<Applied>>,
+    state: Arc<Mutex<AppliedState>>,
     store: Store,
-    checkpointer: Checkpointer,
+    checkpointer: CheckpointWriter,
     sink: Arc<dyn ApplySink>,
     watches: Watches,
     clock: Arc<ReplicatedClock>,
@@ -63,9 +63,9 @@ pub(crate) struct Machine {
 
 /// What a machine is made of.
 pub(crate) struct MachineParts {
-    pub(crate) state: Arc<Mutex<Applied>>,
+    pub(crate) state: Arc<Mutex<AppliedState>>,
     pub(crate) store: Store,
-    pub(crate) checkpointer: Checkpointer,
+    pub(crate) checkpointer: CheckpointWriter,
     pub(crate) sink: Arc<dyn ApplySink>,
     pub(crate) watches: Watches,
     pub(crate) clock: Arc<ReplicatedClock>,

@@ -10,11 +10,11 @@ mod state;
 #[allow(clippy::unwrap_used)]
 mod suite;
 
-pub(crate) use checkpoint::Checkpointer;
+pub(crate) use checkpoint::CheckpointWriter;
 pub use checkpoint::PinnedState;
-pub(crate) use held::Holder;
+pub(crate) use held::StateUser;
 pub(crate) use log::LogAdapter;
 pub(crate) use machine::{Machine, MachineParts, Watches};
 pub(crate) use snapshot::{SnapshotData, StateSnapshot};
 pub use state::StateFacts;
-pub(crate) use state::{Applied, Decoded};
+pub(crate) use state::{AppliedState, Decoded};

@@ -10,7 +10,7 @@ use openraft::{RaftSnapshotBuilder, Snapshot};
 
 use crate::blocking::blocking;
 use crate::convert::{self, Malformed};
-use crate::storage::checkpoint::Checkpointer;
+use crate::storage::checkpoint::CheckpointWriter;
 use crate::types::{Address, LeaderId, SnapshotMeta, TypeConfig};
 
 /// The whole state of a node.
@@ -25,7 +25,7 @@ pub(crate) enum SnapshotData {
 pub(crate) type StateSnapshot = Snapshot<LeaderId, u64, Address, SnapshotData>;
 
 /// Builds a snapshot off the raft thread: it flushes the state and links its files, copying nothing.
-pub(crate) struct Builder(pub(crate) Checkpointer);
+pub(crate) struct Builder(pub(crate) CheckpointWriter);
 
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
     type SnapshotData = SnapshotData;

@@ -84,7 +84,7 @@ impl Decoded {
 
 /// The core with its place in the log and what the next checkpoint must write beside its changes.
 #[derive(Default)]
-pub(crate) struct Applied {
+pub(crate) struct AppliedState {
     pub(crate) core: Core,
     /// The last entry applied.
     pub(crate) last: Option<LogId>,
@@ -98,7 +98,7 @@ pub(crate) struct Applied {
     audited: Vec<Arc<AuditRecord>>,
 }
 
-impl Applied {
+impl AppliedState {
     /// The state as it was saved. `pager`: where payloads may lie that are not in memory.
     pub(crate) fn restore(loaded: Loaded, pager: &Pager) -> Result<Self, Error> {
         let damaged = |text: String| Error::Storage(format!("the saved state cannot be restored: {text}"));

@@ -25,7 +25,7 @@ use crate::clock::ReplicatedClock;
 use crate::memory::Memory;
 use crate::proposer::Proposed;
 use crate::sink::{AppliedEntry, ApplySink};
-use crate::storage::{Applied, Checkpointer, LogAdapter, Machine, MachineParts, Watches};
+use crate::storage::{AppliedState, CheckpointWriter, LogAdapter, Machine, MachineParts, Watches};
 use crate::surroundings::wall_clock;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
@@ -135,9 +135,9 @@ impl StoreBuilder<TypeConfig, FromFirst, Machine, Guard> for Builder {
         let dir = TempDir::new().unwrap();
         let store = Store::open(StoreOptions::new(dir.path())).unwrap();
         let state = Arc::new(Mutex::new(
-            Applied::restore(store.state().load().unwrap(), store.state().pager()).unwrap(),
+            AppliedState::restore(store.state().load().unwrap(), store.state().pager()).unwrap(),
         ));
-        let checkpointer = Checkpointer::new(store.clone(), state.clone());
+        let checkpointer = CheckpointWriter::new(store.clone(), state.clone());
         let machine = Machine::new(MachineParts {
             state,
             store: store.clone(),

@@ -12,7 +12,7 @@ use muster_net::{Port, connect_tls_lazy, incoming};
 use muster_proto::peer as wire;
 use muster_proto::peer::peer_client::PeerClient;
 use muster_raft::{JoinToken, enrol};
-use muster_tls::{Authority, Certificate, Enrolment, Holder, Tls, TlsOptions, first_contact};
+use muster_tls::{Authority, Certificate, Enrolment, Subject, Tls, TlsOptions, first_contact};
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -34,7 +34,7 @@ fn options(dir: &Path, node: u64) -> TlsOptions {
 fn issue(authority: &Authority, dir: &Path, node: u64) {
     let hosts = vec!["127.0.0.1".to_owned()];
     let own = options(dir, node);
-    let holder = Holder::Node { node, hosts };
+    let holder = Subject::Node { node, hosts };
     authority.issue(&holder, 30, &own.certificate, &own.key).unwrap();
 }
 

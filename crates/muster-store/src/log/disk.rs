@@ -5,7 +5,7 @@ use std::path::Path;
 use rocksdb::properties::{CUR_SIZE_ALL_MEM_TABLES, TOTAL_SST_FILES_SIZE};
 use rocksdb::{DB, DBCompressionType, DBRawIterator, ReadOptions, WriteBatch, WriteOptions};
 
-use super::record::{Link, PURGED_KEY, Record, VOTE_KEY, Vote, decode_link, entry_index, entry_key};
+use super::record::{ChainEnd, PURGED_KEY, Record, VOTE_KEY, Vote, decode_link, entry_index, entry_key};
 use crate::{Error, Result, database};
 
 /// Opens the log's database. One that is missing is made only in a new directory: elsewhere it is lost.
@@ -48,7 +48,7 @@ pub(super) fn bytes(db: &DB) -> Result<u64> {
 }
 
 /// Position up to which the log was purged, and the vote.
-pub(super) fn purged_and_vote(db: &DB) -> Result<(Option<Link>, Option<Vote>)> {
+pub(super) fn purged_and_vote(db: &DB) -> Result<(Option<ChainEnd>, Option<Vote>)> {
     let get = |key: &[u8]| db.get(key).map_err(Error::database("reading the log"));
     let purged = get(PURGED_KEY)?.map(|bytes| decode_link(&bytes)).transpose()?;
     let vote = get(VOTE_KEY)?.map(|bytes| Vote::decode(&bytes)).transpose()?;
@@ -58,8 +58,8 @@ pub(super) fn purged_and_vote(db: &DB) -> Result<(Option<Link>, Option<Vote>)> {
 /// What a freshly opened log holds.
 #[derive(Debug)]
 pub(super) struct Recovered {
-    pub purged: Option<Link>,
-    pub end: Option<Link>,
+    pub purged: Option<ChainEnd>,
+    pub end: Option<ChainEnd>,
     pub vote: Option<Vote>,
     /// The newest entries, oldest first.
     pub tail: Vec<Record>,

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use super::disk::Recovered;
 use super::extent::Extent;
-use super::record::{Link, Record, Vote};
+use super::record::{ChainEnd, Record, Vote};
 use super::types::LogBounds;
 
 /// A record and the number of the append that brought it.
@@ -19,9 +19,9 @@ struct Kept {
 #[derive(Debug)]
 pub(super) struct Index {
     /// Everything up to here is gone.
-    pub purged: Option<Link>,
+    pub purged: Option<ChainEnd>,
     /// The last entry, or `purged`.
-    pub end: Option<Link>,
+    pub end: Option<ChainEnd>,
     /// The vote saved last.
     pub vote: Option<Vote>,
     tail: VecDeque<Kept>,
@@ -118,7 +118,7 @@ impl Index {
     }
 
     /// Drops entries from `index` on; the log then ends at `end`.
-    pub fn truncate(&mut self, index: u64, end: Option<Link>) {
+    pub fn truncate(&mut self, index: u64, end: Option<ChainEnd>) {
         while self
             .tail
             .back()
@@ -133,7 +133,7 @@ impl Index {
     }
 
     /// Drops entries up to `purged`.
-    pub fn purge(&mut self, purged: Link) {
+    pub fn purge(&mut self, purged: ChainEnd) {
         while self.tail_first().is_some_and(|first| first <= purged.position.index) {
             self.pop_front();
         }

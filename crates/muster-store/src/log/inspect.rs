@@ -7,7 +7,7 @@ use rocksdb::{DB, ReadOptions};
 
 use super::disk;
 use super::mark::Mark;
-use super::record::{Link, Record, VOTE_BYTES_MAX};
+use super::record::{ChainEnd, Record, VOTE_BYTES_MAX};
 use super::types::{EntryKind, LogEntry, LogPosition};
 use crate::codec::decode_batch;
 use crate::database::{self, FEW_FILES};
@@ -119,7 +119,7 @@ fn walk(
         report(error)?;
     }
     summary.purged = purged.map(|link| link.position);
-    let mut before: Option<Link> = purged;
+    let mut before: Option<ChainEnd> = purged;
     let mut marked = mark
         .end
         .is_none_or(|end| purged.is_some_and(|purged| end.position.index <= purged.position.index));

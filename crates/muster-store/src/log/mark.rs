@@ -22,7 +22,7 @@ use std::path::Path;
 use bytes::Bytes;
 use muster_failpoint::failpoint;
 
-use super::record::{Link, VOTE_BYTES_MAX, Vote, seal, take, unseal};
+use super::record::{ChainEnd, VOTE_BYTES_MAX, Vote, seal, take, unseal};
 use super::types::LogPosition;
 use crate::{Error, Result, files};
 
@@ -64,7 +64,7 @@ pub(crate) struct Mark {
     pub level: u32,
     pub refill: Refill,
     /// End of the log as it was synced.
-    pub end: Option<Link>,
+    pub end: Option<ChainEnd>,
     /// The last vote.
     pub vote: Option<Vote>,
 }
@@ -148,7 +148,7 @@ impl Mark {
                 }),
                 level,
                 refill,
-                end: (some == 1).then_some(Link { position, hash }),
+                end: (some == 1).then_some(ChainEnd { position, hash }),
                 vote: (number > 0).then_some(Vote { number, data }),
             })
         };
@@ -302,7 +302,7 @@ mod tests {
             }),
             level: 6,
             refill: Refill::Filling,
-            end: Some(Link { position, hash: 99 }),
+            end: Some(ChainEnd { position, hash: 99 }),
             vote: Some(Vote {
                 number: 3,
                 data: Bytes::from_static(b"for node 2"),

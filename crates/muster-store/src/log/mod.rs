@@ -42,7 +42,7 @@ use rocksdb::DB;
 use self::index::Index;
 use self::mark::{Mark, MarkFiles, Owner};
 use self::queue::{MarkChange, Op, Queue};
-use self::record::{Link, Record, VOTE_BYTES_MAX, Vote, entry_key};
+use self::record::{ChainEnd, Record, VOTE_BYTES_MAX, Vote, entry_key};
 pub use self::types::{AppendDone, EntryKind, LogBounds, LogEntry, LogPosition};
 use self::writer::Writer;
 use crate::alarm::Alarm;
@@ -445,7 +445,7 @@ impl Shared {
     }
 
     /// Place of an existing entry in the chain. What is not in memory is on disk and synced.
-    fn link_at(&self, index: &Index, at: u64) -> Result<Link> {
+    fn link_at(&self, index: &Index, at: u64) -> Result<ChainEnd> {
         if let Some(record) = index.get(at) {
             return Ok(record.link());
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex};
 
 use super::mark::Owner;
-use super::record::{Link, Record, Vote};
+use super::record::{ChainEnd, Record, Vote};
 use super::types::AppendDone;
 use crate::{Error, Result};
 
@@ -23,11 +23,11 @@ pub(super) enum Op {
     Truncate {
         from: u64,
         to: u64,
-        end: Option<Link>,
+        end: Option<ChainEnd>,
         done: SyncSender<Result<()>>,
     },
     /// Remove entries `from..=to` and note the purge position.
-    Purge { from: u64, to: u64, purged: Link },
+    Purge { from: u64, to: u64, purged: ChainEnd },
     /// Store a vote.
     Vote { vote: Vote, done: SyncSender<Result<()>> },
     /// Change what the mark says beside end and vote, after all that came before is synced.

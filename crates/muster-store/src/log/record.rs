@@ -24,7 +24,7 @@ pub(super) const VOTE_KEY: &[u8] = b"v";
 
 /// End of a stretch of the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Link {
+pub(crate) struct ChainEnd {
     pub position: LogPosition,
     pub hash: u128,
 }
@@ -45,8 +45,8 @@ impl Record {
         Self { entry, previous, hash }
     }
 
-    pub fn link(&self) -> Link {
-        Link {
+    pub fn link(&self) -> ChainEnd {
+        ChainEnd {
             position: self.entry.position,
             hash: self.hash,
         }
@@ -103,7 +103,7 @@ impl Record {
     }
 
     /// Checks that this entry follows another.
-    pub fn check_follows(&self, before: &Link) -> Result<()> {
+    pub fn check_follows(&self, before: &ChainEnd) -> Result<()> {
         let index = self.entry.position.index;
         if index != before.position.index + 1 {
             return Err(Error::LogDamaged {
@@ -134,8 +134,8 @@ fn hash(position: &LogPosition, kind: EntryKind, previous: u128, data: &[u8]) ->
 }
 
 /// Where the chain begins anew after everything was purged: above a snapshot whose entries this node never had.
-pub(super) fn begin_at(position: LogPosition) -> Link {
-    Link {
+pub(super) fn begin_at(position: LogPosition) -> ChainEnd {
+    ChainEnd {
         position,
         hash: hash(&position, EntryKind::Blank, 0, b"snapshot"),
     }
@@ -154,7 +154,7 @@ pub(super) fn entry_index(key: &[u8]) -> Option<u64> {
     (*tag == ENTRY_TAG).then(|| u64::from_be_bytes(index))
 }
 
-pub(super) fn encode_link(link: &Link) -> Vec<u8> {
+pub(super) fn encode_link(link: &ChainEnd) -> Vec<u8> {
     let mut out = vec![VERSION];
     out.extend(link.position.term.to_le_bytes());
     out.extend(link.position.node.to_le_bytes());
@@ -163,7 +163,7 @@ pub(super) fn encode_link(link: &Link) -> Vec<u8> {
     seal(out)
 }
 
-pub(super) fn decode_link(bytes: &[u8]) -> Result<Link> {
+pub(super) fn decode_link(bytes: &[u8]) -> Result<ChainEnd> {
     const WHAT: &str = "purge position of the log";
     let mut rest = unseal(WHAT, bytes)?;
     let mut parts = || {
@@ -172,7 +172,7 @@ pub(super) fn decode_link(bytes: &[u8]) -> Result<Link> {
         let index = u64::from_le_bytes(take(&mut rest)?);
         let hash = u128::from_le_bytes(take(&mut rest)?);
         let position = LogPosition { term, node, index };
-        rest.is_empty().then_some(Link { position, hash })
+        rest.is_empty().then_some(ChainEnd { position, hash })
     };
     parts().ok_or_else(|| Error::damaged(WHAT, format!("it has {} bytes", bytes.len())))
 }

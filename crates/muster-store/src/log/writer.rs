@@ -10,7 +10,7 @@ use rocksdb::{WriteBatch, WriteOptions};
 use super::Shared;
 use super::mark::{Mark, MarkFiles, Refill};
 use super::queue::{MarkChange, Op, Taken};
-use super::record::{Link, PURGED_KEY, VOTE_KEY, encode_link, entry_key};
+use super::record::{ChainEnd, PURGED_KEY, VOTE_KEY, encode_link, entry_key};
 use crate::{Error, Result};
 
 /// What a group came to.
@@ -21,7 +21,7 @@ struct Written {
     /// The mark must be synced before anything of it is answered.
     mark: bool,
     /// The new end of the log.
-    end: Option<Link>,
+    end: Option<ChainEnd>,
 }
 
 pub(super) struct Writer {
@@ -208,7 +208,7 @@ impl Writer {
     }
 
     /// Before entries below the mark are removed for good, the mark says so.
-    fn lower_mark(&mut self, end: Option<Link>) -> Result<()> {
+    fn lower_mark(&mut self, end: Option<ChainEnd>) -> Result<()> {
         self.mark.end = end;
         self.sync_mark()
     }

@@ -43,7 +43,7 @@ use self::overlay::Overlay;
 pub use self::pager::{Moved, Pager};
 use self::snapshot::Snapshots;
 pub use self::snapshot::{PinnedSnapshot, SnapshotFile};
-pub use self::types::{Checkpoint, CheckpointStats, HistoryCursor, KeyHolder, Loaded, SnapshotInfo};
+pub use self::types::{Checkpoint, CheckpointSize, HistoryCursor, KeyHolder, Loaded, SnapshotInfo};
 use crate::alarm::Alarm;
 use crate::codec::{Meta, encode_key, encode_meta, encode_row};
 use crate::database::FEW_FILES;
@@ -250,7 +250,7 @@ impl StateStore {
 
     /// Writes a checkpoint as one atomic batch, flushes if it is time, and drops its ended jobs from the overlay.
     /// Blocks on the disk; call it off the apply loop.
-    pub fn write(&self, checkpoint: Checkpoint) -> Result<CheckpointStats> {
+    pub fn write(&self, checkpoint: Checkpoint) -> Result<CheckpointSize> {
         let start = Instant::now();
         let mut writing = self.shared.writing.lock();
         writing.usable()?;
@@ -306,7 +306,7 @@ impl StateStore {
         if flushed {
             self.flush_locked(&mut writing, &state)?;
         }
-        Ok(CheckpointStats {
+        Ok(CheckpointSize {
             put: checkpoint.ahead.len() + checkpoint.changes.put.len(),
             deleted,
             ended: checkpoint.ended.len(),

@@ -40,7 +40,7 @@ pub struct Checkpoint {
 
 /// What writing a checkpoint came to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct CheckpointStats {
+pub struct CheckpointSize {
     /// Rows written.
     pub put: usize,
     /// Rows removed.

@@ -17,28 +17,28 @@ const GOES_ON: Duration = Duration::from_secs(1);
 
 /// What decides about new jobs on the leader.
 #[derive(Clone, Default)]
-pub(crate) struct Gates {
-    pub(crate) room: room::Gate,
+pub(crate) struct Capacity {
+    pub(crate) room: room::DiskAlarm,
     pub(crate) memory: Memory,
 }
 
 /// Judges calls one after the other, as if those before had been taken.
 struct Judge {
-    gates: Gates,
+    capacity: Capacity,
     /// Memory that is left.
     free: u64,
 }
 
 impl Judge {
-    fn new(gates: &Gates) -> Self {
+    fn new(capacity: &Capacity) -> Self {
         Self {
-            gates: gates.clone(),
-            free: gates.memory.now().free(),
+            capacity: capacity.clone(),
+            free: capacity.memory.now().free(),
         }
     }
 
-    fn against(&mut self, call: &Call) -> Option<Full> {
-        if self.gates.room.refuses(&call.commands) {
+    fn refusal(&mut self, call: &Call) -> Option<Full> {
+        if self.capacity.room.refuses(&call.commands) {
             return Some(Full::Disk);
         }
         // Of one that may be in the log already nothing is gained by refusing it.
@@ -49,7 +49,7 @@ impl Judge {
             self.free = free;
             return None;
         }
-        let now = self.gates.memory.now();
+        let now = self.capacity.memory.now();
         Some(Full::Memory {
             used: now.used,
             limit: now.limit,
@@ -72,17 +72,17 @@ impl Proposer {
     /// On the leader: refuses what waits and may not come in.
     pub(super) fn refuse_new_jobs(&mut self) {
         let enough = self.options.waiting_bytes_max as u64;
-        if self.gates.room.is_open() && self.gates.memory.now().free() > enough {
+        if self.capacity.room.is_open() && self.capacity.memory.now().free() > enough {
             return;
         }
-        let mut judge = Judge::new(&self.gates);
-        if !self.waiting.iter().any(|call| judge.against(call).is_some()) {
+        let mut judge = Judge::new(&self.capacity);
+        if !self.waiting.iter().any(|call| judge.refusal(call).is_some()) {
             return;
         }
-        let mut judge = Judge::new(&self.gates);
+        let mut judge = Judge::new(&self.capacity);
         let mut reasons = Vec::new();
         let refused = self.waiting.take_out(|call| {
-            let full = judge.against(call);
+            let full = judge.refusal(call);
             reasons.extend(full);
             full.is_some()
         });
@@ -145,7 +145,7 @@ mod tests {
     use crate::memory::LIMIT_MIN;
     use crate::proposer::CallResult;
     use crate::proposer::call::testing;
-    use crate::shares::Holder;
+    use crate::shares::Shareholder;
 
     const MEMORY: Full = Full::Memory { used: 76, limit: 77 };
     const WAITING: Full = Full::Waiting {
@@ -159,19 +159,19 @@ mod tests {
     };
 
     fn call(jobs: bool, bytes: usize) -> (Call, oneshot::Receiver<CallResult>) {
-        testing::call(if jobs { Line::Jobs(Holder(0)) } else { Line::Others }, bytes)
+        testing::call(if jobs { Line::Jobs(Shareholder(0)) } else { Line::Others }, bytes)
     }
 
     #[tokio::test]
     async fn new_jobs_are_taken_as_long_as_there_is_memory() {
-        let gates = Gates {
+        let capacity = Capacity {
             memory: Memory::new(LIMIT_MIN),
-            ..Gates::default()
+            ..Capacity::default()
         };
-        gates.memory.set_used(LIMIT_MIN - 100);
-        let mut judge = Judge::new(&gates);
+        capacity.memory.set_used(LIMIT_MIN - 100);
+        let mut judge = Judge::new(&capacity);
         let verdicts = [(true, 60), (true, 60), (false, 1_000), (true, 40)];
-        let verdicts = verdicts.map(|(jobs, bytes)| judge.against(&call(jobs, bytes).0));
+        let verdicts = verdicts.map(|(jobs, bytes)| judge.refusal(&call(jobs, bytes).0));
         let full = Full::Memory {
             used: LIMIT_MIN - 100,
             limit: LIMIT_MIN,
@@ -180,7 +180,7 @@ mod tests {
         let (doubtful, _answer) = call(true, 1_000);
         assert!(doubtful.fate.hand_over());
         doubtful.fate.doubt();
-        assert_eq!(judge.against(&doubtful), None, "it may be in the log already");
+        assert_eq!(judge.refusal(&doubtful), None, "it may be in the log already");
     }
 
     #[test]

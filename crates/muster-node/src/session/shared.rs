@@ -23,7 +23,7 @@ use crate::mailbox::Mailbox;
 use crate::metrics;
 
 #[derive(Debug)]
-pub(crate) struct Link {
+pub(crate) struct SharedSession {
     pub id: SessionId,
     pub ttl: Duration,
     /// The largest message that its worker takes.
@@ -53,7 +53,7 @@ pub(crate) struct Link {
     end: watch::Sender<Option<SessionEnd>>,
 }
 
-impl Link {
+impl SharedSession {
     pub(crate) fn new(id: SessionId, ttl: Duration, message_bytes_max: usize, reports_max: usize, local: bool) -> Self {
         Self {
             id,
@@ -220,7 +220,7 @@ impl Link {
         *self.leave_by.lock()
     }
 
-    /// Like [`Link::ask_close`], but leaves the proposal to the caller. Returns the reason that counts: the first.
+    /// Like [`SharedSession::ask_close`], but leaves the proposal to the caller. Returns the reason that counts: the first.
     pub(crate) fn close_as(&self, end: SessionEnd) -> SessionEnd {
         let mut inbox = self.inbox.lock();
         inbox.close(end);
