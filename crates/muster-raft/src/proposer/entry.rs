@@ -110,7 +110,7 @@ pub(super) async fn propose(
             for call in calls {
                 call.fail(&format!("the command cannot be encoded: {error}"));
             }
-            let _ended = signals.send(Signal::EntryApplied);
+            let _ended = signals.send(Signal::EntryReturned { calls: Vec::new() });
             return true;
         }
     };
