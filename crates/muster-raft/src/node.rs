@@ -1,5 +1,7 @@
 //! One node: everything that runs on the raft thread, from start to shutdown.
 
+mod watchers;
+
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::sync::atomic::AtomicU64;
@@ -21,36 +23,31 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 
-use crate::agreement::{Agreement, HashBook};
+use self::watchers::spawn_watchers;
+use crate::agreement::HashBook;
 use crate::blocking::blocking;
 use crate::bootstrap::{self, Starter};
 use crate::clock::ReplicatedClock;
-use crate::clock_watch::ClockWatch;
 use crate::contact::Contact;
 use crate::error::{Error, ProposeError};
 use crate::facts::Facts;
 use crate::figures::Figures;
 use crate::freshness::Confirmations;
-use crate::history::HistoryWatch;
 use crate::leadership::{Lead, watch_leadership};
 use crate::level::NewCluster;
 use crate::membership::{self, Membership};
-use crate::memory::{Memory, MemoryWatch};
+use crate::memory::Memory;
 use crate::options::RaftOptions;
 use crate::peer::{
     Channels, Guard, Lane, MESSAGE_BYTES_MAX, Network, PeerServer, Running, SILENCE, WINDOW, session_out,
 };
 use crate::proposer::{Call, Capacity, Proposed, Proposer, Submitter};
 use crate::pulse::keep_time;
-use crate::purge::Purger;
 use crate::reads::{ReadCall, Reader, confirm};
-use crate::refill::Refill;
 use crate::role::Role;
-use crate::room::{self, RoomWatch};
-use crate::silence::report_silence;
+use crate::room::DiskAlarm;
 use crate::sink::ApplySink;
 use crate::storage::{AppliedState, CheckpointWriter, LogAdapter, Machine, MachineParts, Watches};
-use crate::succession::{Ours, watch_succession};
 use crate::surroundings::{self, WallClock};
 use crate::types::{Address, LeaderId, OpenRaft};
 use crate::witness::Witnesses;
@@ -244,7 +241,7 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
     let (vouches, received_vouches) = mpsc::channel(64);
     let submitter = Submitter::new(&options, calls.clone());
     let witnesses = Witnesses::default();
-    let (facts, disk_alarm) = (Facts::new(options.level_max, clock.clone()), room::DiskAlarm::default());
+    let (facts, disk_alarm) = (Facts::new(options.level_max, clock.clone()), DiskAlarm::default());
     facts.set_jobs_memory(memory.own());
     let parts = membership::Parts {
         options: options.clone(),
@@ -302,87 +299,7 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
         memory: memory.clone(),
     };
     tokio::spawn(witnesses.watch(raft.clone(), stop.clone()));
-    let room = RoomWatch {
-        node: options.node,
-        raft: raft.clone(),
-        store: store.clone(),
-        facts: facts.clone(),
-        disk_alarm: disk_alarm.clone(),
-        lead: lead.subscribe(),
-    };
-    tokio::spawn(room.run(stop.clone()));
-    let watch = MemoryWatch {
-        node: options.node,
-        raft: raft.clone(),
-        facts: facts.clone(),
-        memory: memory.clone(),
-    };
-    tokio::spawn(watch.run(stop.clone()));
-    let agreement = Agreement {
-        node: options.node,
-        raft: raft.clone(),
-        store: store.clone(),
-        state: state.clone(),
-        book,
-        facts: facts.clone(),
-    };
-    tokio::spawn(agreement.run(fatal.clone(), stop.clone()));
-    tokio::spawn(
-        facts
-            .clone()
-            .exchange(options.node, raft.clone(), channels.clone(), stop.clone()),
-    );
-    let clocks = ClockWatch {
-        parts: handle.membership.clone(),
-        clock: handle.clock.clone(),
-    };
-    tokio::spawn(clocks.run(stop.clone()));
-    let purger = Purger {
-        raft: raft.clone(),
-        store: store.clone(),
-        channels: channels.clone(),
-        options: options.clone(),
-        archived: handle.archived.clone(),
-    };
-    tokio::spawn(purger.run(stop.clone()));
-    let history = HistoryWatch {
-        node: options.node,
-        raft: raft.clone(),
-        store: store.clone(),
-        state: state.clone(),
-        facts: facts.clone(),
-        lead: lead.subscribe(),
-        submitter: submitter.clone(),
-    };
-    tokio::spawn(history.run(stop.clone()));
-    tokio::spawn(watch_succession(
-        raft.clone(),
-        channels.clone(),
-        Ours {
-            node: options.node,
-            cluster,
-            predecessor: store.identity().and_then(|identity| identity.predecessor),
-        },
-        fatal.clone(),
-        stop.clone(),
-    ));
-    if store.refilling() {
-        let refill = Refill {
-            node: options.node,
-            raft: raft.clone(),
-            store: store.clone(),
-            channels: channels.clone(),
-        };
-        tokio::spawn(refill.run(fatal.clone(), stop.clone()));
-    }
-    tokio::spawn(report_silence(
-        raft.clone(),
-        channels.clone(),
-        handle.membership.contact.clone(),
-        options.node,
-        options.election_max,
-        stop.clone(),
-    ));
+    spawn_watchers(&handle, disk_alarm.clone(), book, &stop);
     spawn_tasks(
         &handle,
         &options,

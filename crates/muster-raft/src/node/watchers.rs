@@ -1,0 +1,111 @@
+//! The tasks that watch a running node: disks, memory, clocks, the log, the history and the other nodes.
+
+use tokio_util::sync::CancellationToken;
+
+use super::Started;
+use crate::agreement::{Agreement, HashBook};
+use crate::clock_watch::ClockWatch;
+use crate::history::HistoryWatch;
+use crate::membership::Parts;
+use crate::memory::MemoryWatch;
+use crate::purge::Purger;
+use crate::refill::Refill;
+use crate::room::{DiskAlarm, RoomWatch};
+use crate::silence::report_silence;
+use crate::succession::{Ours, watch_succession};
+
+pub(super) fn spawn_watchers(handle: &Started, disk_alarm: DiskAlarm, book: HashBook, stop: &CancellationToken) {
+    let Started { facts, memory, .. } = handle;
+    let Parts {
+        options,
+        raft,
+        store,
+        state,
+        channels,
+        submitter,
+        lead,
+        fatal,
+        ..
+    } = &handle.membership;
+    let room = RoomWatch {
+        node: options.node,
+        raft: raft.clone(),
+        store: store.clone(),
+        facts: facts.clone(),
+        disk_alarm,
+        lead: lead.clone(),
+    };
+    tokio::spawn(room.run(stop.clone()));
+    let watch = MemoryWatch {
+        node: options.node,
+        raft: raft.clone(),
+        facts: facts.clone(),
+        memory: memory.clone(),
+    };
+    tokio::spawn(watch.run(stop.clone()));
+    let agreement = Agreement {
+        node: options.node,
+        raft: raft.clone(),
+        store: store.clone(),
+        state: state.clone(),
+        book,
+        facts: facts.clone(),
+    };
+    tokio::spawn(agreement.run(fatal.clone(), stop.clone()));
+    tokio::spawn(
+        facts
+            .clone()
+            .exchange(options.node, raft.clone(), channels.clone(), stop.clone()),
+    );
+    let clocks = ClockWatch {
+        parts: handle.membership.clone(),
+        clock: handle.clock.clone(),
+    };
+    tokio::spawn(clocks.run(stop.clone()));
+    let purger = Purger {
+        raft: raft.clone(),
+        store: store.clone(),
+        channels: channels.clone(),
+        options: options.clone(),
+        archived: handle.archived.clone(),
+    };
+    tokio::spawn(purger.run(stop.clone()));
+    let history = HistoryWatch {
+        node: options.node,
+        raft: raft.clone(),
+        store: store.clone(),
+        state: state.clone(),
+        facts: facts.clone(),
+        lead: lead.clone(),
+        submitter: submitter.clone(),
+    };
+    tokio::spawn(history.run(stop.clone()));
+    tokio::spawn(watch_succession(
+        raft.clone(),
+        channels.clone(),
+        Ours {
+            node: options.node,
+            cluster: handle.cluster,
+            predecessor: store.identity().and_then(|identity| identity.predecessor),
+        },
+        fatal.clone(),
+        stop.clone(),
+    ));
+    if store.refilling() {
+        let refill = Refill {
+            node: options.node,
+            raft: raft.clone(),
+            store: store.clone(),
+            channels: channels.clone(),
+        };
+        tokio::spawn(refill.run(fatal.clone(), stop.clone()));
+    }
+    tokio::spawn(report_silence(
+        raft.clone(),
+        channels.clone(),
+        handle.membership.contact.clone(),
+        options.node,
+        options.election_max,
+        stop.clone(),
+    ));
+}
