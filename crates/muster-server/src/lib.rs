@@ -28,7 +28,7 @@ mod series;
 mod witness;
 
 pub use args::{DevArgs, LogFormat, OutputFormat, ServerArgs};
-pub use config::{NodeConfig, RaftTable, ServerConfig, StoreTable};
+pub use config::{MetricsTable, NodeConfig, RaftTable, ServerConfig, StoreTable};
 pub use dev::dev;
 pub use dump::{DumpArgs, dump};
 pub use error::Error;

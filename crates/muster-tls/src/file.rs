@@ -21,7 +21,7 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Error> {
 }
 
 pub(crate) fn read_key(path: &Path) -> Result<String, Error> {
-    muster_text::file::read_secret(path).map_err(|error| Error::file(path, format!("cannot be used as a key: {error}")))
+    muster_text::file::read_secret(path).map_err(|error| Error::file(path, format!("cannot be read as a key: {error}")))
 }
 
 /// PEM as its parser takes it, however an editor saved it. Comments in it may be of any code page.
