@@ -43,11 +43,12 @@ pub(crate) fn ended(row: &JobRow) -> Vec<v1::Attempt> {
     let mut attempts: Vec<_> = row.past.iter().map(|past| attempt(row, past, time)).collect();
     // One that succeeds at once is told by the job itself.
     if attempts.is_empty() && row.state == JobState::Succeeded {
+        let (worker, node_id) = row.sole_worker.clone().unwrap_or_default();
         attempts.push(v1::Attempt {
             number: row.attempts,
             fence: row.last_report.map_or(0, LeaseId::fence),
-            worker: String::new(),
-            node_id: 0,
+            worker: worker.to_string(),
+            node_id,
             started_at: time.of(row.started_at),
             ended_at: time.of(row.ended_at),
             end: v1::AttemptEnd::Succeeded.into(),

@@ -11,7 +11,7 @@ use crate::blob::Blob;
 use crate::dead::GroupId;
 use crate::defaults::OptionSet;
 use crate::event::EventWait;
-use crate::ids::{JobId, LeaseId, LogIndex, Millis, Name, SessionId, TenantId, Timestamp};
+use crate::ids::{JobId, LeaseId, LogIndex, Millis, Name, NodeId, SessionId, TenantId, Timestamp};
 use crate::limit::JobLimits;
 use crate::notes::{AttemptLog, Progress};
 use crate::query::Acceptance;
@@ -438,6 +438,8 @@ pub struct JobRow {
     pub redriven_as: Option<JobId>,
     /// What its attempts logged, oldest first. Only in rows that are shown one by one, and in those of ended jobs.
     pub logs: Vec<AttemptLog>,
+    /// The worker of a first attempt that succeeded, and the node of its session. All other attempts are in `past`.
+    pub sole_worker: Option<(Name, NodeId)>,
 }
 
 /// Attempts that ended without a result: the worker handed the job back, put it off, or vanished.

@@ -5,13 +5,20 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::core::{Core, ENDED};
-use crate::ids::{JobId, LeaseId};
+use crate::ids::{JobId, LeaseId, Name, NodeId};
 use crate::job::{JobError, JobState, Origin};
 use crate::level::SECOND_RELEASE;
 use crate::live::{Job, Kept, Rare};
 use crate::order::{NO_ORDER, place};
 use crate::reply::Event;
 use crate::row::EndedJob;
+
+/// The report with which a job succeeds.
+pub(crate) struct LastReport {
+    pub(crate) lease: LeaseId,
+    pub(crate) digest: u64,
+    pub(crate) sole_worker: Option<(Name, NodeId)>,
+}
 
 impl Core {
     /// A live job's number.
@@ -111,8 +118,7 @@ impl Core {
     }
 
     /// Ends a job: out of every index, into the memory of ended ones, and off to history.
-    /// `report`: the lease and the digest of the one that says so.
-    pub(crate) fn end_job(&mut self, number: u32, state: JobState, result: Bytes, report: Option<(LeaseId, u64)>) {
+    pub(crate) fn end_job(&mut self, number: u32, state: JobState, result: Bytes, report: Option<LastReport>) {
         let lane = self.jobs[number].lane;
         let tenant_number = self.dispatch.lanes()[lane].tenant;
         let stood = self.before_change(lane);
@@ -174,9 +180,10 @@ impl Core {
         if state == JobState::Dead {
             row.group = self.group_dead(tenant_number, &row.spec, row.error.as_ref());
         }
-        if let Some((lease, digest)) = report {
-            row.last_report = Some(lease);
-            row.report_digest = digest;
+        if let Some(report) = report {
+            row.last_report = Some(report.lease);
+            row.report_digest = report.digest;
+            row.sole_worker = report.sole_worker;
         }
         let group = if self.level() < SECOND_RELEASE { 0 } else { row.group };
         self.effects

@@ -214,6 +214,7 @@ impl Job {
             group: 0,
             redriven_as: None,
             logs: Vec::new(),
+            sole_worker: None,
         }
     }
 }

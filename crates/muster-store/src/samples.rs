@@ -180,6 +180,7 @@ pub(crate) fn job(number: u64, index: u64) -> JobRow {
             lease: LeaseId { index: 49, position: 1 },
             log: log(),
         }],
+        sole_worker: Some(("web-7".into(), 2)),
     }
 }
 

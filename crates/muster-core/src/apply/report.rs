@@ -11,6 +11,7 @@ use crate::hash;
 use crate::ids::{LeaseId, Millis, Name, SessionId};
 use crate::job::{JobError, JobState};
 use crate::level::SECOND_RELEASE;
+use crate::life::LastReport;
 use crate::prefetch::GROUP;
 use crate::reply::{Refusal, Reply, ReportReply};
 
@@ -143,19 +144,24 @@ impl Core {
     pub(super) fn end_attempt(&mut self, number: u32, ending: Ending, reported: Option<(LeaseId, u64)>) -> JobState {
         let learn = matches!(ending, Ending::Succeeded(_) | Ending::Failed { .. } | Ending::Cancelled);
         let (end, error) = ending.told(reported.is_some(), self.jobs[number].cancel_asked);
-        self.keep_attempt(number, end, error);
+        let sole_worker = self.keep_attempt(number, end, error);
         self.stop_attempt(number, learn);
         if let (Some((lease, digest)), false) = (reported, matches!(ending, Ending::Succeeded(_))) {
             let rare = self.jobs[number].rare();
             (rare.last_report, rare.report_digest) = (Some(lease), digest);
         }
         let id = self.jobs[number].spec.id;
+        let reported = reported.map(|(lease, digest)| LastReport {
+            lease,
+            digest,
+            sole_worker,
+        });
         let state = self.after_attempt(number, ending, reported);
         self.forget_lease(id);
         state
     }
 
-    fn after_attempt(&mut self, number: u32, ending: Ending, reported: Option<(LeaseId, u64)>) -> JobState {
+    fn after_attempt(&mut self, number: u32, ending: Ending, reported: Option<LastReport>) -> JobState {
         match ending {
             Ending::Succeeded(result) => {
                 self.end_job(number, JobState::Succeeded, result, reported);

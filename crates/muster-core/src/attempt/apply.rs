@@ -2,19 +2,20 @@
 
 use super::row::{Attempt, AttemptEnd};
 use crate::core::Core;
+use crate::ids::{Name, NodeId};
 use crate::job::JobError;
 use crate::level::SECOND_RELEASE;
 
 impl Core {
     /// Keeps the attempt in progress, which ends like this. Call before it is taken off the job.
-    pub(crate) fn keep_attempt(&mut self, number: u32, end: AttemptEnd, error: JobError) {
+    /// Of a first one that succeeds it only returns worker and node: the job's row says the rest.
+    pub(crate) fn keep_attempt(&mut self, number: u32, end: AttemptEnd, error: JobError) -> Option<(Name, NodeId)> {
         let job = &self.jobs[number];
-        let first = job.rare.as_ref().is_none_or(|rare| rare.past.is_empty());
-        if (end == AttemptEnd::Succeeded && first) || self.level() < SECOND_RELEASE {
-            return;
-        }
-        let Some(run) = &job.run else { return };
+        let run = job.run.as_ref().filter(|_| self.level() >= SECOND_RELEASE)?;
         let session = &self.sessions[run.session].row.spec;
+        if end == AttemptEnd::Succeeded && job.rare.as_ref().is_none_or(|rare| rare.past.is_empty()) {
+            return Some((session.worker.clone(), session.node));
+        }
         let attempt = Attempt {
             number: job.attempts,
             lease: run.lease,
@@ -27,5 +28,6 @@ impl Core {
             again: false,
         };
         self.change_rare(number, |rare| rare.past.push(attempt));
+        None
     }
 }

@@ -24,13 +24,14 @@ fn failed_with(message: &str) -> AttemptOutcome {
 }
 
 #[test]
-fn a_job_that_succeeds_at_once_keeps_nothing_and_one_that_does_not_tells_all() {
+fn a_job_that_succeeds_at_once_keeps_its_worker_and_one_that_does_not_tells_all() {
     use AttemptEnd::*;
     let mut bed = Bed::new();
     bed.open(1, 99);
     bed.enqueue(job(1));
     bed.end(1, succeeded());
     assert_eq!(bed.ended(1).past, Attempts::default());
+    assert_eq!(bed.ended(1).sole_worker, Some(("worker".into(), 1)));
 
     bed.enqueue(job(2));
     bed.now += 5;

@@ -242,6 +242,7 @@ impl Core {
             group: 0,
             redriven_as: None,
             logs: Vec::new(),
+            sole_worker: None,
         };
         self.entry.events.push(Event::CallMerged(Arc::new(row)));
     }
