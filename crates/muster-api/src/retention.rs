@@ -75,11 +75,13 @@ fn keep(rule: &v1::RetentionRule) -> Result<Keep, Violation> {
             })?
             .pop(),
     };
+    let name = |field, given: &str| match given {
+        "" => Ok("".into()),
+        given => validate::name(field, given),
+    };
     Ok(Keep {
-        kind: match rule.kind.as_str() {
-            "" => "".into(),
-            kind => validate::name("kind", kind)?,
-        },
+        queue: name("queue", &rule.queue)?,
+        kind: name("kind", &rule.kind)?,
         state,
         time: validate::span("time", rule.time.as_ref(), *KEPT.start(), *KEPT.end(), 0)?,
     })
@@ -88,6 +90,7 @@ fn keep(rule: &v1::RetentionRule) -> Result<Keep, Violation> {
 /// The same, as it is shown; absent if there are none.
 pub(crate) fn retention(keeps: &[Keep]) -> Option<v1::Retention> {
     let rule = |keep: &Keep| v1::RetentionRule {
+        queue: keep.queue.to_string(),
         kind: keep.kind.to_string(),
         state: keep.state.map_or(0, convert::state),
         time: (keep.time != 0).then(|| convert::millis(keep.time)),
@@ -106,6 +109,7 @@ mod tests {
 
     fn rule(kind: &str, state: v1::JobState, seconds: i64) -> v1::RetentionRule {
         v1::RetentionRule {
+            queue: "outbox".to_owned(),
             kind: kind.to_owned(),
             state: state.into(),
             time: (seconds != 0).then_some(prost_types::Duration { seconds, nanos: 0 }),

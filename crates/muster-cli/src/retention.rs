@@ -10,10 +10,14 @@ use crate::human;
 const EVER: &str = "forever";
 const ANY: &str = "any";
 
-/// A rule: `[KIND:]STATE=TIME`.
+/// A rule: `[QUEUE/][KIND:]STATE=TIME`.
 pub(crate) fn rule(text: &str) -> Result<Retention, String> {
     let wrong = |why: &str| format!("{text:?} is not a rule like dead=14d or mail:any=1h: {why}");
     let (what, time) = text.split_once('=').ok_or_else(|| wrong("there is no ="))?;
+    if what.starts_with('/') {
+        return Err(wrong("there is no queue before the /"));
+    }
+    let (queue, what) = what.split_once('/').unwrap_or(("", what));
     let (kind, state) = what.split_once(':').unwrap_or(("", what));
     if what.starts_with(':') {
         return Err(wrong("there is no kind before the :"));
@@ -34,6 +38,7 @@ pub(crate) fn rule(text: &str) -> Result<Retention, String> {
         time => Some(muster_text::duration::parse(time).map_err(|error| wrong(&error))?),
     };
     Ok(Retention {
+        queue: queue.to_owned(),
         kind: kind.to_owned(),
         state,
         time,
@@ -44,10 +49,9 @@ pub(crate) fn rule(text: &str) -> Result<Retention, String> {
 pub(crate) fn text(rule: &Retention) -> String {
     let state = rule.state.map_or(ANY, JobState::as_str);
     let time = rule.time.map_or_else(|| EVER.to_owned(), muster_text::duration::show);
-    match rule.kind.as_str() {
-        "" => format!("{state}={time}"),
-        kind => format!("{kind}:{state}={time}"),
-    }
+    let slash = if rule.queue.is_empty() { "" } else { "/" };
+    let colon = if rule.kind.is_empty() { "" } else { ":" };
+    format!("{}{slash}{}{colon}{state}={time}", rule.queue, rule.kind)
 }
 
 /// The rules of a tenant.
@@ -105,10 +109,26 @@ mod tests {
 
     #[test]
     fn rules_are_written_as_they_are_read() {
-        for good in ["dead=14d", "mail:any=1h", "mail.v2:succeeded=forever", "any=1m"] {
+        for good in [
+            "dead=14d",
+            "mail:any=1h",
+            "mail.v2:succeeded=forever",
+            "any=1m",
+            "bulk/any=1m",
+            "bulk/mail:dead=1d",
+        ] {
             assert_eq!(text(&rule(good).unwrap()), good);
         }
-        for wrong in ["", "dead", "running=1h", "dead=", "dead=5", ":dead=1h", "mail=1h"] {
+        for wrong in [
+            "",
+            "dead",
+            "running=1h",
+            "dead=",
+            "dead=5",
+            ":dead=1h",
+            "mail=1h",
+            "/any=1h",
+        ] {
             assert!(rule(wrong).is_err(), "{wrong}");
         }
     }

@@ -20,9 +20,11 @@ use crate::states::JobState;
 use crate::views::{JobPage, TenantInfo, time};
 
 /// How long some ended jobs are kept. Of the rules that fit a job the most specific one counts: one that names its kind comes before one that
-/// names its end.
+/// names its queue, and that before one that names its end.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Retention {
+    /// Those of this queue; empty: of all.
+    pub queue: String,
     /// Those of this kind; empty: of all.
     pub kind: String,
     /// Those that ended so; `None`: however they ended.
@@ -35,6 +37,7 @@ impl Retention {
     pub(crate) fn all_to_proto(rules: &[Self]) -> Result<v1::Retention> {
         let rule = |rule: &Self| {
             Ok(v1::RetentionRule {
+                queue: rule.queue.clone(),
                 kind: rule.kind.clone(),
                 state: rule.state.map_or(0, JobState::to_proto),
                 time: span::optional("retention", rule.time)?,
@@ -50,6 +53,7 @@ impl Retention {
         let rule = |rule: v1::RetentionRule| Self {
             state: (rule.state != 0).then(|| JobState::from_proto(rule.state)),
             time: rule.time.and_then(|time| time.try_into().ok()),
+            queue: rule.queue,
             kind: rule.kind,
         };
         rules.map(rule).collect()

@@ -175,7 +175,7 @@ impl Core {
         row.clock_offset = self.meta.clock_offset;
         // Whoever revives it reads it there.
         if order == NO_ORDER || self.orders[order].held.is_none_or(|(by, _)| by != id) {
-            row.leaves_at = self.leaves_at(tenant_number, &row.spec.kind, state);
+            row.leaves_at = self.leaves_at(tenant_number, &row.spec, state);
         }
         if state == JobState::Dead {
             row.group = self.group_dead(tenant_number, &row.spec, row.error.as_ref());

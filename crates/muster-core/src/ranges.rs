@@ -223,9 +223,9 @@ fn check_retention(rules: &[Keep]) -> Result<(), OutOfRange> {
         if rule.time != 0 && !KEPT.contains(&rule.time) {
             return Err(OutOfRange::new("time", rule.time, "1 ms to 3650 days, or none for ever").within(&path));
         }
-        let same = |other: &Keep| (&other.kind, other.state) == (&rule.kind, rule.state);
+        let same = |other: &Keep| (&other.queue, &other.kind, other.state) == (&rule.queue, &rule.kind, rule.state);
         if rules[..position].iter().any(same) {
-            let allowed = "one rule for each kind and state";
+            let allowed = "one rule for each queue, kind and state";
             return Err(OutOfRange::new(&path, "a second rule for the same jobs", allowed));
         }
     }

@@ -284,6 +284,7 @@ fn settings() -> TenantSettings {
 
 fn retention() -> Vec<Keep> {
     vec![Keep {
+        queue: "outbox".into(),
         kind: "send-welcome".into(),
         state: Some(JobState::Succeeded),
         time: 3_600_000,

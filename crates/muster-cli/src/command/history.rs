@@ -80,7 +80,7 @@ pub(super) async fn purge(run: &Run, jobs: &JobSearch, dry_run: bool) -> Result<
 #[derive(Args, Debug)]
 #[group(required = true, multiple = true)]
 pub struct Settings {
-    /// How long, all rules at once: [KIND:]STATE=TIME, e.g. succeeded=24h,dead=14d,mail:any=1h; any is however they end, `forever` a time
+    /// How long, all rules at once: [QUEUE/][KIND:]STATE=TIME, e.g. succeeded=24h,dead=14d,mail:any=1h; any is however they end, `forever` a time
     #[arg(long, value_delimiter = ',', value_parser = retention::rule, value_name = "RULES")]
     keep: Option<Vec<Retention>>,
     /// Part of the smallest member's file system that ended jobs may take, up to 90, or none; what would leave first goes first

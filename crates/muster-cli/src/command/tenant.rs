@@ -37,7 +37,7 @@ pub enum Verb {
     Keep {
         /// The tenant
         name: String,
-        /// All rules: [KIND:]STATE=TIME, e.g. succeeded=1h mail:any=7d; none: the cluster's rules count again
+        /// All rules: [QUEUE/][KIND:]STATE=TIME, e.g. succeeded=1h mail:any=7d; none: the cluster's rules count again
         #[arg(value_parser = retention::rule)]
         rules: Vec<Retention>,
     },

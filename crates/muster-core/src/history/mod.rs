@@ -17,7 +17,7 @@ use crate::apply::out_of_range;
 use crate::core::Core;
 use crate::hash::{Effect, digest};
 use crate::ids::{JobId, Millis, Name, TenantId, Timestamp};
-use crate::job::JobState;
+use crate::job::{JobSpec, JobState};
 use crate::level::SECOND_RELEASE;
 use crate::query::JobFilter;
 use crate::reply::{Event, Refusal, Reply};
@@ -90,10 +90,10 @@ impl Core {
         }
     }
 
-    /// When a job of this tenant and kind that ends now in this state leaves the history; 0: never.
-    pub(crate) fn leaves_at(&self, tenant: u32, kind: &str, state: JobState) -> Timestamp {
+    /// When a job of this tenant that ends now in this state leaves the history; 0: never.
+    pub(crate) fn leaves_at(&self, tenant: u32, job: &JobSpec, state: JobState) -> Timestamp {
         let own = &self.tenants[tenant as usize].row.settings.retention;
-        leaves_at(own, &self.history.row.retention, kind, state, self.meta.now)
+        leaves_at(own, &self.history.row.retention, job, state, self.meta.now)
     }
 
     /// Others do not wait any more for a dead job, so it leaves like others from now on.
@@ -185,8 +185,8 @@ impl Core {
 }
 
 /// When a job that ends `now` leaves the history; 0: never.
-fn leaves_at(own: &[Keep], others: &[Keep], kind: &str, state: JobState, now: Timestamp) -> Timestamp {
-    let time = keep(own, kind, state).or_else(|| keep(others, kind, state));
+fn leaves_at(own: &[Keep], others: &[Keep], job: &JobSpec, state: JobState, now: Timestamp) -> Timestamp {
+    let time = keep(own, job, state).or_else(|| keep(others, job, state));
     let time = time.unwrap_or_default();
     match (time, state) {
         (0, _) => 0,
@@ -201,10 +201,12 @@ fn together(leaves_at: Timestamp, time: Millis) -> Timestamp {
     leaves_at.checked_next_multiple_of(step).unwrap_or(leaves_at)
 }
 
-/// What the most specific of these rules says of such a job: one that names its kind comes before one that names its end.
-fn keep(rules: &[Keep], kind: &str, state: JobState) -> Option<Millis> {
+/// What the most specific of these rules says of such a job.
+fn keep(rules: &[Keep], job: &JobSpec, state: JobState) -> Option<Millis> {
     let fits = |rule: &&Keep| {
-        (rule.kind.is_empty() || &*rule.kind == kind) && rule.state.is_none_or(|of_rule| of_rule == state)
+        (rule.kind.is_empty() || rule.kind == job.kind)
+            && (rule.queue.is_empty() || rule.queue == job.queue)
+            && rule.state.is_none_or(|of_rule| of_rule == state)
     };
     let most_specific = rules.iter().filter(fits).max_by_key(|rule| rule.specific());
     most_specific.map(|rule| rule.time)
@@ -220,6 +222,7 @@ mod tests {
 
     fn rule(kind: &str, state: Option<JobState>, time: Millis) -> Keep {
         Keep {
+            queue: "".into(),
             kind: kind.into(),
             state,
             time,
@@ -242,13 +245,24 @@ mod tests {
             rule("", dead, 2),
             rule("mail", None, 3),
             rule("mail", dead, 4),
+            Keep {
+                queue: "bulk".into(),
+                ..rule("", None, 5)
+            },
         ];
-        let found = |kind, state| keep(&rules, kind, state);
+        let of = |queue: &str, kind: &str| JobSpec {
+            queue: queue.into(),
+            kind: kind.into(),
+            ..job(1)
+        };
+        let found = |kind, state| keep(&rules, &of("default", kind), state);
+        assert_eq!(keep(&rules, &of("bulk", "sms"), JobState::Dead), Some(5));
+        assert_eq!(keep(&rules, &of("bulk", "mail"), JobState::Expired), Some(3));
         assert_eq!(found("sms", JobState::Expired), Some(1));
         assert_eq!(found("sms", JobState::Dead), Some(2));
         assert_eq!(found("mail", JobState::Succeeded), Some(3));
         assert_eq!(found("mail", JobState::Dead), Some(4));
-        assert_eq!(keep(&rules[3..], "sms", JobState::Dead), None);
+        assert_eq!(keep(&rules[3..], &of("default", "sms"), JobState::Dead), None);
     }
 
     #[test]

@@ -57,7 +57,7 @@ impl Release {
     /// When the job leaves the history; 0: never.
     pub fn leaves_at(&self, row: &JobRow) -> Timestamp {
         let [own, others] = &self.rules;
-        leaves_at(own, others, &row.spec.kind, row.state, self.at)
+        leaves_at(own, others, &row.spec, row.state, self.at)
     }
 }
 

@@ -17,6 +17,7 @@ pub(super) const DEFAULT_DISK_PERCENT: u32 = 25;
 /// The rules of a new cluster: dead jobs two weeks, all others a day.
 pub(super) fn default_retention() -> Vec<Keep> {
     let rule = |state, time| Keep {
+        queue: "".into(),
         kind: "".into(),
         state: Some(state),
         time,
@@ -38,12 +39,14 @@ pub struct Keep {
     pub state: Option<JobState>,
     /// From their end on, up to 3,650 days; 0: for ever.
     pub time: Millis,
+    /// Those of this queue; empty: of all.
+    pub queue: Name,
 }
 
 impl Keep {
     /// Of two rules for a job the greater one counts.
-    pub(super) fn specific(&self) -> (bool, bool) {
-        (!self.kind.is_empty(), self.state.is_some())
+    pub(super) fn specific(&self) -> (bool, bool, bool) {
+        (!self.kind.is_empty(), !self.queue.is_empty(), self.state.is_some())
     }
 }
 

@@ -701,6 +701,7 @@ impl Resolver {
             }
             Act::Keep(time) => {
                 let all = Keep {
+                    queue: "".into(),
                     kind: name(""),
                     state: None,
                     time: *time,

@@ -280,6 +280,7 @@ fn a_dead_job_leaves_once_nobody_waits_for_it() {
     store.write(with_ended(5, rows.clone())).unwrap();
     for (index, job) in [(6, 4), (7, 2), (8, 3)] {
         let all = Keep {
+            queue: "".into(),
             kind: "".into(),
             state: None,
             time: HOUR,
