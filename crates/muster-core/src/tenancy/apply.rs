@@ -64,8 +64,15 @@ impl Core {
         Ok(Reply::Done)
     }
 
-    /// The number of a tenant that is suspended.
-    fn suspended_tenant(&self, name: &Name) -> Result<u32, Refusal> {
+    /// The number of a tenant that may be purged.
+    fn tenant_to_purge(&self, name: &Name) -> Result<u32, Refusal> {
+        if [DEFAULT_TENANT, SYSTEM_TENANT].contains(&&**name) {
+            return Err(out_of_range(
+                "name",
+                name,
+                "a tenant that the cluster does not need itself",
+            ));
+        }
         let tenant = self.tenant_number(name)?;
         match self.suspension(tenant) {
             Some(_) => Ok(tenant),
@@ -91,7 +98,7 @@ impl Core {
     }
 
     fn empty_tenant(&mut self, name: &Name) -> Result<Reply, Refusal> {
-        let tenant = self.suspended_tenant(name)?;
+        let tenant = self.tenant_to_purge(name)?;
         let jobs: Vec<u32> = self.tenants[tenant as usize]
             .jobs
             .values()
@@ -140,14 +147,7 @@ impl Core {
     }
 
     fn remove_tenant(&mut self, name: Name, ended_jobs: u64) -> Result<Reply, Refusal> {
-        if [DEFAULT_TENANT, SYSTEM_TENANT].contains(&&*name) {
-            return Err(out_of_range(
-                "name",
-                &name,
-                "a tenant that the cluster does not need itself",
-            ));
-        }
-        let tenant = self.suspended_tenant(&name)?;
+        let tenant = self.tenant_to_purge(&name)?;
         let left = self.tenants[tenant as usize].jobs.len() + self.held_orders_of(tenant).len();
         if left > 0 {
             return Ok(Reply::Left { count: left as u64 });
@@ -509,7 +509,13 @@ mod tests {
     #[test]
     fn the_clusters_own_tenants_stay() {
         let mut bed = Bed::new();
+        bed.enqueue(job(1));
         suspend(&mut bed, "default");
+        bed.one(TenancyCommand::Empty { name: "default".into() }.into());
+        assert!(
+            bed.core.job(JobId(1)).is_some(),
+            "a purge that is refused takes nothing"
+        );
         assert!(matches!(
             remove(&mut bed, "default", 0),
             Reply::Refused(Refusal::OutOfRange { .. })
