@@ -21,6 +21,8 @@ use crate::{Error, NodeConfig, ServerArgs, ServerConfig, certificates, logs, met
 
 /// Longest wait for open calls when the server stops.
 const STOP_CALLS: Duration = Duration::from_secs(2);
+/// Longest wait for the feature level of a new cluster.
+const FIRST_LEVEL: Duration = Duration::from_secs(5);
 /// Longest wait for a log that failed: the process must be gone within a second.
 const ABANDON: Duration = Duration::from_millis(300);
 
@@ -150,6 +152,8 @@ pub async fn start_node(
     let peer = listen(node.id, "peer", node.peer)?;
     let (raft_options, files) = (config.raft_options(node.id), config.files());
     let store = open::open(node, config.store_options(node), &raft_options).await?;
+    let is_founder = store.identity().is_none() && entry.token.is_none();
+    let level = raft_options.level_max;
     let memory = config.memory();
     ::metrics::gauge!("muster_memory_limit_bytes").set(memory.limit as f64);
     info!(
@@ -185,6 +189,9 @@ pub async fn start_node(
     let running = Node::start(options, raft, hub, handlers)
         .await
         .map_err(|error| failed(error.to_string()))?;
+    if is_founder {
+        until_level(running.raft(), level).await;
+    }
 
     let api = tokio::net::TcpListener::from_std(api).map_err(|error| failed(error.to_string()))?;
     let (stop_api, stopped) = watch::channel(false);
@@ -202,6 +209,15 @@ pub async fn start_node(
         stop_api,
         api,
     })
+}
+
+/// A new cluster gets its feature level a moment after its first leader. Until then it would refuse newer features and treat jobs
+/// by older rules, so the first callers wait for it at the listener.
+async fn until_level(raft: &Raft, level: u32) {
+    let mut applied = raft.applied();
+    let reached = async { while raft.read(muster_core::Core::level) < level && applied.changed().await.is_ok() {} };
+    // Another member may understand less.
+    let _lower = tokio::time::timeout(FIRST_LEVEL, reached).await;
 }
 
 /// The place for large payloads, if there is one.

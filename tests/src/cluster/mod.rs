@@ -104,13 +104,7 @@ impl Cluster {
     pub async fn start_with(tables: &str) -> Self {
         let mut cluster = Self::prepare(tables);
         cluster.start_all();
-        let leader = cluster.leader().await;
-        // Before that it refuses what the first release did not know.
-        eventually("the cluster has its feature level", START, || async {
-            let log = cluster.log(leader);
-            log.contains("a feature level comes into force").then_some(())
-        })
-        .await;
+        cluster.leader().await;
         cluster
     }
 
