@@ -9,6 +9,7 @@ pub enum Right {
     Find,
     Read,
     Enqueue,
+    Automate,
     Cancel,
     Work,
     Operate,
@@ -30,7 +31,8 @@ impl Right {
     /// True for what changes settings or ends jobs: who does it leaves a record.
     pub fn is_audited(self) -> bool {
         match self {
-            Self::Cancel
+            Self::Automate
+            | Self::Cancel
             | Self::Operate
             | Self::Limit
             | Self::ManageKeys
@@ -72,15 +74,15 @@ roles! {
     /// Looks.
     Viewer "viewer": Find Read ReadCluster;
     /// Brings jobs, follows and cancels them.
-    Producer "producer": Find Read Enqueue Cancel;
+    Producer "producer": Find Read Enqueue Automate Cancel;
     /// Runs jobs.
     Worker "worker": Find Work;
     /// Keeps jobs going.
     Operator "operator": Find Read Cancel Operate ReadCluster;
     /// Everything within its tenants.
-    TenantAdmin "tenant-admin": Find Read Enqueue Cancel Work Operate Limit ReadKeys ManageKeys ReadCluster Audit;
+    TenantAdmin "tenant-admin": Find Read Enqueue Automate Cancel Work Operate Limit ReadKeys ManageKeys ReadCluster Audit;
     /// Everything. Only for all tenants.
-    ClusterAdmin "cluster-admin": Find Read Enqueue Cancel Work Operate Limit ReadKeys ManageKeys ReadCluster ManageTenants ManageCluster Audit;
+    ClusterAdmin "cluster-admin": Find Read Enqueue Automate Cancel Work Operate Limit ReadKeys ManageKeys ReadCluster ManageTenants ManageCluster Audit;
     /// Sees who may do what, and who did.
     Auditor "auditor": Find ReadKeys ReadCluster Audit;
 }

@@ -124,7 +124,13 @@ async fn a_key_opens_what_it_is_for_until_it_is_revoked() {
     let rights: Vec<v1::Right> = caller.rights().collect();
     assert_eq!(
         rights,
-        [v1::Right::Find, v1::Right::Read, v1::Right::Enqueue, v1::Right::Cancel]
+        [
+            v1::Right::Find,
+            v1::Right::Read,
+            v1::Right::Enqueue,
+            v1::Right::Cancel,
+            v1::Right::Automate
+        ]
     );
     let refused = create_key(&cluster, &producer, "more", vec![grant("shop", v1::Role::Viewer)])
         .await
