@@ -5,11 +5,17 @@ use muster_proto::v1;
 
 use crate::api::Api;
 use crate::convert::{self, TimeOfDay};
+use crate::identity::Access;
 
 impl Api {
-    /// A job as it stands, with the attempt in progress.
-    pub(crate) fn told(&self, row: &JobRow) -> v1::Job {
-        let mut job = convert::job(row);
+    /// A job as it stands, with the attempt in progress, and with as much as the caller may see.
+    pub(crate) fn told(&self, row: &JobRow, access: &Access) -> v1::Job {
+        let mut job = if access.sees_payloads() {
+            self.notes().shown(access, row);
+            convert::job(row)
+        } else {
+            convert::job_withheld(row)
+        };
         self.add_running(row, &mut job);
         job
     }

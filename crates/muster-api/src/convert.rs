@@ -141,6 +141,16 @@ pub(crate) fn job(row: &JobRow) -> v1::Job {
     }
 }
 
+/// A job with its attempts, for somebody who may not see payloads and results.
+pub(crate) fn job_withheld(row: &JobRow) -> v1::Job {
+    v1::Job {
+        data_withheld: true,
+        attempt_history: attempts::ended(row),
+        attempts_left_out: row.past.left_out,
+        ..job_without_data(row)
+    }
+}
+
 /// A job as lists show it: without payload and result.
 pub(crate) fn job_without_data(row: &JobRow) -> v1::Job {
     let spec = &row.spec;
@@ -153,6 +163,7 @@ pub(crate) fn job_without_data(row: &JobRow) -> v1::Job {
         kind: spec.kind.to_string(),
         schema_version: spec.schema_version,
         payload: None,
+        data_withheld: false,
         priority: priority(spec.priority),
         state: state(row.state),
         enqueued_at: time.of(row.enqueued_at),

@@ -28,10 +28,12 @@ impl Api {
         let tenant = self.tenant_of_read(&caller.tenant)?;
         let row = self.find(tenant, id, caller.deadline).await?;
         let mut job = if caller.access.is_known() && self.is_cut_off() {
-            convert::job_without_data(&row)
+            v1::Job {
+                data_withheld: true,
+                ..convert::job_without_data(&row)
+            }
         } else {
-            self.notes().shown(&caller.access, &row);
-            self.told(&row)
+            self.told(&row, &caller.access)
         };
         self.fetch_payload(&row.spec, &mut job, caller.deadline).await;
         self.tell_revived(

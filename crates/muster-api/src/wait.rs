@@ -45,9 +45,8 @@ impl Api {
                 }
             }
         }
-        self.notes().shown(&access, &job);
         Ok(Response::new(v1::WaitJobResponse {
-            job: Some(self.told(&job)),
+            job: Some(self.told(&job, &access)),
         }))
     }
 
@@ -68,18 +67,19 @@ impl Api {
             Step::Watch(watch)
         };
         let first = v1::WatchJobResponse {
-            job: Some(self.told(&job)),
+            job: Some(self.told(&job, &caller.access)),
         };
-        self.notes().shown(&caller.access, &job);
         let shown = (job.state, job.attempts);
+        let access = caller.access.clone();
         let changes = futures::stream::unfold((self.clone(), next, shown), move |(api, step, shown)| {
             // Held until the stream is dropped.
             let _ = &permit;
+            let access = access.clone();
             async move {
                 let Step::Watch(watch) = step else {
                     return None;
                 };
-                let (answer, next, shown) = api.next_change(watch, tenant, id, shown).await;
+                let (answer, next, shown) = api.next_change(watch, &access, tenant, id, shown).await;
                 Some((answer, (api, next, shown)))
             }
         });
@@ -90,6 +90,7 @@ impl Api {
     async fn next_change(
         &self,
         mut watch: JobWatch,
+        access: &Access,
         tenant: TenantId,
         id: JobId,
         shown: (JobState, u32),
@@ -111,7 +112,7 @@ impl Api {
                         Step::Watch(watch)
                     };
                     let answer = v1::WatchJobResponse {
-                        job: Some(self.told(&job)),
+                        job: Some(self.told(&job, access)),
                     };
                     (Ok(answer), next, (job.state, job.attempts))
                 }

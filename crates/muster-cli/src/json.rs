@@ -117,6 +117,9 @@ pub(crate) fn job(job: &JobInfo, with_payload: bool) -> Json {
     if let Some(encoding) = &job.encoding {
         payload["encoding"] = json!(encoding);
     }
+    if job.data_withheld {
+        payload["withheld"] = json!(true);
+    }
     if job.payload_stored > 0 {
         payload["stored_bytes"] = json!(job.payload_stored);
     }

@@ -15,6 +15,8 @@ use crate::{backoff, defaults, events, human, json, story, unique};
 const ERROR_CHARS: usize = 60;
 /// A clock that is off by less is right, in milliseconds.
 const CLOCK_OFF_MS: u64 = 1_000;
+/// Why a job comes without payload and result.
+pub(crate) const WITHHELD: &str = "withheld: your role may not read payloads, or this node has lost its leader";
 /// Most of a payload or result on a page. `job get --payload` gives all of it.
 const BLOB_BYTES: usize = 4_096;
 
@@ -163,7 +165,10 @@ pub(crate) fn job_page(job: &JobInfo, now: SystemTime) -> String {
         ("tags", (!tags.is_empty()).then_some(tags)),
         ("on cancel", job.on_cancel_job.as_deref().map(next_job)),
         ("metadata", (!metadata.is_empty()).then_some(metadata)),
-        ("payload", payload),
+        (
+            "payload",
+            payload.or_else(|| job.data_withheld.then(|| WITHHELD.to_owned())),
+        ),
         ("result", result),
     ];
     let mut page = String::new();
@@ -670,6 +675,7 @@ pub(crate) mod tests {
             schema_version: 1,
             payload: br#"{"to":"ada"}"#.to_vec().into(),
             payload_stored: 0,
+            data_withheld: false,
             content_type: "application/json".into(),
             encoding: None,
             priority: Priority::Normal,

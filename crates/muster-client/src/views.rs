@@ -65,6 +65,8 @@ pub struct JobInfo {
     /// Bytes of a payload that lies in the object store of the cluster; 0: it lies with the job. If `payload` is empty all the same, the store
     /// did not answer, or the job was not asked for by its id.
     pub payload_stored: u64,
+    /// Payload and result are left out: the role may not see them, or the node has lost its leader.
+    pub data_withheld: bool,
     /// Media type of the payload.
     pub content_type: String,
     /// How the payload is packed, e.g. `zstd`; `None`: it is not.
@@ -318,6 +320,7 @@ impl From<v1::Job> for JobInfo {
             encoding: (payload.encoding() == v1::Encoding::Zstd).then(|| "zstd".to_owned()),
             payload: payload.data,
             payload_stored: payload.stored_bytes,
+            data_withheld: job.data_withheld,
             content_type: payload.content_type,
             priority: Priority::from_proto(job.priority),
             state: JobState::from_proto(job.state),

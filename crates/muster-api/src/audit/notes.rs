@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_core::{AuditCommand, AuditNote, AuditedCall, Core, JobRow, KeyId, Name, RequestId, SECOND_RELEASE};
+use muster_core::{
+    AuditCommand, AuditNote, AuditedCall, Core, JobRow, JobSpec, KeyId, Name, RequestId, SECOND_RELEASE,
+};
 use muster_raft::Raft;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -95,7 +97,10 @@ impl Notes {
         let note = &mut gathered.note;
         if note.count == 0 {
             note.call = call;
-        } else if !call.object.is_empty() && note.call.object.len() + call.object.len() < TEXT_MAX {
+        } else if !call.object.is_empty()
+            && !note.call.object.split(' ').any(|named| named == &*call.object)
+            && note.call.object.len() + call.object.len() < TEXT_MAX
+        {
             note.call.object = format!("{} {}", note.call.object, call.object).trim_start().into();
         }
         note.count = note.count.saturating_add(1);
@@ -175,8 +180,21 @@ impl Notes {
         if !has_event && job.spec.payload.data.is_empty() && job.spec.blob().is_none() && job.result.is_empty() {
             return;
         }
+        self.payload_shown(access, &job.spec.id.to_string());
+    }
+
+    /// Whether the payload of a schedule or the like may be shown. If so, that is noted.
+    pub(crate) fn may_show(&self, access: &Access, object: &str, job: &JobSpec) -> bool {
+        let may = access.sees_payloads();
+        if may && !job.payload.data.is_empty() {
+            self.payload_shown(access, object);
+        }
+        may
+    }
+
+    fn payload_shown(&self, access: &Access, object: &str) {
         let call = AuditedCall {
-            object: job.spec.id.to_string().into(),
+            object: object.into(),
             ..access.audited()
         };
         self.add(call, "");

@@ -156,6 +156,11 @@ impl Access {
         permit(role, right, tenant)
     }
 
+    /// Whether answers to it may have payloads and results.
+    pub(crate) fn sees_payloads(&self) -> bool {
+        self.check(Right::ReadPayloads, &self.tenant).is_ok()
+    }
+
     /// Whether it may do this in all tenants.
     pub(crate) fn check_all(&self, right: Right) -> Result<(), Error> {
         match self.holder.as_ref().map(|holder| &holder.grants[..]) {
@@ -282,6 +287,7 @@ pub(crate) fn right(declared: v1::Right) -> Option<Right> {
         v1::Right::Unspecified => return None,
         v1::Right::Find => Right::Find,
         v1::Right::Read => Right::Read,
+        v1::Right::ReadPayloads => Right::ReadPayloads,
         v1::Right::Enqueue => Right::Enqueue,
         v1::Right::Automate => Right::Automate,
         v1::Right::Cancel => Right::Cancel,
@@ -302,6 +308,7 @@ pub(crate) fn right_name(right: Right) -> &'static str {
     match right {
         Right::Find => "find nodes",
         Right::Read => "read",
+        Right::ReadPayloads => "read payloads",
         Right::Enqueue => "enqueue",
         Right::Automate => "automate",
         Right::Cancel => "cancel",

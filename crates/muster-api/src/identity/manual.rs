@@ -15,6 +15,10 @@ fn table() -> String {
         let right = right(declared).unwrap_or_else(|| panic!("{path} has no right"));
         calls.entry(right).or_default().push(call.to_owned());
     }
+    calls.insert(
+        Right::ReadPayloads,
+        vec!["without it, answers have no payloads and results".to_owned()],
+    );
     let mut text = "| Right | Calls |".to_owned();
     for role in Role::ALL {
         write!(text, " {} |", role.as_str()).unwrap();

@@ -158,6 +158,12 @@ impl Api {
         let tenant = self.tenant_of_read(&caller.tenant)?;
         let view = self.schedule(tenant, name)?;
         let mut schedule = self.show(&view, true);
+        if !self
+            .notes()
+            .may_show(&caller.access, &view.row.name, &view.row.spec.job)
+        {
+            schedule.job = Some(crate::given::spec(&view.row.spec.job, false));
+        }
         for tick in &mut schedule.ticks {
             if let Ok(job) = tick.job_id.parse::<JobId>() {
                 let known = self.known(tenant, job, caller.deadline).await?;

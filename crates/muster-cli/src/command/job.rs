@@ -320,6 +320,9 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             };
             let page = || table::job_page(&job, SystemTime::now());
             match stale {
+                _ if (payload || result) && job.data_withheld => {
+                    return Err(Failure::local("read the job's data", table::WITHHELD, exit::FAILED));
+                }
                 _ if payload && job.payload.is_empty() && job.payload_stored > 0 => {
                     let message = "the object store in which it lies does not have it, or does not answer; the log of the node says why";
                     return Err(Failure::local("fetch the payload", message, exit::FAILED));

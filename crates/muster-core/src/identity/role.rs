@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 pub enum Right {
     Find,
     Read,
+    ReadPayloads,
     Enqueue,
     Automate,
     Cancel,
@@ -38,9 +39,14 @@ impl Right {
             | Self::ManageKeys
             | Self::ManageTenants
             | Self::ManageCluster => true,
-            Self::Find | Self::Read | Self::Enqueue | Self::Work | Self::ReadKeys | Self::ReadCluster | Self::Audit => {
-                false
-            }
+            Self::Find
+            | Self::Read
+            | Self::ReadPayloads
+            | Self::Enqueue
+            | Self::Work
+            | Self::ReadKeys
+            | Self::ReadCluster
+            | Self::Audit => false,
         }
     }
 }
@@ -71,18 +77,18 @@ macro_rules! roles {
 }
 
 roles! {
-    /// Looks.
+    /// Looks, but not at payloads and results.
     Viewer "viewer": Find Read ReadCluster;
     /// Brings jobs, follows and cancels them.
-    Producer "producer": Find Read Enqueue Automate Cancel;
+    Producer "producer": Find Read ReadPayloads Enqueue Automate Cancel;
     /// Runs jobs.
     Worker "worker": Find Work;
     /// Keeps jobs going.
-    Operator "operator": Find Read Cancel Operate ReadCluster;
+    Operator "operator": Find Read ReadPayloads Cancel Operate ReadCluster;
     /// Everything within its tenants.
-    TenantAdmin "tenant-admin": Find Read Enqueue Automate Cancel Work Operate Limit ReadKeys ManageKeys ReadCluster Audit;
+    TenantAdmin "tenant-admin": Find Read ReadPayloads Enqueue Automate Cancel Work Operate Limit ReadKeys ManageKeys ReadCluster Audit;
     /// Everything. Only for all tenants.
-    ClusterAdmin "cluster-admin": Find Read Enqueue Automate Cancel Work Operate Limit ReadKeys ManageKeys ReadCluster ManageTenants ManageCluster Audit;
+    ClusterAdmin "cluster-admin": Find Read ReadPayloads Enqueue Automate Cancel Work Operate Limit ReadKeys ManageKeys ReadCluster ManageTenants ManageCluster Audit;
     /// Sees who may do what, and who did.
     Auditor "auditor": Find ReadKeys ReadCluster Audit;
 }

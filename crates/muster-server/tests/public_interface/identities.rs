@@ -129,7 +129,8 @@ async fn a_key_opens_what_it_is_for_until_it_is_revoked() {
             v1::Right::Read,
             v1::Right::Enqueue,
             v1::Right::Cancel,
-            v1::Right::Automate
+            v1::Right::Automate,
+            v1::Right::ReadPayloads
         ]
     );
     let refused = create_key(&cluster, &producer, "more", vec![grant("shop", v1::Role::Viewer)])
@@ -210,5 +211,82 @@ async fn a_worker_ends_no_jobs_of_others() {
         .err()
         .expect("not of all");
     check(&refused, Code::PermissionDenied, "NOT_PERMITTED");
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_viewer_sees_no_payloads_and_changes_of_schedules_are_recorded() {
+    use v1::audit_service_client::AuditServiceClient;
+    use v1::schedule_service_client::ScheduleServiceClient;
+
+    let cluster = Cluster::start().await;
+    let mut worker = cluster.worker(0, "mail", 1).await;
+    let id = cluster.enqueue(job("mail", "private")).await.unwrap().id;
+    let leased = worker.job().await;
+    worker.report(&leased, crate::succeeded("private")).await;
+    let mut schedules = ScheduleServiceClient::new(cluster.channels[0].clone());
+    let schedule = Some(v1::Schedule {
+        name: "yearly".to_owned(),
+        cron: "@yearly".to_owned(),
+        job: Some(job("mail", "private")),
+        ..Default::default()
+    });
+    schedules
+        .create_schedule(v1::CreateScheduleRequest { schedule })
+        .await
+        .unwrap();
+
+    for (role, sees) in [(v1::Role::Viewer, false), (v1::Role::Operator, true)] {
+        let key = create_key(&cluster, "", "ada", vec![grant("default", role)])
+            .await
+            .unwrap();
+        let mut jobs = cluster.jobs(0);
+        let get = v1::GetJobRequest {
+            id: id.clone(),
+            ..Default::default()
+        };
+        let got = jobs
+            .get_job(as_tenant("", &key, get))
+            .await
+            .unwrap()
+            .into_inner()
+            .job
+            .unwrap();
+        assert_eq!((got.data_withheld, got.attempt_history.len()), (!sees, 1));
+        let waited = jobs
+            .wait_job(as_tenant("", &key, v1::WaitJobRequest { id: id.clone() }))
+            .await
+            .unwrap();
+        let watch = jobs
+            .watch_job(as_tenant("", &key, v1::WatchJobRequest { id: id.clone() }))
+            .await;
+        let watched = watch.unwrap().into_inner().message().await.unwrap();
+        let get = v1::GetScheduleRequest {
+            name: "yearly".to_owned(),
+        };
+        let schedule = schedules.get_schedule(as_tenant("", &key, get)).await.unwrap();
+        for answer in [
+            format!("{got:?}"),
+            format!("{waited:?}"),
+            format!("{watched:?}"),
+            format!("{schedule:?}"),
+        ] {
+            assert_eq!(answer.contains("private"), sees, "{role:?}: {answer}");
+        }
+    }
+
+    let request = v1::ListAuditRequest {
+        action: "CreateSchedule".to_owned(),
+        ..Default::default()
+    };
+    let audit = AuditServiceClient::new(cluster.channels[0].clone())
+        .list_audit(request)
+        .await;
+    let records = audit.unwrap().into_inner().records;
+    assert_eq!(
+        records.iter().map(|record| &record.object).collect::<Vec<_>>(),
+        ["yearly"]
+    );
+    drop(worker);
     cluster.stop().await;
 }
