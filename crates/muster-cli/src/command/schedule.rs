@@ -285,6 +285,10 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 let until = until.unwrap_or(now);
                 instants.retain(|instant| instant.at.is_some_and(|at| at < until));
                 preview(run, &instants);
+                if instants.len() == 1_000 {
+                    run.output
+                        .remark("these are the first 1,000 ticks; a backfill of more is refused");
+                }
                 return Ok(());
             }
             let runs = client.backfill_schedule(&name, from, until).await.map_err(|error| {
