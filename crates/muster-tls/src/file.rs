@@ -15,9 +15,7 @@ pub(crate) fn write(path: &Path, text: &str, readers: Readers) -> Result<(), Err
 }
 
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Error> {
-    let text =
-        muster_text::file::read(path).map_err(|error| Error::file(path, format!("cannot be read as PEM: {error}")))?;
-    Ok(text.into_bytes())
+    std::fs::read(path).map_err(|error| Error::file(path, format!("cannot be read: {error}")))
 }
 
 pub(crate) fn read_key(path: &Path) -> Result<String, Error> {

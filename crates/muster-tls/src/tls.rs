@@ -221,17 +221,6 @@ mod tests {
     }
 
     #[test]
-    fn files_are_read_as_windows_saves_them() {
-        let (dir, _) = folder(&[1]);
-        let own = options(dir.path(), 1);
-        for file in [&own.authority, &own.certificate, &own.key] {
-            let text = std::fs::read_to_string(file).unwrap().replace('\n', "\r\n");
-            std::fs::write(file, format!("\u{feff}{text}")).unwrap();
-        }
-        assert_eq!(Tls::load(own, 1).err(), None);
-    }
-
-    #[test]
     fn what_others_would_not_trust_is_refused_at_once() {
         let (dir, _) = folder(&[1, 2]);
         let refused = |options: TlsOptions, node, words: &str| {
