@@ -66,7 +66,7 @@ export const EventsPage = () => {
         side={
           <>
             <May right="ENQUEUE"><button type="button" onClick={publish}>Publish an event</button></May>
-            <May right="OPERATE"><button type="button" onClick={() => edit()}>Set a rule</button></May>
+            <May right="AUTOMATE"><button type="button" onClick={() => edit()}>Set a rule</button></May>
           </>
         }
       >
@@ -90,7 +90,7 @@ export const EventsPage = () => {
                       head: '',
                       n: true,
                       cell: (rule) => (
-                        <May right="OPERATE">
+                        <May right="AUTOMATE">
                           <span class="buttons">
                             <button type="button" onClick={() => edit(rule)}>Change</button>
                             <button type="button" onClick={() => remove(rule)}>Delete</button>

@@ -114,7 +114,7 @@ export const SchedulesPage = () => {
   const live = useLive('schedules', () => readFresh<{ schedules?: Schedule[]; more?: boolean }>('ScheduleService/ListSchedules', { pageSize: MOST }));
   return (
     <>
-      <Title side={<May right="ENQUEUE"><button type="button" onClick={create}>Create a schedule</button></May>}>Schedules</Title>
+      <Title side={<May right="AUTOMATE"><button type="button" onClick={create}>Create a schedule</button></May>}>Schedules</Title>
       <Card>
         <Shown live={live}>
           {({ schedules = [], more }) =>
@@ -222,7 +222,7 @@ export const SchedulePage = () => {
         side={
           schedule && (
             <>
-              <May right="ENQUEUE"><button type="button" onClick={() => remove(name)}>Delete</button></May>
+              <May right="AUTOMATE"><button type="button" onClick={() => remove(name)}>Delete</button></May>
               <Change schedule={schedule} />
             </>
           )
