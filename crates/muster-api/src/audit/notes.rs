@@ -177,7 +177,13 @@ impl Notes {
     /// A job is shown with its data.
     pub(crate) fn shown(&self, access: &Access, job: &JobRow) {
         let has_event = job.spec.wait().is_some_and(|wait| wait.event.is_some());
-        if !has_event && job.spec.payload.data.is_empty() && job.spec.blob().is_none() && job.result.is_empty() {
+        if !has_event
+            && job.spec.payload.data.is_empty()
+            && job.spec.blob().is_none()
+            && job.spec.wait().is_none()
+            && job.steps.is_empty()
+            && job.result.is_empty()
+        {
             return;
         }
         self.payload_shown(access, &job.spec.id.to_string());

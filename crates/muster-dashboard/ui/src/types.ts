@@ -86,6 +86,7 @@ export interface Job {
   expectedEnd?: Time;
   attemptHistory?: Attempt[];
   attemptsLeftOut?: number;
+  dataWithheld?: boolean;
   cancelAsked?: boolean;
   cancelUntil?: Time;
   cancelOutcome?: string;

@@ -369,6 +369,11 @@ export const JobPage = () => {
           <Card title="Job">
             <Facts of={facts(job)} />
           </Card>
+          {job.dataWithheld && (
+            <Card title="Payload">
+              <Empty title="Withheld">Your role may not read payloads and results, or this node has lost its leader.</Empty>
+            </Card>
+          )}
           {job.payload && <Carried name="Payload" payload={job.payload} />}
           {job.event?.payload && <Carried name={`Event ${job.event.name}`} payload={job.event.payload} />}
         </div>
