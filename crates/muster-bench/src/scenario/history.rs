@@ -59,7 +59,7 @@ pub(crate) async fn search(bench: &mut Bench) -> Result<Vec<Operation>> {
         ("the newest", &|_, _| {}),
         ("by queue", &|search, _| search.queue = Some(queue.clone())),
         ("by a state that no job has", &|search, _| {
-            search.states = vec![JobState::Dead]
+            search.states = vec![JobState::Dead];
         }),
         ("by time", &|search, round| search.ended_before = Some(times[round])),
         ("by a rare tag and time", &|search, round| {
@@ -67,7 +67,7 @@ pub(crate) async fn search(bench: &mut Bench) -> Result<Vec<Operation>> {
             search.ended_before = Some(times[round]);
         }),
         ("by correlation id", &|search, round| {
-            search.correlation_id = Some(format!("{queue}-{round}"))
+            search.correlation_id = Some(format!("{queue}-{round}"));
         }),
     ];
     let mut operations = Vec::new();

@@ -70,7 +70,7 @@ pub(super) fn words(options: &BTreeMap<String, toml::Value>) -> Vec<String> {
             toml::Value::Boolean(set) if !key.ends_with("payload") => words.extend(set.then_some(option)),
             // A payload may be a list.
             toml::Value::Array(values) if key != "payload" => {
-                words.extend(values.iter().map(|value| format!("{option}={}", text(value))))
+                words.extend(values.iter().map(|value| format!("{option}={}", text(value))));
             }
             _ => words.push(format!("{option}={}", text(value))),
         }

@@ -86,6 +86,7 @@ mod tests {
     /// A job that is kept for a second dies, and something happens so many milliseconds later. The last scan does not have it.
     fn dies(history: &mut Vec<Record>, strict: bool, wait: u64, then: Vec<Effect>) {
         let rules = vec![Keep {
+            queue: "".into(),
             kind: "".into(),
             state: None,
             time: 1_000,

@@ -14,6 +14,7 @@ pub(super) fn retention(rng: &mut Rng) -> Vec<Keep> {
     }
     let dead = Some(JobState::Dead);
     let rules = [("", None), ("", dead), (KINDS[0], None), (KINDS[1], dead)].map(|(kind, state)| Keep {
+        queue: "".into(),
         kind: name(kind),
         state,
         time: rng.pick(&[0, 1, 100, 700]),

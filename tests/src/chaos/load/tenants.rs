@@ -111,6 +111,7 @@ pub(crate) async fn create(world: &World) -> Result<(), Error> {
         }
     }
     let kept = [(None, 3), (Some(JobState::Dead), 10)].map(|(state, seconds)| Retention {
+        queue: String::new(),
         kind: String::new(),
         state,
         time: Some(Duration::from_secs(seconds)),
