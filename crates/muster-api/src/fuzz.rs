@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use muster_core::{Batch, Command, Core, Refusal, Reply};
+use muster_core::{Command, CommandBatch, Core, Refusal, Reply};
 use muster_proto::v1;
 use prost::Message;
 use tokio::time::Instant;
@@ -118,7 +118,7 @@ fn timeout(bytes: &[u8]) {
 /// The core takes it, or refuses it for what it knows and validation cannot know.
 fn accepted(command: Command) {
     let mut core = Core::new();
-    let batch = Batch {
+    let batch = CommandBatch {
         stamped_at: NOW,
         commands: vec![command],
     };

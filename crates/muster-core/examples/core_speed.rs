@@ -180,7 +180,7 @@ impl Load {
         self.now += 1;
         let applied = self.core.apply(
             self.index,
-            Batch {
+            CommandBatch {
                 stamped_at: self.now,
                 commands,
             },

@@ -97,7 +97,7 @@ impl Log {
         let (from, live) = (thread_time(), self.core.live().total());
         let applied = self.core.apply(
             self.index,
-            Batch {
+            CommandBatch {
                 stamped_at: self.now,
                 commands,
             },

@@ -29,7 +29,9 @@ use crate::workflow::WorkflowCommand;
 
 /// Commands of many callers that share one log entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Batch {
+// The reader of format 1 knows types by their names.
+#[serde(rename = "Batch")]
+pub struct CommandBatch {
     /// The leader's clock when it built the entry.
     pub stamped_at: Timestamp,
     /// In order. Each gets its own reply.

@@ -36,7 +36,7 @@ impl Bed {
         // In whatever order rows come.
         let mut twin = Core::restore(before.iter().rev().cloned()).unwrap();
         self.index += 1;
-        let batch = Batch {
+        let batch = CommandBatch {
             stamped_at: self.now,
             commands,
         };

@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use muster_core::{
-    Batch, CatchUp, Command, Core, JobId, JobOptions, JobSpec, LEVEL_MAX, NEVER, Origin, Overlap, Payload, Priority,
-    Quota, ScheduleCommand, ScheduleSpec, TenantChanges, Timestamp, Timing,
+    CatchUp, Command, CommandBatch, Core, JobId, JobOptions, JobSpec, LEVEL_MAX, NEVER, Origin, Overlap, Payload,
+    Priority, Quota, ScheduleCommand, ScheduleSpec, TenantChanges, Timestamp, Timing,
 };
 
 /// Schedules that one command of a leader takes; as in `muster-node`.
@@ -73,7 +73,7 @@ struct Log {
 impl Log {
     fn apply(&mut self, commands: Vec<Command>) {
         self.index += 1;
-        let batch = Batch {
+        let batch = CommandBatch {
             stamped_at: self.now,
             commands,
         };

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use muster_core::{
-    Batch, Command, Core, DEFAULT_TENANT, Enqueued, JobId, JobOptions, JobRow, JobSpec, KindVersions, Origin, Payload,
-    Priority, Reply, SessionId, Timestamp, WorkerClass,
+    Command, CommandBatch, Core, DEFAULT_TENANT, Enqueued, JobId, JobOptions, JobRow, JobSpec, KindVersions, Origin,
+    Payload, Priority, Reply, SessionId, Timestamp, WorkerClass,
 };
 use muster_raft::{AppliedEntry, ApplySink, ProposeError, Role};
 use parking_lot::Mutex;
@@ -91,7 +91,7 @@ impl Stand {
         let mut guard = self.core.lock();
         let (index, core) = &mut *guard;
         *index += 1;
-        let batch = Batch {
+        let batch = CommandBatch {
             stamped_at: wall_clock(),
             commands: vec![command],
         };

@@ -182,7 +182,7 @@ fn stamp(at: u64) -> String {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use muster_core::{Batch, JobId};
+    use muster_core::{CommandBatch, JobId};
     use muster_store::LogPosition;
     use muster_store::codec::encode_batch;
 
@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn an_entry_is_a_line_for_people_and_an_object_for_scripts() {
-        let batch = Batch {
+        let batch = CommandBatch {
             stamped_at: 1_700_000_000_000,
             commands: vec![
                 Command::Tick,

@@ -60,7 +60,7 @@ impl ApplyWitness for Witness {
 
 #[cfg(test)]
 mod tests {
-    use muster_core::{Batch, Command, Core};
+    use muster_core::{Command, CommandBatch, Core};
     use muster_record::{AppliedReader, digest};
 
     use super::*;
@@ -74,7 +74,7 @@ mod tests {
             cluster: 5,
             history: None,
         }];
-        let batch = Batch {
+        let batch = CommandBatch {
             stamped_at: 7,
             commands: commands.clone(),
         };

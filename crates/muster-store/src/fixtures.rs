@@ -41,14 +41,14 @@ fn old_bytes_are_read_and_written_alike() {
         assert_eq!(batch_stamp(bytes).unwrap(), batch.stamped_at);
         decode_batch(bytes).unwrap()
     });
-    let cluster = muster_core::Batch {
+    let cluster = muster_core::CommandBatch {
         commands: cluster_samples::commands(),
         ..batch.clone()
     };
     check("batch-cluster-2", &cluster, &encode_batch(&cluster).unwrap(), |bytes| {
         decode_batch(bytes).unwrap()
     });
-    let small = muster_core::Batch {
+    let small = muster_core::CommandBatch {
         commands: vec![Command::Tick],
         ..batch
     };

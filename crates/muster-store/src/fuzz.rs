@@ -63,7 +63,7 @@ mod tests {
         let batch = samples::batch();
         let mut seeds = vec![("store-batch", encode_batch(&batch).unwrap().to_vec())];
         for command in &batch.commands {
-            let one = muster_core::Batch {
+            let one = muster_core::CommandBatch {
                 stamped_at: 1,
                 commands: vec![command.clone()],
             };

@@ -639,7 +639,7 @@ fn ended() -> EndedRow {
 }
 
 /// A batch with every outcome and every command but those of `cluster_samples`.
-pub(crate) fn batch() -> Batch {
+pub(crate) fn batch() -> CommandBatch {
     let report = |outcome| AttemptReport {
         job: JobId(1),
         lease: LeaseId { index: 50, position: 2 },
@@ -868,7 +868,7 @@ pub(crate) fn batch() -> Batch {
         event_samples::set_rule(),
         event_samples::delete_rule(),
     ];
-    Batch {
+    CommandBatch {
         stamped_at: 1_700_000_000_000,
         commands,
     }

@@ -53,7 +53,7 @@ impl Looks {
 mod tests {
     use std::sync::Arc;
 
-    use muster_core::{Batch, Command, Core, DEFAULT_TENANT, JobFilter, JobId, TenantId};
+    use muster_core::{Command, CommandBatch, Core, DEFAULT_TENANT, JobFilter, JobId, TenantId};
 
     use super::*;
     use crate::validate;
@@ -68,7 +68,7 @@ mod tests {
     impl Jobs {
         fn apply(&mut self, command: Command) {
             self.index += 1;
-            let batch = Batch {
+            let batch = CommandBatch {
                 stamped_at: 1_000,
                 commands: vec![command],
             };

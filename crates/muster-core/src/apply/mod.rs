@@ -27,7 +27,7 @@ mod tick;
 pub use children::CHILD_REFUSED;
 pub(crate) use enqueue::Decision;
 
-use crate::command::{Batch, Command};
+use crate::command::{Command, CommandBatch};
 use crate::core::{Core, ENDED, Entry};
 use crate::hash::Effect;
 use crate::history::SetHistory;
@@ -43,7 +43,7 @@ const FORGET_MAX: usize = 2_000;
 impl Core {
     /// Applies the log entry at `index`. Total: every command gets a reply. After the commands of the entry, waiting
     /// sessions are given jobs as far as credits, shares and limits go.
-    pub fn apply(&mut self, index: LogIndex, batch: Batch) -> Applied {
+    pub fn apply(&mut self, index: LogIndex, batch: CommandBatch) -> Applied {
         self.begin_entry(index);
         self.entry.events.reserve(batch.commands.len());
         // Replicated time never goes back.

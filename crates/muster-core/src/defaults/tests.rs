@@ -253,7 +253,7 @@ fn what_no_job_may_have_is_refused() {
         let command = set(queue, &number.to_string(), slots.clone(), OptionSet::NONE);
         bed.core.apply(
             number as u64 + 100,
-            Batch {
+            CommandBatch {
                 stamped_at: bed.now,
                 commands: vec![command],
             },

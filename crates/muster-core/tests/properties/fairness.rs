@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use muster_core::{
-    AttemptOutcome, AttemptReport, Batch, Command, Core, Event, JobId, JobOptions, JobSpec, KindVersions, LeaseId,
-    Name, Origin, Payload, Priority, Reply, SessionId, SessionSpec, TenantSettings, WorkerClass,
+    AttemptOutcome, AttemptReport, Command, CommandBatch, Core, Event, JobId, JobOptions, JobSpec, KindVersions,
+    LeaseId, Name, Origin, Payload, Priority, Reply, SessionId, SessionSpec, TenantSettings, WorkerClass,
 };
 
 const SESSION: SessionId = SessionId(1);
@@ -69,7 +69,7 @@ impl Bench {
         let index = self.core.meta().applied + 1;
         let applied = self.core.apply(
             index,
-            Batch {
+            CommandBatch {
                 stamped_at: self.now,
                 commands,
             },

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use muster_core::{
-    AGING_STRICT, AttemptOutcome, AttemptReport, Batch, Command, Core, Event, JobId, LeaseId, Millis, Priority,
+    AGING_STRICT, AttemptOutcome, AttemptReport, Command, CommandBatch, Core, Event, JobId, LeaseId, Millis, Priority,
     SessionId, TenantSettings, Timestamp,
 };
 use proptest::prelude::*;
@@ -41,7 +41,7 @@ fn starts(arrivals: &[Arrival], aging: Millis) -> Vec<usize> {
         index += 1;
         let applied = core.apply(
             index,
-            Batch {
+            CommandBatch {
                 stamped_at: now,
                 commands,
             },

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use muster_core::{
-    Applied, Batch, Changes, Command, Core, Enqueued, Event, JobId, JobState, LogIndex, Reply, Row, RowKey, Timestamp,
+    Applied, Changes, Command, CommandBatch, Core, Enqueued, Event, JobId, JobState, LogIndex, Reply, Row, RowKey,
+    Timestamp,
 };
 
 use crate::audit::{Chain, audited};
@@ -170,7 +171,7 @@ impl Run {
             ended_floor: self.core.meta().ended_floor,
             closed_floor: self.core.meta().closed_floor,
         };
-        let batch = Batch {
+        let batch = CommandBatch {
             stamped_at: self.clock,
             commands: commands.iter().cloned().map(audited).collect(),
         };
@@ -235,7 +236,7 @@ impl Run {
     }
 
     /// The same entry on the other replicas.
-    fn agree(&mut self, entry: Option<(&Batch, &Applied)>) -> Check {
+    fn agree(&mut self, entry: Option<(&CommandBatch, &Applied)>) -> Check {
         let index = self.model.index;
         let others = [(2, Some(&mut self.replica)), (3, self.restored.as_mut())];
         for (replica, core) in others

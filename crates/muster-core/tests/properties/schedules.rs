@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use muster_core::{
-    Advance, Batch, CatchUp, Cause, Command, Core, Event, JobId, JobOptions, JobSpec, LEVEL_MAX, NEVER, Name, Origin,
-    Overlap, Payload, Priority, ScheduleCommand, ScheduleId, ScheduleSpec, ScheduleView, TenantChanges, TenantId,
-    TickOutcome, Timestamp, Timing, scheduled_job,
+    Advance, CatchUp, Cause, Command, CommandBatch, Core, Event, JobId, JobOptions, JobSpec, LEVEL_MAX, NEVER, Name,
+    Origin, Overlap, Payload, Priority, ScheduleCommand, ScheduleId, ScheduleSpec, ScheduleView, TenantChanges,
+    TenantId, TickOutcome, Timestamp, Timing, scheduled_job,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -164,7 +164,7 @@ impl Run {
         let before = self.views();
         let mut twin = Core::restore(self.core.rows()).map_err(|fault| fault.to_string())?;
         self.index += 1;
-        let batch = Batch {
+        let batch = CommandBatch {
             stamped_at: self.now,
             commands: vec![command.clone()],
         };

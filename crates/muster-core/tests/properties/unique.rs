@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use muster_core::{
-    AttemptOutcome, AttemptReport, Batch, Command, Core, Enqueued, Event, JobError, JobExtras, JobId, JobSpec,
+    AttemptOutcome, AttemptReport, Command, CommandBatch, Core, Enqueued, Event, JobError, JobExtras, JobId, JobSpec,
     JobState, LEVEL_MAX, LeaseId, Millis, OnConflict, Refusal, Reply, SessionId, Start, TenantId, Timestamp, Unique,
     Until,
 };
@@ -133,7 +133,7 @@ impl Run {
     fn entry(&mut self, mut commands: Vec<Command>) -> Reply {
         self.index += 1;
         commands.insert(0, Command::Tick);
-        let batch = Batch {
+        let batch = CommandBatch {
             stamped_at: self.now,
             commands,
         };

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use bytes::Bytes;
-use muster_core::{Batch, Timestamp};
+use muster_core::{CommandBatch, Timestamp};
 use muster_failpoint::failpoint;
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
@@ -97,7 +97,7 @@ pub(super) async fn propose(
 ) -> bool {
     metrics::histogram!("muster_raft_proposal_batch_commands").record(group.commands.len() as f64);
     let mut group = group;
-    let batch = Batch {
+    let batch = CommandBatch {
         stamped_at: stamp,
         commands: std::mem::take(&mut group.commands),
     };

@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use muster_core::{Batch, NodeId};
+use muster_core::{CommandBatch, NodeId};
 use muster_failpoint::failpoint;
 use muster_proto::peer as wire;
 use tokio::sync::mpsc::{self, UnboundedSender};
@@ -75,7 +75,7 @@ impl LeaderLink {
     /// Sends a group. Gives it back when it cannot be encoded or the stream is full or closed.
     pub(super) fn send(&mut self, group: Group) -> Result<(), Group> {
         let mut group = group;
-        let batch = Batch {
+        let batch = CommandBatch {
             stamped_at: 0,
             commands: std::mem::take(&mut group.commands),
         };

@@ -3,20 +3,20 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use muster_core::Batch;
+use muster_core::CommandBatch;
 use parking_lot::Mutex;
 
 /// The batches of entries under way. There are as many as entries may be in flight.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Proposed(Arc<Mutex<Vec<(Bytes, Batch)>>>);
+pub(crate) struct Proposed(Arc<Mutex<Vec<(Bytes, CommandBatch)>>>);
 
 impl Proposed {
-    pub(crate) fn lend(&self, data: Bytes, batch: Batch) {
+    pub(crate) fn lend(&self, data: Bytes, batch: CommandBatch) {
         self.0.lock().push((data, batch));
     }
 
     /// The batch that these very bytes were made of: not some that are equal. Whoever asks first gets it.
-    pub(crate) fn take(&self, data: &Bytes) -> Option<Batch> {
+    pub(crate) fn take(&self, data: &Bytes) -> Option<CommandBatch> {
         let mut batches = self.0.lock();
         let at = batches.iter().position(|(lent, _)| lent.as_ptr() == data.as_ptr())?;
         Some(batches.swap_remove(at).1)
@@ -33,7 +33,7 @@ mod tests {
     fn a_batch_is_found_by_its_own_bytes_and_once() {
         let proposed = Proposed::default();
         let (first, second) = (Bytes::from(vec![1, 2]), Bytes::from(vec![1, 2]));
-        let batch = |stamped_at| Batch {
+        let batch = |stamped_at| CommandBatch {
             stamped_at,
             commands: vec![Command::Tick],
         };

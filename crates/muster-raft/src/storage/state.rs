@@ -4,7 +4,9 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use muster_core::{AuditRecord, Batch, Command, Core, Event, JobRow, LiveCounts, NodeId, Removal, Row, Timestamp};
+use muster_core::{
+    AuditRecord, Command, CommandBatch, Core, Event, JobRow, LiveCounts, NodeId, Removal, Row, Timestamp,
+};
 use muster_store::{Checkpoint, Loaded, LogPosition, Pager};
 use openraft::EntryPayload;
 
@@ -50,13 +52,13 @@ pub(crate) struct Decoded {
 
 enum Work {
     Nothing,
-    Commands(Batch),
+    Commands(CommandBatch),
     Members(Membership),
 }
 
 impl Decoded {
     /// `known`: the batch that the entry was made of, if it is at hand.
-    pub(crate) fn new(entry: Entry, known: Option<Batch>) -> io::Result<Self> {
+    pub(crate) fn new(entry: Entry, known: Option<CommandBatch>) -> io::Result<Self> {
         let work = match (entry.payload, known) {
             (EntryPayload::Blank, _) => Work::Nothing,
             (EntryPayload::Normal(_), Some(batch)) => Work::Commands(batch),

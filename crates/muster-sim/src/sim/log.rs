@@ -5,7 +5,7 @@
 
 use std::rc::Rc;
 
-use muster_core::{Batch, Command, Event, LEVEL_MAX, LogIndex, Reply};
+use muster_core::{Command, CommandBatch, Event, LEVEL_MAX, LogIndex, Reply};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::history::{self, Applied, FaultKind, Micros, Record, effects};
@@ -29,7 +29,7 @@ pub(crate) struct Entry {
     pub(crate) term: u64,
     /// Leader that made it.
     by: usize,
-    pub(crate) batch: Batch,
+    pub(crate) batch: CommandBatch,
     origins: Vec<Origin>,
     digest: u64,
 }
@@ -175,7 +175,7 @@ impl World<'_> {
             self.effect(FaultKind::ClockJump);
         }
         self.stats.commands += commands.len() as u64;
-        let batch = Batch {
+        let batch = CommandBatch {
             stamped_at: self.clock(leader),
             commands,
         };
@@ -456,6 +456,6 @@ fn swap_replies(replies: &mut [Reply]) {
 }
 
 /// Digest of an entry as it stands in the log.
-fn digest(batch: &Batch) -> u64 {
+fn digest(batch: &CommandBatch) -> u64 {
     xxh3_64_with_seed(format!("{:?}", batch.commands).as_bytes(), batch.stamped_at)
 }

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use muster_core::{Batch, Timestamp};
+use muster_core::{CommandBatch, Timestamp};
 
 use super::value::{VERSION, check_size, decode_body, encode_body, not_decoded, strip_version};
 use crate::{Error, Result};
@@ -23,7 +23,7 @@ const HEADER: usize = 2;
 const PACKED_HEADER: usize = HEADER + 4;
 
 /// Encodes a batch once for log, peers and disk.
-pub fn encode_batch(batch: &Batch) -> Result<Bytes> {
+pub fn encode_batch(batch: &CommandBatch) -> Result<Bytes> {
     let mut out = Vec::with_capacity(1024);
     out.extend([VERSION, PLAIN]);
     encode_body(WHAT, batch, &mut out)?;
@@ -50,7 +50,7 @@ fn fitted(mut bytes: Vec<u8>) -> Bytes {
 }
 
 /// Decodes a batch. Hostile bytes give an error and allocate no more than a few times [`BATCH_BYTES_MAX`].
-pub fn decode_batch(bytes: &[u8]) -> Result<Batch> {
+pub fn decode_batch(bytes: &[u8]) -> Result<CommandBatch> {
     check_size(WHAT, bytes.len(), BATCH_BYTES_MAX)?;
     let (counts, rest) = strip_version(WHAT, bytes)?;
     decode_body(WHAT, counts, &body(rest)?)

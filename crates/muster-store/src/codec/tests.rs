@@ -22,7 +22,7 @@ fn every_sample_comes_back() {
 fn a_large_batch_is_packed_and_a_small_one_is_not() {
     let packed = encode_batch(&samples::batch()).unwrap();
     assert_eq!(packed[1], 1);
-    let small = Batch {
+    let small = CommandBatch {
         stamped_at: 1,
         commands: vec![Command::Tick],
     };
@@ -32,7 +32,7 @@ fn a_large_batch_is_packed_and_a_small_one_is_not() {
 #[test]
 fn an_encoded_batch_takes_no_more_memory_than_it_counts() {
     // Packed, it needs a fraction of what packing might have needed; plain, less than a buffer that grew by doubling.
-    let plain = Batch {
+    let plain = CommandBatch {
         stamped_at: 1,
         commands: vec![Command::Tick; 600],
     };
@@ -86,7 +86,7 @@ fn a_bomb_is_refused_before_it_is_unpacked() {
 
 #[test]
 fn every_cut_and_every_added_byte_is_refused() {
-    let plain = Batch {
+    let plain = CommandBatch {
         stamped_at: 5,
         commands: vec![Command::Enqueue(Box::new(samples::spec(1)))],
     };

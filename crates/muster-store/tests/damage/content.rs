@@ -199,7 +199,7 @@ impl Builder<'_> {
 
     fn apply(&mut self, commands: Vec<Command>) {
         let index = self.content.entries.len() as u64;
-        let batch = Batch {
+        let batch = CommandBatch {
             stamped_at: 1_700_000_000_000 + index * 1_000,
             commands,
         };

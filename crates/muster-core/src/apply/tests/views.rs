@@ -485,7 +485,7 @@ fn an_entry_tells_which_events_came_of_which_command() {
     let commands = vec![enqueue(job(1)), Command::Tick, enqueue(job(2))];
     let applied = core.apply(
         1,
-        Batch {
+        CommandBatch {
             stamped_at: 1,
             commands,
         },
@@ -497,7 +497,7 @@ fn an_entry_tells_which_events_came_of_which_command() {
     assert_eq!((applied.marks, applied.events.len()), (vec![0, 0, 0], 0));
     let applied = core.apply(
         2,
-        Batch {
+        CommandBatch {
             stamped_at: 1,
             commands: vec![cancel(1), Command::Tick, cancel(2)],
         },
@@ -588,7 +588,7 @@ fn repeats_of_administrative_requests_are_named() {
         proposed_after: 0,
         command: Box::new(pause),
     };
-    let batch = Batch {
+    let batch = CommandBatch {
         stamped_at: 1,
         commands: vec![once.clone(), Command::Tick, once, Command::Tick],
     };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use muster_core::{
-    AttemptOutcome, AttemptReport, Batch, Command, Core, Event, JobId, LeaseId, SessionId, TenantSettings,
+    AttemptOutcome, AttemptReport, Command, CommandBatch, Core, Event, JobId, LeaseId, SessionId, TenantSettings,
 };
 
 use super::fluid::{Arrival, Fleet, Ideal, Service};
@@ -71,7 +71,7 @@ impl Real {
         self.index += 1;
         let applied = self.core.apply(
             self.index,
-            Batch {
+            CommandBatch {
                 stamped_at: now,
                 commands,
             },
