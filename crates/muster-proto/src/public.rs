@@ -16,6 +16,8 @@ pub enum Right {
     ManageTenants = 11,
     ManageCluster = 12,
     Audit = 13,
+    Automate = 14,
+    ReadPayloads = 15,
 }
 impl Right {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -38,6 +40,8 @@ impl Right {
             Self::ManageTenants => "RIGHT_MANAGE_TENANTS",
             Self::ManageCluster => "RIGHT_MANAGE_CLUSTER",
             Self::Audit => "RIGHT_AUDIT",
+            Self::Automate => "RIGHT_AUTOMATE",
+            Self::ReadPayloads => "RIGHT_READ_PAYLOADS",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -57,6 +61,8 @@ impl Right {
             "RIGHT_MANAGE_TENANTS" => Some(Self::ManageTenants),
             "RIGHT_MANAGE_CLUSTER" => Some(Self::ManageCluster),
             "RIGHT_AUDIT" => Some(Self::Audit),
+            "RIGHT_AUTOMATE" => Some(Self::Automate),
+            "RIGHT_READ_PAYLOADS" => Some(Self::ReadPayloads),
             _ => None,
         }
     }
@@ -1070,6 +1076,8 @@ pub struct Job {
     pub attempt_error: ::core::option::Option<JobError>,
     #[prost(uint32, tag = "32")]
     pub returns: u32,
+    #[prost(bool, tag = "59")]
+    pub data_withheld: bool,
     #[prost(message, optional, tag = "33")]
     pub result_json: ::core::option::Option<::prost_types::Value>,
     #[prost(string, tag = "34")]
@@ -2649,6 +2657,8 @@ pub struct RetentionRule {
     pub state: i32,
     #[prost(message, optional, tag = "3")]
     pub time: ::core::option::Option<::prost_types::Duration>,
+    #[prost(string, tag = "4")]
+    pub queue: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetHistoryRequest {}
