@@ -92,7 +92,7 @@ fn commands(line: &str) -> Vec<Vec<String>> {
 /// Stands for something, as in `muster job get ID`.
 fn is_placeholder(word: &str) -> bool {
     let name = word.len() > 1 && word.chars().all(|letter| letter.is_ascii_uppercase() || letter == '-');
-    name || word.contains(['…', '['])
+    name || word.contains(['…', '[', '$'])
 }
 
 /// What is wrong with the verbs and options of a command, whatever it says of values.
