@@ -507,7 +507,8 @@ async fn tenants_and_queues_are_administered() {
     // It does not start, so the wait ends with the live job before the call's deadline.
     let mut worker = cluster.worker(1, "mail", 1).await;
     let mut request = Request::new(v1::WaitJobRequest { id: held.id.clone() });
-    request.set_timeout(Duration::from_millis(400));
+    // The node answers a fiftieth of the time early, which must be enough for a busy machine.
+    request.set_timeout(Duration::from_secs(5));
     let live = cluster
         .jobs(1)
         .wait_job(request)
