@@ -199,6 +199,20 @@ mod tests {
     }
 
     #[test]
+    fn a_node_that_catches_up_makes_nobody_late() {
+        accept(super::check, &|history| {
+            history.push(applied(20, runs(id(9), 10, 20 << 24)));
+            history.push(later(21, 10, vec![]));
+            let in_time = later(22, 10, out_of_time(id(9), 20 << 24));
+            let mut caught_up = in_time.clone();
+            if let Record::Applied(applied) = &mut caught_up {
+                (applied.node, applied.at) = (2, 60_000_000);
+            }
+            history.extend([caught_up, in_time]);
+        });
+    }
+
+    #[test]
     fn a_clock_that_jumps_makes_nobody_late() {
         accept(super::check, &|history| {
             history.push(applied(20, runs(id(9), 10, 20 << 24)));

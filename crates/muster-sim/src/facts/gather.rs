@@ -353,6 +353,10 @@ impl Facts {
         for effect in &mut effects {
             self.share_names(effect);
         }
+        // Records come node by node, so the first may be that of a node that caught up much later.
+        if let Some(entry) = self.entries.get_mut(&applied.index) {
+            entry.at = entry.at.min(applied.at);
+        }
         match self.entries.get(&applied.index) {
             None => {
                 let (at, now) = (applied.at, applied.now);
