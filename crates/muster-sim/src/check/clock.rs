@@ -2,6 +2,9 @@
 
 use crate::facts::{Entry, Facts};
 
+/// Of a pause between two entries at most so many microseconds count: faults can stop the log for longer than any slack.
+const PAUSE_MAX: u64 = 5_000_000;
+
 /// The times of all entries, which never go back, with when each was first applied.
 pub(super) struct Clock {
     times: Vec<(u64, u64)>,
@@ -35,7 +38,34 @@ impl Clock {
 
     fn known_for(&self, instant: u64, at: u64) -> bool {
         let first = self.times.partition_point(|(time, _)| *time < instant);
-        let known = self.times.get(first);
-        known.is_some_and(|(_, known)| known.saturating_add(self.slack) < at)
+        let mut waited = 0;
+        let pauses = self.times[first..].windows(2).take_while(|pair| pair[0].1 < at);
+        pauses
+            .map(|pair| pair[1].1.min(at).saturating_sub(pair[0].1))
+            .any(|pause| {
+                waited += pause.min(PAUSE_MAX);
+                waited > self.slack
+            })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_timer_is_late_while_the_log_stands_still() {
+        let late = |step: usize| {
+            let times = (0..=30)
+                .step_by(step)
+                .map(|second| (second * 1_000, second * 1_000_000))
+                .collect();
+            Clock {
+                times,
+                slack: 25_000_000,
+            }
+            .known_for(0, 30_000_000)
+        };
+        assert_eq!((late(1), late(30)), (true, false));
     }
 }
