@@ -132,7 +132,7 @@ async fn main() -> ExitCode {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let worker = Working::start(&client, "tick", 32, Duration::ZERO, &Ledger::default());
-    set_up(&client).await.expect("the schedules");
+    Box::pin(set_up(&client)).await.expect("the schedules");
     let kills = kill(&mut cluster, &client, args.kills as usize).await;
     for name in SCHEDULES {
         client.pause_schedule(name, "enough").await.expect("a pause");

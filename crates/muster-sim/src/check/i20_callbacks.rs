@@ -227,7 +227,7 @@ mod tests {
                     then(
                         history,
                         Effect::Batch(OUTER, Box::new(BatchEffect::Ended { jobs: 1, succeeded: 1 })),
-                    )
+                    );
                 },
                 &|history| history.extend(other(OperationKind::SealBatch, &OUTER.to_string())),
             ],
@@ -237,10 +237,10 @@ mod tests {
     #[test]
     fn accepts() {
         accept(super::check, &|history| {
-            ends(history, &[OUTER, INNER], Succeeded, &[Success])
+            ends(history, &[OUTER, INNER], Succeeded, &[Success]);
         });
         accept(super::check, &|history| {
-            ends(history, &[OUTER, INNER], Dead, &[Failure])
+            ends(history, &[OUTER, INNER], Dead, &[Failure]);
         });
         accept(super::check, &|history| ends(history, &[OUTER], Succeeded, &[]));
     }

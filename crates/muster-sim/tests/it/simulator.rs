@@ -117,7 +117,7 @@ fn each_tick_fires_once_through_a_thousand_leader_kills() {
     for mut decided in seconds.into_values() {
         decided.retain(|second| (1..=1_000).contains(second));
         decided.sort_unstable();
-        assert_eq!(decided, Vec::from_iter(1..=1_000));
+        assert_eq!(decided, (1..=1_000).collect::<Vec<_>>());
     }
     let count = by_the_killed.len();
     assert!(
