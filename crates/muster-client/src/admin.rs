@@ -6,12 +6,11 @@ use muster_proto::v1::tenant_service_client::TenantServiceClient;
 use muster_proto::v1::worker_service_client::WorkerServiceClient;
 use serde::Serialize;
 
-use crate::call::RequestId;
 use crate::client::Client;
 use crate::error::{Error, Result};
-use crate::jobs::MESSAGE_MAX;
 use crate::limits::RateLimit;
 use crate::priority::PriorityOrder;
+use crate::rpc::rpc;
 use crate::stale::{Answer, Consistency};
 use crate::views::{QueueInfo, TenantInfo, WorkerInfo};
 
@@ -84,15 +83,7 @@ impl Client {
             consistency: consistency.to_proto(),
         };
         let response = self
-            .read(consistency, |channel, envelope| {
-                let request = envelope.wrap(message);
-                async move {
-                    QueueServiceClient::new(channel)
-                        .max_decoding_message_size(MESSAGE_MAX)
-                        .list_queues(request)
-                        .await
-                }
-            })
+            .read(consistency, rpc!(QueueServiceClient::list_queues), message)
             .await?;
         let queues = response.queues.into_iter().map(QueueInfo::from).collect();
         Ok((queues, response.freshness))
@@ -104,13 +95,9 @@ impl Client {
             queue: queue.to_owned(),
             note: note.to_owned(),
         };
-        let id = RequestId::new();
-        self.call(|channel, envelope| {
-            let request = envelope.wrap_as(id, message.clone());
-            async move { QueueServiceClient::new(channel).pause_queue(request).await }
-        })
-        .await
-        .map(drop)
+        self.change(rpc!(QueueServiceClient::pause_queue), message)
+            .await
+            .map(drop)
     }
 
     /// Ends a pause.
@@ -118,13 +105,9 @@ impl Client {
         let message = v1::ResumeQueueRequest {
             queue: queue.to_owned(),
         };
-        let id = RequestId::new();
-        self.call(|channel, envelope| {
-            let request = envelope.wrap_as(id, message.clone());
-            async move { QueueServiceClient::new(channel).resume_queue(request).await }
-        })
-        .await
-        .map(drop)
+        self.change(rpc!(QueueServiceClient::resume_queue), message)
+            .await
+            .map(drop)
     }
 
     /// Gives a queue a weight within the tenant, 1–10,000; `None` takes it away. Queues without weights together count as one of 100.
@@ -140,13 +123,9 @@ impl Client {
             queue: queue.to_owned(),
             weight: weight.unwrap_or_default(),
         };
-        let id = RequestId::new();
-        self.call(|channel, envelope| {
-            let request = envelope.wrap_as(id, message.clone());
-            async move { QueueServiceClient::new(channel).set_queue_weight(request).await }
-        })
-        .await
-        .map(drop)
+        self.change(rpc!(QueueServiceClient::set_queue_weight), message)
+            .await
+            .map(drop)
     }
 
     /// Creates a tenant. Refused with `ALREADY_EXISTS` when there is one of that name.
@@ -168,13 +147,7 @@ impl Client {
                 ..v1::Tenant::default()
             }),
         };
-        let id = RequestId::new();
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap_as(id, message.clone());
-                async move { TenantServiceClient::new(channel).create_tenant(request).await }
-            })
-            .await?;
+        let response = self.change(rpc!(TenantServiceClient::create_tenant), message).await?;
         Ok(response.tenant.unwrap_or_default().into())
     }
 
@@ -193,13 +166,7 @@ impl Client {
             retention: None,
             schedules_max: None,
         };
-        let id = RequestId::new();
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap_as(id, message.clone());
-                async move { TenantServiceClient::new(channel).update_tenant(request).await }
-            })
-            .await?;
+        let response = self.change(rpc!(TenantServiceClient::update_tenant), message).await?;
         Ok(response.tenant.unwrap_or_default().into())
     }
 
@@ -214,10 +181,7 @@ impl Client {
             consistency: consistency.to_proto(),
         };
         let response = self
-            .read(consistency, |channel, envelope| {
-                let request = envelope.wrap(message.clone());
-                async move { TenantServiceClient::new(channel).get_tenant(request).await }
-            })
+            .read(consistency, rpc!(TenantServiceClient::get_tenant), message)
             .await?;
         Ok((response.tenant.unwrap_or_default().into(), response.freshness))
     }
@@ -233,15 +197,7 @@ impl Client {
             ..Default::default()
         };
         let response = self
-            .read(consistency, |channel, envelope| {
-                let request = envelope.wrap(message.clone());
-                async move {
-                    TenantServiceClient::new(channel)
-                        .max_decoding_message_size(MESSAGE_MAX)
-                        .list_tenants(request)
-                        .await
-                }
-            })
+            .read(consistency, rpc!(TenantServiceClient::list_tenants), message)
             .await?;
         let tenants = response.tenants.into_iter().map(TenantInfo::from).collect();
         Ok((tenants, response.freshness))
@@ -257,15 +213,7 @@ impl Client {
             consistency: consistency.to_proto(),
         };
         let response = self
-            .read(consistency, |channel, envelope| {
-                let request = envelope.wrap(message);
-                async move {
-                    WorkerServiceClient::new(channel)
-                        .max_decoding_message_size(MESSAGE_MAX)
-                        .list_workers(request)
-                        .await
-                }
-            })
+            .read(consistency, rpc!(WorkerServiceClient::list_workers), message)
             .await?;
         let workers = response.workers.into_iter().map(WorkerInfo::from).collect();
         Ok((workers, response.freshness))

@@ -6,9 +6,9 @@ use muster_proto::v1;
 use muster_proto::v1::audit_service_client::AuditServiceClient;
 use serde::Serialize;
 
-use crate::call::RequestId;
 use crate::client::Client;
 use crate::error::Result;
+use crate::rpc::rpc;
 use crate::span::optional;
 use crate::views::{rfc3339, time};
 
@@ -158,12 +158,7 @@ impl Client {
             page_size: search.page_size,
             after: search.after,
         };
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap(message.clone());
-                async move { AuditServiceClient::new(channel).list_audit(request).await }
-            })
-            .await?;
+        let response = self.ask(rpc!(AuditServiceClient::list_audit), message).await?;
         Ok(AuditPage {
             records: response.records.into_iter().map(Into::into).collect(),
             next: response.next,
@@ -176,12 +171,7 @@ impl Client {
             number: checked.map_or(0, |checked| checked.number),
             hash: checked.map(|checked| checked.hash.clone()).unwrap_or_default(),
         };
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap(message.clone());
-                async move { AuditServiceClient::new(channel).verify_audit(request).await }
-            })
-            .await?;
+        let response = self.ask(rpc!(AuditServiceClient::verify_audit), message).await?;
         Ok(AuditChecked {
             number: response.number,
             hash: response.hash,
@@ -193,10 +183,7 @@ impl Client {
     /// Which records there are, and how long they are kept.
     pub async fn audit_log(&self) -> Result<AuditInfo> {
         let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap(v1::GetAuditRequest {});
-                async move { AuditServiceClient::new(channel).get_audit(request).await }
-            })
+            .ask(rpc!(AuditServiceClient::get_audit), v1::GetAuditRequest {})
             .await?;
         Ok(response.audit.unwrap_or_default().into())
     }
@@ -207,13 +194,7 @@ impl Client {
             keep: optional("keep", keep)?,
             bytes_max,
         };
-        let id = RequestId::new();
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap_as(id, message);
-                async move { AuditServiceClient::new(channel).set_audit(request).await }
-            })
-            .await?;
+        let response = self.change(rpc!(AuditServiceClient::set_audit), message).await?;
         Ok(response.audit.unwrap_or_default().into())
     }
 }

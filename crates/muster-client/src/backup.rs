@@ -7,6 +7,7 @@ use muster_proto::v1::backup_service_client::BackupServiceClient;
 
 use crate::client::Client;
 use crate::error::{Attempt, Result, settle};
+use crate::rpc::rpc;
 use crate::views::time;
 
 /// How far a backup is.
@@ -101,10 +102,7 @@ impl Client {
     pub async fn create_backup(&self, mut progress: impl FnMut(BackupProgress)) -> Result<BackupInfo> {
         use v1::create_backup_response::Answer;
         let mut answers = self
-            .call(|channel, envelope| {
-                let request = envelope.caller.request(v1::CreateBackupRequest {});
-                async move { BackupServiceClient::new(channel).create_backup(request).await }
-            })
+            .open(rpc!(BackupServiceClient::create_backup), v1::CreateBackupRequest {})
             .await?;
         loop {
             let answer = match answers.message().await {
@@ -132,11 +130,10 @@ impl Client {
     /// How backups stand, as the node that answers knows it: the leader when it can be reached.
     pub async fn backup_status(&self) -> Result<BackupStatus> {
         let response = self
-            .call(|channel, envelope| async move {
-                BackupServiceClient::new(channel)
-                    .get_backup_status(envelope.wrap(v1::GetBackupStatusRequest {}))
-                    .await
-            })
+            .ask(
+                rpc!(BackupServiceClient::get_backup_status),
+                v1::GetBackupStatusRequest {},
+            )
             .await?;
         Ok(response.into())
     }

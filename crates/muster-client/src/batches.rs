@@ -6,13 +6,12 @@ use muster_proto::v1;
 use muster_proto::v1::batch_service_client::BatchServiceClient;
 use serde::Serialize;
 use tokio::time::Instant;
-use tonic::transport::Channel;
 
-use crate::call::RequestId;
 use crate::client::Client;
 use crate::error::Result;
 use crate::id::{JobId, id_text};
 use crate::new_job::NewJob;
+use crate::rpc::rpc;
 use crate::span::{after, optional};
 use crate::views::{rfc3339, time};
 
@@ -215,10 +214,6 @@ impl From<v1::Batch> for BatchInfo {
     }
 }
 
-fn service(channel: Channel) -> BatchServiceClient<Channel> {
-    BatchServiceClient::new(channel)
-}
-
 impl Client {
     /// Makes an empty batch. Jobs come in by [`Enqueue::batch`](crate::Enqueue::batch). A repeat under the same id finds the first one.
     pub async fn open_batch(&self, batch: Batch) -> Result<JobId> {
@@ -235,34 +230,20 @@ impl Client {
             name: batch.name,
             parent: id_text(batch.parent),
         };
-        self.call(|channel, envelope| {
-            let request = envelope.wrap(message.clone());
-            async move { service(channel).open_batch(request).await }
-        })
-        .await?;
+        self.call(rpc!(BatchServiceClient::open_batch), message).await?;
         Ok(batch.id)
     }
 
     /// Says that all jobs are in; call it when their enqueues have returned. From now on only its own jobs add to the batch.
     pub async fn seal_batch(&self, id: JobId) -> Result<()> {
         let message = v1::SealBatchRequest { id: id.to_string() };
-        self.call(|channel, envelope| {
-            let request = envelope.wrap(message.clone());
-            async move { service(channel).seal_batch(request).await }
-        })
-        .await
-        .map(drop)
+        self.call(rpc!(BatchServiceClient::seal_batch), message).await.map(drop)
     }
 
     /// A batch that goes on, or ended lately. [`JobSearch::batch`](crate::JobSearch) finds its jobs.
     pub async fn batch(&self, id: JobId) -> Result<BatchInfo> {
         let message = v1::GetBatchRequest { id: id.to_string() };
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap(message.clone());
-                async move { service(channel).get_batch(request).await }
-            })
-            .await?;
+        let response = self.ask(rpc!(BatchServiceClient::get_batch), message).await?;
         Ok(response.batch.unwrap_or_default().into())
     }
 
@@ -288,12 +269,7 @@ impl Client {
                 after: batches.last().map(|last| last.id.clone()).unwrap_or_default(),
                 parent: id_text(within),
             };
-            let response = self
-                .call(|channel, envelope| {
-                    let request = envelope.wrap(message.clone());
-                    async move { service(channel).list_batches(request).await }
-                })
-                .await?;
+            let response = self.ask(rpc!(BatchServiceClient::list_batches), message).await?;
             batches.extend(response.batches.into_iter().map(BatchInfo::from));
             if !response.more {
                 break;
@@ -309,25 +285,14 @@ impl Client {
             id: id.to_string(),
             grace: optional("grace", grace)?,
         };
-        let request_id = RequestId::new();
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap_as(request_id, message.clone());
-                async move { service(channel).cancel_batch(request).await }
-            })
-            .await?;
+        let response = self.change(rpc!(BatchServiceClient::cancel_batch), message).await?;
         Ok(response.jobs)
     }
 
     /// Begins to redrive the jobs of a batch that died or expired. Returns how many those are.
     pub async fn retry_batch(&self, id: JobId) -> Result<u64> {
-        let (message, request_id) = (v1::RetryBatchRequest { id: id.to_string() }, RequestId::new());
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap_as(request_id, message.clone());
-                async move { service(channel).retry_batch(request).await }
-            })
-            .await?;
+        let message = v1::RetryBatchRequest { id: id.to_string() };
+        let response = self.change(rpc!(BatchServiceClient::retry_batch), message).await?;
         Ok(response.jobs)
     }
 }

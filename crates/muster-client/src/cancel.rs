@@ -6,12 +6,12 @@ use muster_proto::v1;
 use muster_proto::v1::job_service_client::JobServiceClient;
 use serde::{Deserialize, Serialize};
 
-use crate::call::RequestId;
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::history::JobSearch;
 use crate::id::JobId;
 use crate::limits::LimitLevel;
+use crate::rpc::rpc;
 use crate::span::{length, optional};
 use crate::states::JobState;
 
@@ -108,12 +108,7 @@ impl Client {
             id: id.to_string(),
             grace: optional("grace", grace)?,
         };
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap(message.clone());
-                async move { JobServiceClient::new(channel).cancel_job(request).await }
-            })
-            .await?;
+        let response = self.call(rpc!(JobServiceClient::cancel_job), message).await?;
         Ok(JobState::from_proto(response.state))
     }
 
@@ -167,12 +162,7 @@ impl Client {
 
     /// Returns the token of the next page.
     async fn send_cancel(&self, message: v1::CancelJobsRequest, all: &mut Cancelled) -> Result<String> {
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap(message.clone());
-                async move { JobServiceClient::new(channel).cancel_jobs(request).await }
-            })
-            .await?;
+        let response = self.call(rpc!(JobServiceClient::cancel_jobs), message).await?;
         all.cancelled += u64::from(response.cancelled);
         all.running += u64::from(response.running);
         let state = |state: i32| (state != 0).then(|| JobState::from_proto(state));
@@ -187,22 +177,18 @@ impl Client {
             name: name.to_owned(),
             grace: grace.map(|grace| length("grace", grace)).transpose()?,
         };
-        let id = RequestId::new();
-        self.call(|channel, envelope| {
-            let request = envelope.wrap_as(id, message.clone());
-            async move { JobServiceClient::new(channel).set_cancel_grace(request).await }
-        })
-        .await
-        .map(drop)
+        self.change(rpc!(JobServiceClient::set_cancel_grace), message)
+            .await
+            .map(drop)
     }
 
     /// The queues and kinds of the tenant that have one.
     pub async fn cancel_graces(&self) -> Result<Vec<CancelGrace>> {
         let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap(v1::ListCancelGracesRequest {});
-                async move { JobServiceClient::new(channel).list_cancel_graces(request).await }
-            })
+            .ask(
+                rpc!(JobServiceClient::list_cancel_graces),
+                v1::ListCancelGracesRequest {},
+            )
             .await?;
         let grace = |row: v1::CancelGrace| CancelGrace {
             level: LimitLevel::from_proto(row.level()),

@@ -1,6 +1,5 @@
 //! The client: how it is made, and what all its calls share.
 
-use std::future::Future;
 use std::path::Path;
 #[cfg(feature = "tls")]
 use std::path::PathBuf;
@@ -9,11 +8,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Response, Status};
 
 use crate::address;
-use crate::call::{self, Envelope, Prefer};
 use crate::caller::{Caller, Key};
 use crate::codec::Codec;
 use crate::connector::Connector;
@@ -134,61 +132,6 @@ impl Client {
 
     pub(crate) fn deadline_of(&self, of_call: Option<Duration>) -> Instant {
         after(Instant::now(), of_call.unwrap_or(self.shared.deadline))
-    }
-
-    /// A unary call under the client's deadline.
-    pub(crate) async fn call<T, F, Fut>(&self, send: F) -> Result<T>
-    where
-        F: Fn(Channel, Envelope) -> Fut,
-        Fut: Future<Output = Result<Response<T>, Status>>,
-    {
-        self.call_until(self.deadline_of(None), self.shared.members.timing().attempt, send)
-            .await
-    }
-
-    /// A unary call under a deadline of its own, with so much time for each attempt.
-    pub(crate) async fn call_until<T, F, Fut>(&self, deadline: Instant, attempt_time: Duration, send: F) -> Result<T>
-    where
-        F: Fn(Channel, Envelope) -> Fut,
-        Fut: Future<Output = Result<Response<T>, Status>>,
-    {
-        self.call_as(Prefer::Leader, deadline, attempt_time, send).await
-    }
-
-    /// The same with a say in which node is asked first.
-    pub(crate) async fn call_as<T, F, Fut>(
-        &self,
-        prefer: Prefer,
-        deadline: Instant,
-        attempt_time: Duration,
-        send: F,
-    ) -> Result<T>
-    where
-        F: Fn(Channel, Envelope) -> Fut,
-        Fut: Future<Output = Result<Response<T>, Status>>,
-    {
-        let (answer, _) = self.call_told(prefer, deadline, attempt_time, send).await?;
-        Ok(answer)
-    }
-
-    /// The same, also telling whether an earlier attempt went unanswered and may have had its effect.
-    pub(crate) async fn call_told<T, F, Fut>(
-        &self,
-        prefer: Prefer,
-        deadline: Instant,
-        attempt_time: Duration,
-        send: F,
-    ) -> Result<(T, bool)>
-    where
-        F: Fn(Channel, Envelope) -> Fut,
-        Fut: Future<Output = Result<Response<T>, Status>>,
-    {
-        let shared = &self.shared;
-        let result = call::call(&shared.members, &shared.caller, prefer, deadline, attempt_time, send).await;
-        if result.is_ok() {
-            shared.members.refresh_if_due();
-        }
-        result
     }
 }
 

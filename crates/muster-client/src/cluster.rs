@@ -1,18 +1,15 @@
 //! The cluster: its members, how they change, who leads.
 
-use std::future::Future;
 use std::time::{Duration, SystemTime};
 
 use muster_proto::v1;
 use muster_proto::v1::cluster_service_client::ClusterServiceClient;
 use serde::Serialize;
 use tokio::time::Instant;
-use tonic::transport::Channel;
-use tonic::{Request, Response, Status};
 
-use crate::call::RequestId;
 use crate::client::Client;
 use crate::error::{Error, Result};
+use crate::rpc::rpc;
 use crate::span::optional;
 use crate::views::{rfc3339, time};
 
@@ -294,11 +291,7 @@ impl Client {
     /// Members, roles and positions, as the node that answers sees them: the leader when it can be reached.
     pub async fn cluster_status(&self) -> Result<ClusterStatus> {
         let response = self
-            .call(|channel, envelope| async move {
-                ClusterServiceClient::new(channel)
-                    .get_status(envelope.wrap(v1::GetStatusRequest {}))
-                    .await
-            })
+            .ask(rpc!(ClusterServiceClient::get_status), v1::GetStatusRequest {})
             .await?;
         Ok(response.into())
     }
@@ -322,10 +315,7 @@ impl Client {
             api_address: node.api_address.clone(),
         };
         let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap(message.clone());
-                async move { ClusterServiceClient::new(channel).create_join_token(request).await }
-            })
+            .call(rpc!(ClusterServiceClient::create_join_token), message)
             .await?;
         Ok(JoinToken {
             token: response.token,
@@ -336,11 +326,10 @@ impl Client {
     /// Join tokens that can still be used.
     pub async fn join_tokens(&self) -> Result<Vec<JoinTokenInfo>> {
         let response = self
-            .call(|channel, envelope| async move {
-                ClusterServiceClient::new(channel)
-                    .list_join_tokens(envelope.wrap(v1::ListJoinTokensRequest {}))
-                    .await
-            })
+            .ask(
+                rpc!(ClusterServiceClient::list_join_tokens),
+                v1::ListJoinTokensRequest {},
+            )
             .await?;
         let info = |token: v1::JoinToken| JoinTokenInfo {
             node_id: token.node_id,
@@ -355,45 +344,33 @@ impl Client {
     /// Makes all tokens for a node useless.
     pub async fn revoke_join_token(&self, node_id: u64) -> Result<()> {
         let message = v1::RevokeJoinTokenRequest { node_id };
-        self.cluster_call(
-            |mut service, request| async move { service.revoke_join_token(request).await },
-            message,
-        )
-        .await
-        .map(drop)
+        self.change(rpc!(ClusterServiceClient::revoke_join_token), message)
+            .await
+            .map(drop)
     }
 
     /// Takes a member out; returns the change that began. [`Client::cluster_status`] shows how it goes.
     pub async fn remove_node(&self, node_id: u64) -> Result<u64> {
         let message = v1::RemoveNodeRequest { node_id };
-        self.cluster_call(
-            |mut service, request| async move { service.remove_node(request).await },
-            message,
-        )
-        .await
-        .map(|response| response.change_id)
+        self.change(rpc!(ClusterServiceClient::remove_node), message)
+            .await
+            .map(|response| response.change_id)
     }
 
     /// Gives a learner a vote; returns the change that began.
     pub async fn promote_node(&self, node_id: u64) -> Result<u64> {
         let message = v1::PromoteNodeRequest { node_id };
-        self.cluster_call(
-            |mut service, request| async move { service.promote_node(request).await },
-            message,
-        )
-        .await
-        .map(|response| response.change_id)
+        self.change(rpc!(ClusterServiceClient::promote_node), message)
+            .await
+            .map(|response| response.change_id)
     }
 
     /// Takes the vote from a voter; returns the change that began.
     pub async fn demote_node(&self, node_id: u64) -> Result<u64> {
         let message = v1::DemoteNodeRequest { node_id };
-        self.cluster_call(
-            |mut service, request| async move { service.demote_node(request).await },
-            message,
-        )
-        .await
-        .map(|response| response.change_id)
+        self.change(rpc!(ClusterServiceClient::demote_node), message)
+            .await
+            .map(|response| response.change_id)
     }
 
     /// Says where a member is to be found; what is empty stays. Returns the change that began; 0: it is there already.
@@ -403,12 +380,9 @@ impl Client {
             peer_address: peer_address.to_owned(),
             api_address: api_address.to_owned(),
         };
-        self.cluster_call(
-            |mut service, request| async move { service.set_node_address(request).await },
-            message,
-        )
-        .await
-        .map(|response| response.change_id)
+        self.change(rpc!(ClusterServiceClient::set_node_address), message)
+            .await
+            .map(|response| response.change_id)
     }
 
     /// Gives up the change of the membership under way; what has gone too far is completed. `change_id` 0: whichever it is.
@@ -417,12 +391,9 @@ impl Client {
             change_id,
             reason: reason.to_owned(),
         };
-        self.cluster_call(
-            |mut service, request| async move { service.abort_change(request).await },
-            message,
-        )
-        .await
-        .map(drop)
+        self.change(rpc!(ClusterServiceClient::abort_change), message)
+            .await
+            .map(drop)
     }
 
     /// Has a node hand over the lead and its worker sessions and take no new ones. `note` (at most 1 KiB) tells the next
@@ -432,54 +403,25 @@ impl Client {
             node_id,
             note: note.to_owned(),
         };
-        self.cluster_call(
-            |mut service, request| async move { service.drain_node(request).await },
-            message,
-        )
-        .await
-        .map(drop)
+        self.change(rpc!(ClusterServiceClient::drain_node), message)
+            .await
+            .map(drop)
     }
 
     /// Ends a drain.
     pub async fn undrain_node(&self, node_id: u64) -> Result<()> {
         let message = v1::UndrainNodeRequest { node_id };
-        self.cluster_call(
-            |mut service, request| async move { service.undrain_node(request).await },
-            message,
-        )
-        .await
-        .map(drop)
+        self.change(rpc!(ClusterServiceClient::undrain_node), message)
+            .await
+            .map(drop)
     }
 
     /// Has a voter take the lead. `Ok`: it leads.
     pub async fn transfer_leader(&self, node_id: u64) -> Result<()> {
         let message = v1::TransferLeaderRequest { node_id };
-        self.cluster_call(
-            |mut service, request| async move { service.transfer_leader(request).await },
-            message,
-        )
-        .await
-        .map(drop)
-    }
-
-    /// A call that changes something: all of its attempts are one request.
-    async fn cluster_call<Q, A, Fut>(
-        &self,
-        send: impl Fn(ClusterServiceClient<Channel>, Request<Q>) -> Fut,
-        message: Q,
-    ) -> Result<A>
-    where
-        Q: Clone,
-        Fut: Future<Output = std::result::Result<Response<A>, Status>>,
-    {
-        let id = RequestId::new();
-        self.call(|channel, envelope| {
-            send(
-                ClusterServiceClient::new(channel),
-                envelope.wrap_as(id, message.clone()),
-            )
-        })
-        .await
+        self.change(rpc!(ClusterServiceClient::transfer_leader), message)
+            .await
+            .map(drop)
     }
 
     /// The status as the node at `address` alone sees it, for a look at each node in turn.

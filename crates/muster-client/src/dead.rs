@@ -6,12 +6,12 @@ use bytes::Bytes;
 use muster_proto::v1;
 use muster_proto::v1::dead_job_service_client::DeadJobServiceClient;
 
-use crate::call::RequestId;
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::history::JobSearch;
 use crate::job::text;
 use crate::limits::RateLimit;
+use crate::rpc::rpc;
 use crate::stale::Consistency;
 use crate::views::{JobFailure, time};
 
@@ -58,12 +58,7 @@ impl Client {
         let message = v1::ListDeadGroupsRequest {
             consistency: Consistency::Linearizable.to_proto(),
         };
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap(message);
-                async move { DeadJobServiceClient::new(channel).list_dead_groups(request).await }
-            })
-            .await?;
+        let response = self.ask(rpc!(DeadJobServiceClient::list_dead_groups), message).await?;
         Ok(DeadGroups {
             groups: response
                 .groups
@@ -164,23 +159,14 @@ impl Client {
             payload: job.payload,
             merge_json: text("merge_json", redrive.merge_json.clone())?,
         };
-        let id = RequestId::new();
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap_as(id, message.clone());
-                async move { DeadJobServiceClient::new(channel).start_redrive(request).await }
-            })
-            .await?;
+        let response = self.change(rpc!(DeadJobServiceClient::start_redrive), message).await?;
         Ok(response.id)
     }
 
     /// The tenant's redrives of many jobs, under way or ended lately, the newest last.
     pub async fn redrives(&self) -> Result<Vec<RedriveInfo>> {
         let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap(v1::ListRedrivesRequest {});
-                async move { DeadJobServiceClient::new(channel).list_redrives(request).await }
-            })
+            .ask(rpc!(DeadJobServiceClient::list_redrives), v1::ListRedrivesRequest {})
             .await?;
         let shown = |redrive: v1::Redrive| RedriveInfo {
             id: redrive.id,
@@ -199,12 +185,8 @@ impl Client {
     /// Ends a redrive of many jobs before it is through. What it has revived goes on.
     pub async fn stop_redrive(&self, id: &str) -> Result<()> {
         let message = v1::StopRedriveRequest { id: id.to_owned() };
-        let request_id = RequestId::new();
-        self.call(|channel, envelope| {
-            let request = envelope.wrap_as(request_id, message.clone());
-            async move { DeadJobServiceClient::new(channel).stop_redrive(request).await }
-        })
-        .await
-        .map(drop)
+        self.change(rpc!(DeadJobServiceClient::stop_redrive), message)
+            .await
+            .map(drop)
     }
 }

@@ -8,11 +8,11 @@ use muster_proto::v1::kind_service_client::KindServiceClient;
 use muster_proto::v1::queue_service_client::QueueServiceClient;
 use serde::Serialize;
 
-use crate::call::RequestId;
 use crate::client::Client;
 use crate::error::Result;
 use crate::job::{Backoff, number};
 use crate::kinds::{KindInfo, kind};
+use crate::rpc::rpc;
 use crate::span::optional;
 use crate::states::Priority;
 use crate::unique::{OnConflict, UniqueUntil};
@@ -137,24 +137,14 @@ impl Client {
         let message = v1::GetQueueRequest {
             queue: queue.to_owned(),
         };
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap(message.clone());
-                async move { QueueServiceClient::new(channel).get_queue(request).await }
-            })
-            .await?;
+        let response = self.ask(rpc!(QueueServiceClient::get_queue), message).await?;
         Ok(response.queue.unwrap_or_default().into())
     }
 
     /// One kind with its settings. It need not have had jobs.
     pub async fn get_kind(&self, name: &str) -> Result<KindInfo> {
         let message = v1::GetKindRequest { kind: name.to_owned() };
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap(message.clone());
-                async move { KindServiceClient::new(channel).get_kind(request).await }
-            })
-            .await?;
+        let response = self.ask(rpc!(KindServiceClient::get_kind), message).await?;
         Ok(kind(response.kind.unwrap_or_default()))
     }
 
@@ -175,12 +165,8 @@ impl Client {
             set: Some(set.to_proto()?),
             clear: names(clear),
         };
-        let id = RequestId::new();
         let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap_as(id, message.clone());
-                async move { QueueServiceClient::new(channel).set_queue_defaults(request).await }
-            })
+            .change(rpc!(QueueServiceClient::set_queue_defaults), message)
             .await?;
         Ok(JobDefaults::from_proto(response.defaults))
     }
@@ -192,13 +178,7 @@ impl Client {
             set: Some(set.to_proto()?),
             clear: names(clear),
         };
-        let id = RequestId::new();
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap_as(id, message.clone());
-                async move { KindServiceClient::new(channel).set_kind_defaults(request).await }
-            })
-            .await?;
+        let response = self.change(rpc!(KindServiceClient::set_kind_defaults), message).await?;
         Ok(JobDefaults::from_proto(response.defaults))
     }
 }

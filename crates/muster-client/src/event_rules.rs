@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use muster_proto::v1;
+use muster_proto::v1::event_service_client::EventServiceClient;
 use serde::Serialize;
 
-use crate::call::RequestId;
 use crate::client::Client;
 use crate::error::Result;
-use crate::events::service;
 use crate::job::{Enqueue, Job, RawJob};
+use crate::rpc::rpc;
 use crate::views::{NextJob, rfc3339, time};
 
 /// Which events bring which job. The job gets the payload of the event.
@@ -82,24 +82,18 @@ impl From<v1::EventRule> for EventRuleInfo {
 impl Client {
     /// Makes a rule, or replaces the one of its name.
     pub async fn set_event_rule(&self, rule: EventRule) -> Result<()> {
-        let (message, request_id) = (v1::SetEventRuleRequest { rule: Some(rule.0) }, RequestId::new());
-        self.call(|channel, envelope| {
-            let request = envelope.wrap_as(request_id, message.clone());
-            async move { service(channel).set_event_rule(request).await }
-        })
-        .await
-        .map(drop)
+        let message = v1::SetEventRuleRequest { rule: Some(rule.0) };
+        self.change(rpc!(EventServiceClient::set_event_rule), message)
+            .await
+            .map(drop)
     }
 
     /// Takes a rule away. Jobs that it has made stay.
     pub async fn delete_event_rule(&self, name: &str) -> Result<()> {
-        let (message, request_id) = (v1::DeleteEventRuleRequest { name: name.to_owned() }, RequestId::new());
-        self.call(|channel, envelope| {
-            let request = envelope.wrap_as(request_id, message.clone());
-            async move { service(channel).delete_event_rule(request).await }
-        })
-        .await
-        .map(drop)
+        let message = v1::DeleteEventRuleRequest { name: name.to_owned() };
+        self.change(rpc!(EventServiceClient::delete_event_rule), message)
+            .await
+            .map(drop)
     }
 
     /// All rules of the tenant, by name.
@@ -108,12 +102,7 @@ impl Client {
         loop {
             let after = rules.last().map(|last| last.name.clone()).unwrap_or_default();
             let message = v1::ListEventRulesRequest { page_size: 0, after };
-            let response = self
-                .call(|channel, envelope| {
-                    let request = envelope.wrap(message.clone());
-                    async move { service(channel).list_event_rules(request).await }
-                })
-                .await?;
+            let response = self.ask(rpc!(EventServiceClient::list_event_rules), message).await?;
             rules.extend(response.rules.into_iter().map(EventRuleInfo::from));
             if !response.more {
                 return Ok(rules);

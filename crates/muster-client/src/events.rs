@@ -7,13 +7,13 @@ use bytes::Bytes;
 use muster_proto::v1;
 use muster_proto::v1::event_service_client::EventServiceClient;
 use serde::Serialize;
-use tonic::transport::Channel;
 
 use crate::client::Client;
 use crate::codec::event_kind;
 use crate::error::{Error, Result};
 use crate::id::JobId;
 use crate::job::{JSON, text};
+use crate::rpc::rpc;
 use crate::sealed;
 use crate::span::optional;
 
@@ -198,20 +198,11 @@ impl From<v1::ReceivedEvent> for ReceivedEvent {
     }
 }
 
-pub(crate) fn service(channel: Channel) -> EventServiceClient<Channel> {
-    EventServiceClient::new(channel)
-}
-
 impl Client {
     /// Enqueues a job for each rule that fits, and lets the jobs go on that wait for the event: all of that, or nothing.
     pub async fn publish(&self, event: Event) -> Result<Published> {
         let message = self.sealed_event(event)?;
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap(message.clone());
-                async move { service(channel).publish_event(request).await }
-            })
-            .await?;
+        let response = self.call(rpc!(EventServiceClient::publish_event), message).await?;
         let jobs = response
             .jobs
             .into_iter()

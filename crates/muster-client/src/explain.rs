@@ -11,6 +11,7 @@ use crate::error::Result;
 use crate::events::WaitFor;
 use crate::id::JobId;
 use crate::limits::{Limit, LimitLevel};
+use crate::rpc::rpc;
 use crate::stale::{Answer, Consistency};
 use crate::states::JobState;
 use crate::views::{JobInfo, time};
@@ -387,10 +388,7 @@ impl Client {
             consistency: consistency.to_proto(),
         };
         let mut response = self
-            .read(consistency, |channel, envelope| {
-                let request = envelope.wrap(message.clone());
-                async move { JobServiceClient::new(channel).explain_job(request).await }
-            })
+            .read(consistency, rpc!(JobServiceClient::explain_job), message)
             .await?;
         let freshness = response.freshness.take();
         let job = self.found(response.job.take())?;

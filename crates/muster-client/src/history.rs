@@ -7,13 +7,13 @@ use muster_proto::v1::history_service_client::HistoryServiceClient;
 use muster_proto::v1::tenant_service_client::TenantServiceClient;
 use serde::Serialize;
 
-use crate::call::RequestId;
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::id::{JobId, id_text};
 use crate::job::text;
 use crate::jobs::ListJobs;
 use crate::origin::Origin;
+use crate::rpc::rpc;
 use crate::span;
 use crate::stale::Consistency;
 use crate::states::JobState;
@@ -232,13 +232,9 @@ impl Client {
         let message = v1::PurgeHistoryRequest {
             jobs: Some(jobs.ended()?),
         };
-        let id = RequestId::new();
-        self.call(|channel, envelope| {
-            let request = envelope.wrap_as(id, message.clone());
-            async move { HistoryServiceClient::new(channel).purge_history(request).await }
-        })
-        .await
-        .map(drop)
+        self.change(rpc!(HistoryServiceClient::purge_history), message)
+            .await
+            .map(drop)
     }
 
     /// How many jobs [`Client::purge_history`] would take now.
@@ -250,10 +246,7 @@ impl Client {
         let mut count = 0;
         loop {
             let response = self
-                .call(|channel, envelope| {
-                    let request = envelope.wrap(message.clone());
-                    async move { HistoryServiceClient::new(channel).count_history(request).await }
-                })
+                .ask(rpc!(HistoryServiceClient::count_history), message.clone())
                 .await?;
             count += response.jobs;
             if response.next_page_token.is_empty() {
@@ -266,10 +259,7 @@ impl Client {
     /// How long ended jobs are kept, and how much room they take.
     pub async fn history(&self) -> Result<HistoryInfo> {
         let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap(v1::GetHistoryRequest {});
-                async move { HistoryServiceClient::new(channel).get_history(request).await }
-            })
+            .ask(rpc!(HistoryServiceClient::get_history), v1::GetHistoryRequest {})
             .await?;
         Ok(response.history.unwrap_or_default().into())
     }
@@ -281,13 +271,7 @@ impl Client {
             retention: Some(Retention::all_to_proto(rules)?),
             ..v1::UpdateTenantRequest::default()
         };
-        let id = RequestId::new();
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap_as(id, message.clone());
-                async move { TenantServiceClient::new(channel).update_tenant(request).await }
-            })
-            .await?;
+        let response = self.change(rpc!(TenantServiceClient::update_tenant), message).await?;
         Ok(response.tenant.unwrap_or_default().into())
     }
 
@@ -299,13 +283,7 @@ impl Client {
             disk_percent: change.disk_percent,
             bytes_max: change.bytes_max,
         };
-        let id = RequestId::new();
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap_as(id, message.clone());
-                async move { HistoryServiceClient::new(channel).set_history(request).await }
-            })
-            .await?;
+        let response = self.change(rpc!(HistoryServiceClient::set_history), message).await?;
         Ok(response.history.unwrap_or_default().into())
     }
 }

@@ -8,15 +8,14 @@ use muster_proto::v1;
 use muster_proto::v1::job_service_client::JobServiceClient;
 use tokio::time::Instant;
 use tonic::Code;
-use tonic::transport::Channel;
 
-use crate::call::{Prefer, RequestId};
 use crate::client::Client;
 use crate::error::{Attempt, Error, Result, local, settle};
 use crate::history::JobSearch;
 use crate::id::JobId;
 use crate::job::{Enqueue, Job, RawJob, decode_output};
 use crate::producer::Entry;
+use crate::rpc::rpc;
 use crate::span::after;
 use crate::stale::{Answer, Consistency};
 use crate::states::JobState;
@@ -26,12 +25,6 @@ use crate::views::{JobInfo, JobPage};
 const MANY_MAX: usize = 10_000;
 /// A wait is a series of calls no longer than this, so that a silent node is noticed.
 const WAIT_SLICE: Duration = Duration::from_secs(20);
-/// Largest answer that is read. tonic's own bound of 4 MiB is less than some lists take.
-pub(crate) const MESSAGE_MAX: usize = 64 << 20;
-
-fn service(channel: Channel) -> JobServiceClient<Channel> {
-    JobServiceClient::new(channel).max_decoding_message_size(MESSAGE_MAX)
-}
 
 /// A job was accepted: synced to disk on a majority of nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -254,10 +247,12 @@ impl Client {
         let bytes = payloads.map(|payload| payload.data.len()).sum();
         let attempt = self.members().timing().attempt_with(bytes);
         let (response, maybe_done) = self
-            .call_told(Prefer::Leader, self.deadline_of(None), attempt, |channel, envelope| {
-                let request = envelope.wrap(request.clone());
-                async move { service(channel).enqueue_many(request).await }
-            })
+            .call_until(
+                self.deadline_of(None),
+                attempt,
+                rpc!(JobServiceClient::enqueue_many),
+                request,
+            )
             .await?;
         let mut accepted = Vec::with_capacity(ids.len());
         let mut refused = None;
@@ -294,12 +289,7 @@ impl Client {
             id: id.to_string(),
             consistency: consistency.to_proto(),
         };
-        let response = self
-            .read(consistency, |channel, envelope| {
-                let request = envelope.wrap(message.clone());
-                async move { service(channel).get_job(request).await }
-            })
-            .await?;
+        let response = self.read(consistency, rpc!(JobServiceClient::get_job), message).await?;
         Ok((self.found(response.job)?, response.freshness))
     }
 
@@ -311,10 +301,7 @@ impl Client {
     pub(crate) async fn read_jobs(&self, search: &JobSearch, consistency: Consistency) -> Result<Answer<JobPage>> {
         let request = search.to_proto(consistency)?;
         let response = self
-            .read(consistency, |channel, envelope| {
-                let request = envelope.wrap(request.clone());
-                async move { service(channel).list_jobs(request).await }
-            })
+            .read(consistency, rpc!(JobServiceClient::list_jobs), request)
             .await?;
         let page = JobPage {
             jobs: response.jobs.into_iter().map(|job| self.job_info(job)).collect(),
@@ -346,14 +333,12 @@ impl Client {
                     self.deadline_of(None)
                         .max(Instant::now() + slice + Duration::from_secs(1)),
                     slice,
-                    |channel, envelope| {
-                        let request = envelope.wrap(v1::WaitJobRequest { id: id.to_string() });
-                        async move { service(channel).wait_job(request).await }
-                    },
+                    rpc!(JobServiceClient::wait_job),
+                    v1::WaitJobRequest { id: id.to_string() },
                 )
                 .await;
             let job = match response {
-                Ok(response) => self.found(response.job)?,
+                Ok((response, _)) => self.found(response.job)?,
                 Err(error) if error.is_unknown() && Instant::now() < until => continue,
                 Err(error) => return Err(error),
             };
@@ -398,17 +383,11 @@ impl Client {
 
     /// An empty `new_id` leaves it to the server, which takes the same one each time.
     async fn revive(&self, id: JobId, new_id: String) -> Result<Enqueued> {
-        let request_id = RequestId::new();
-        let response = self
-            .call(|channel, envelope| {
-                let request = v1::RedriveJobRequest {
-                    id: id.to_string(),
-                    new_id: new_id.clone(),
-                };
-                let request = envelope.wrap_as(request_id, request);
-                async move { service(channel).redrive_job(request).await }
-            })
-            .await?;
+        let message = v1::RedriveJobRequest {
+            id: id.to_string(),
+            new_id,
+        };
+        let response = self.change(rpc!(JobServiceClient::redrive_job), message).await?;
         let job = response.job.unwrap_or_default();
         let new_id = job
             .id
@@ -433,13 +412,10 @@ impl Watch {
         }
         loop {
             let Some(stream) = &mut self.stream else {
-                let id = self.id.to_string();
-                let caller = self.client.caller().clone();
-                let opened = self.client.call(|channel, _| {
-                    // Without a time limit: a job may take days.
-                    let request = caller.request(v1::WatchJobRequest { id: id.clone() });
-                    async move { service(channel).watch_job(request).await }
-                });
+                let message = v1::WatchJobRequest {
+                    id: self.id.to_string(),
+                };
+                let opened = self.client.open(rpc!(JobServiceClient::watch_job), message);
                 match opened.await {
                     Ok(stream) => self.stream = Some(stream),
                     Err(error) => {

@@ -8,9 +8,9 @@ use muster_proto::v1::key_service_client::KeyServiceClient;
 use serde::Serialize;
 use tonic::transport::Endpoint;
 
-use crate::call::RequestId;
 use crate::client::{Client, ClientBuilder};
 use crate::error::Result;
+use crate::rpc::rpc;
 use crate::span::optional;
 use crate::views::{rfc3339, time};
 
@@ -125,12 +125,7 @@ impl Client {
             grants: grants.iter().map(grant).collect(),
             ttl: optional("ttl", ttl)?,
         };
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap(message.clone());
-                async move { KeyServiceClient::new(channel).create_key(request).await }
-            })
-            .await?;
+        let response = self.call(rpc!(KeyServiceClient::create_key), message).await?;
         Ok((response.secret, response.key.unwrap_or_default().into()))
     }
 
@@ -143,12 +138,7 @@ impl Client {
                 page_size: 1_000,
                 after: keys.last().map(|key| key.id.clone()).unwrap_or_default(),
             };
-            let response = self
-                .call(|channel, envelope| {
-                    let request = envelope.wrap(message.clone());
-                    async move { KeyServiceClient::new(channel).list_keys(request).await }
-                })
-                .await?;
+            let response = self.ask(rpc!(KeyServiceClient::list_keys), message).await?;
             keys.extend(response.keys.into_iter().map(KeyInfo::from));
             if !response.more {
                 return Ok(keys);
@@ -159,13 +149,7 @@ impl Client {
     /// Makes a key useless, by its id.
     pub async fn revoke_key(&self, id: &str) -> Result<()> {
         let message = v1::RevokeKeyRequest { id: id.to_owned() };
-        let request = RequestId::new();
-        self.call(|channel, envelope| {
-            let request = envelope.wrap_as(request, message.clone());
-            async move { KeyServiceClient::new(channel).revoke_key(request).await }
-        })
-        .await
-        .map(drop)
+        self.change(rpc!(KeyServiceClient::revoke_key), message).await.map(drop)
     }
 }
 

@@ -8,11 +8,11 @@ use muster_proto::v1::job_service_client::JobServiceClient;
 use muster_proto::v1::kind_service_client::KindServiceClient;
 use serde::Serialize;
 
-use crate::call::RequestId;
 use crate::client::Client;
 use crate::defaults::JobDefaults;
 use crate::error::Result;
 use crate::explain::WorkerMatch;
+use crate::rpc::rpc;
 
 /// Kinds asked for in one call.
 const PAGE: u32 = 1_000;
@@ -96,12 +96,7 @@ impl Client {
                 after: all.last().map(|last| last.name.clone()).unwrap_or_default(),
                 ..v1::ListKindsRequest::default()
             };
-            let page = self
-                .call(|channel, envelope| {
-                    let request = envelope.wrap(message.clone());
-                    async move { KindServiceClient::new(channel).list_kinds(request).await }
-                })
-                .await?;
+            let page = self.ask(rpc!(KindServiceClient::list_kinds), message).await?;
             all.extend(page.kinds.into_iter().map(kind));
             if !page.more {
                 return Ok(all);
@@ -116,34 +111,26 @@ impl Client {
             kind: kind.to_owned(),
             note: note.to_owned(),
         };
-        let id = RequestId::new();
-        self.call(|channel, envelope| {
-            let request = envelope.wrap_as(id, message.clone());
-            async move { KindServiceClient::new(channel).pause_kind(request).await }
-        })
-        .await
-        .map(drop)
+        self.change(rpc!(KindServiceClient::pause_kind), message)
+            .await
+            .map(drop)
     }
 
     /// Ends a pause.
     pub async fn resume_kind(&self, kind: &str) -> Result<()> {
         let message = v1::ResumeKindRequest { kind: kind.to_owned() };
-        let id = RequestId::new();
-        self.call(|channel, envelope| {
-            let request = envelope.wrap_as(id, message.clone());
-            async move { KindServiceClient::new(channel).resume_kind(request).await }
-        })
-        .await
-        .map(drop)
+        self.change(rpc!(KindServiceClient::resume_kind), message)
+            .await
+            .map(drop)
     }
 
     /// Available jobs of the tenant that no connected worker accepts, in groups, largest first; at most 1,000 groups.
     pub async fn unroutable(&self) -> Result<Vec<UnroutableJobs>> {
         let response = self
-            .call(|channel, envelope| async move {
-                let request = envelope.wrap(v1::ListUnroutableRequest::default());
-                JobServiceClient::new(channel).list_unroutable(request).await
-            })
+            .ask(
+                rpc!(JobServiceClient::list_unroutable),
+                v1::ListUnroutableRequest::default(),
+            )
             .await?;
         Ok(response.groups.into_iter().map(unroutable).collect())
     }

@@ -83,6 +83,7 @@ mod priority;
 mod private;
 mod producer;
 mod refusal;
+mod rpc;
 mod schedule_views;
 mod schedules;
 mod sealed;

@@ -9,10 +9,9 @@ use muster_proto::v1::limit_service_client::LimitServiceClient;
 use muster_proto::v1::queue_service_client::QueueServiceClient;
 use serde::{Deserialize, Serialize};
 
-use crate::call::RequestId;
 use crate::client::Client;
 use crate::error::{Error, Result};
-use crate::jobs::MESSAGE_MAX;
+use crate::rpc::rpc;
 use crate::span::length;
 use crate::views::time;
 
@@ -333,13 +332,7 @@ impl Client {
         let message = v1::SetLimitRequest {
             limit: Some(limit.to_proto()?),
         };
-        let id = RequestId::new();
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap_as(id, message.clone());
-                async move { LimitServiceClient::new(channel).set_limit(request).await }
-            })
-            .await?;
+        let response = self.change(rpc!(LimitServiceClient::set_limit), message).await?;
         Ok(Limit::from_proto(response.limit.unwrap_or_default()))
     }
 
@@ -350,24 +343,18 @@ impl Client {
             tenants: selector.tenants.clone(),
             names: selector.names.clone(),
         };
-        let id = RequestId::new();
-        self.call(|channel, envelope| {
-            let request = envelope.wrap_as(id, message.clone());
-            async move { LimitServiceClient::new(channel).delete_limit(request).await }
-        })
-        .await
-        .map(drop)
+        self.change(rpc!(LimitServiceClient::delete_limit), message)
+            .await
+            .map(drop)
     }
 
     /// Rules that concern the client's tenant, or all of them.
     pub async fn limits(&self, all_tenants: bool) -> Result<Vec<LimitInfo>> {
         let response = self
-            .call(|channel, envelope| async move {
-                LimitServiceClient::new(channel)
-                    .max_decoding_message_size(MESSAGE_MAX)
-                    .list_limits(envelope.wrap(v1::ListLimitsRequest { all_tenants }))
-                    .await
-            })
+            .ask(
+                rpc!(LimitServiceClient::list_limits),
+                v1::ListLimitsRequest { all_tenants },
+            )
             .await?;
         let info = |mut limit: v1::Limit| {
             let sums = limit.r#use.take().unwrap_or_default();
@@ -388,25 +375,16 @@ impl Client {
             level: level.to_proto(),
             name: name.to_owned(),
         };
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap(message.clone());
-                async move { LimitServiceClient::new(channel).explain_limit(request).await }
-            })
-            .await?;
+        let response = self.ask(rpc!(LimitServiceClient::explain_limit), message).await?;
         Ok(response.into())
     }
 
     /// Opens a limit key that workers reported as throttled, before its time.
     pub async fn open_limit_key(&self, key: &str) -> Result<()> {
         let message = v1::OpenLimitKeyRequest { key: key.to_owned() };
-        let id = RequestId::new();
-        self.call(|channel, envelope| {
-            let request = envelope.wrap_as(id, message.clone());
-            async move { LimitServiceClient::new(channel).open_limit_key(request).await }
-        })
-        .await
-        .map(drop)
+        self.change(rpc!(LimitServiceClient::open_limit_key), message)
+            .await
+            .map(drop)
     }
 
     /// Ordering keys of a queue whose jobs wait for a dead one, by key; all of them, in as many calls as it takes.
@@ -418,12 +396,7 @@ impl Client {
                 page_size: 1_000,
                 after: all.last().map(|last| last.ordering_key.clone()).unwrap_or_default(),
             };
-            let page = self
-                .call(|channel, envelope| {
-                    let request = envelope.wrap(message.clone());
-                    async move { QueueServiceClient::new(channel).list_held_orders(request).await }
-                })
-                .await?;
+            let page = self.ask(rpc!(QueueServiceClient::list_held_orders), message).await?;
             all.extend(page.orders.into_iter().map(|order| HeldOrder {
                 ordering_key: order.ordering_key,
                 held_by: order.held_by,
@@ -442,13 +415,9 @@ impl Client {
             queue: queue.to_owned(),
             ordering_key: ordering_key.to_owned(),
         };
-        let id = RequestId::new();
-        self.call(|channel, envelope| {
-            let request = envelope.wrap_as(id, message.clone());
-            async move { QueueServiceClient::new(channel).release_order(request).await }
-        })
-        .await
-        .map(drop)
+        self.change(rpc!(QueueServiceClient::release_order), message)
+            .await
+            .map(drop)
     }
 }
 

@@ -7,12 +7,11 @@ use muster_proto::v1;
 use muster_proto::v1::job_service_client::JobServiceClient;
 use muster_proto::v1::worker_service_client::WorkerServiceClient;
 
-use crate::call::RequestId;
 use crate::client::Client;
 use crate::error::{Attempt, Reason, Result, settle};
 use crate::history::JobSearch;
 use crate::id::JobId;
-use crate::jobs::MESSAGE_MAX;
+use crate::rpc::rpc;
 use crate::views::JobInfo;
 
 /// Jobs of one call.
@@ -108,13 +107,7 @@ impl Client {
 
     /// Returns the token of the next page.
     async fn send_run_now(&self, message: v1::RunJobsNowRequest, done: &mut ChangedJobs) -> Result<String> {
-        let id = RequestId::new();
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap_as(id, message.clone());
-                async move { JobServiceClient::new(channel).run_jobs_now(request).await }
-            })
-            .await?;
+        let response = self.change(rpc!(JobServiceClient::run_jobs_now), message).await?;
         done.add(response.changed, response.refused);
         Ok(response.next_page_token)
     }
@@ -127,12 +120,7 @@ impl Client {
             let message = v1::DeleteJobsRequest {
                 ids: ids.iter().map(ToString::to_string).collect(),
             };
-            let response = self
-                .call(|channel, envelope| {
-                    let request = envelope.wrap(message.clone());
-                    async move { JobServiceClient::new(channel).delete_jobs(request).await }
-                })
-                .await?;
+            let response = self.call(rpc!(JobServiceClient::delete_jobs), message).await?;
             done.add(response.deleted, response.refused);
         }
         Ok(done)
@@ -141,16 +129,10 @@ impl Client {
     /// Sends a worker no more jobs, and tells it so; `session_id` as in [`crate::WorkerInfo`]. What it runs goes on: returns how many jobs
     /// that are.
     pub async fn drain_worker(&self, session_id: &str) -> Result<u32> {
-        let id = RequestId::new();
-        let response = self
-            .call(|channel, envelope| {
-                let request = v1::DrainWorkerRequest {
-                    session_id: session_id.to_owned(),
-                };
-                let request = envelope.wrap_as(id, request);
-                async move { WorkerServiceClient::new(channel).drain_worker(request).await }
-            })
-            .await?;
+        let message = v1::DrainWorkerRequest {
+            session_id: session_id.to_owned(),
+        };
+        let response = self.change(rpc!(WorkerServiceClient::drain_worker), message).await?;
         Ok(response.running)
     }
 
@@ -223,15 +205,10 @@ impl Follow {
     }
 
     async fn open(&mut self) -> Result<()> {
-        let caller = self.client.caller().clone();
-        let opened = self.client.call(|channel, _| {
-            // Without a time limit: it goes on as long as it is wanted.
-            let request = caller.request(v1::WatchJobsRequest {
-                filter: Some(self.filter.clone()),
-            });
-            let mut service = JobServiceClient::new(channel).max_decoding_message_size(MESSAGE_MAX);
-            async move { service.watch_jobs(request).await }
-        });
+        let message = v1::WatchJobsRequest {
+            filter: Some(self.filter.clone()),
+        };
+        let opened = self.client.open(rpc!(JobServiceClient::watch_jobs), message);
         self.stream = Some(opened.await?);
         Ok(())
     }

@@ -7,12 +7,12 @@ use muster_proto::v1;
 use muster_proto::v1::job_service_client::JobServiceClient;
 use serde::{Deserialize, Serialize};
 
-use crate::call::RequestId;
 use crate::client::Client;
 use crate::error::Result;
 use crate::id::JobId;
 use crate::job::text;
 use crate::jobs::ListJobs;
+use crate::rpc::rpc;
 use crate::span::length;
 use crate::states::Priority;
 
@@ -134,11 +134,6 @@ impl Client {
     }
 
     async fn send_priority(&self, message: v1::SetPriorityRequest) -> Result<v1::SetPriorityResponse> {
-        let id = RequestId::new();
-        self.call(|channel, envelope| {
-            let request = envelope.wrap_as(id, message.clone());
-            async move { JobServiceClient::new(channel).set_priority(request).await }
-        })
-        .await
+        self.change(rpc!(JobServiceClient::set_priority), message).await
     }
 }

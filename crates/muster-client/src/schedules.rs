@@ -7,11 +7,11 @@ use muster_proto::v1;
 use muster_proto::v1::schedule_service_client::ScheduleServiceClient;
 use muster_proto::v1::tenant_service_client::TenantServiceClient;
 
-use crate::call::RequestId;
 use crate::client::Client;
 use crate::error::Result;
 use crate::job::{Enqueue, Job, RawJob};
-use crate::jobs::{Enqueued, MESSAGE_MAX};
+use crate::jobs::Enqueued;
+use crate::rpc::rpc;
 use crate::schedule_views::{PreviewedInstant, ScheduleChange, ScheduleInfo};
 use crate::span::{length, optional};
 
@@ -182,10 +182,6 @@ impl Schedule {
     }
 }
 
-fn service(channel: tonic::transport::Channel) -> ScheduleServiceClient<tonic::transport::Channel> {
-    ScheduleServiceClient::new(channel).max_decoding_message_size(MESSAGE_MAX)
-}
-
 impl Client {
     /// As it goes over the wire, encrypted if the client has a keyring.
     fn sealed(&self, mut schedule: Schedule) -> Result<v1::Schedule> {
@@ -215,12 +211,8 @@ impl Client {
         let message = v1::CreateScheduleRequest {
             schedule: Some(self.sealed(schedule)?),
         };
-        let id = RequestId::new();
         let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap_as(id, message.clone());
-                async move { service(channel).create_schedule(request).await }
-            })
+            .change(rpc!(ScheduleServiceClient::create_schedule), message)
             .await?;
         Ok(self.opened(response.schedule))
     }
@@ -232,12 +224,8 @@ impl Client {
             create_missing: true,
             dry_run,
         };
-        let id = RequestId::new();
         let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap_as(id, message.clone());
-                async move { service(channel).update_schedule(request).await }
-            })
+            .change(rpc!(ScheduleServiceClient::update_schedule), message)
             .await?;
         Ok(ScheduleChange {
             schedule: self.opened(response.schedule),
@@ -249,24 +237,15 @@ impl Client {
     /// Removes a schedule; its jobs go on. A success also when there is none.
     pub async fn delete_schedule(&self, name: &str) -> Result<()> {
         let message = v1::DeleteScheduleRequest { name: name.to_owned() };
-        let id = RequestId::new();
-        self.call(|channel, envelope| {
-            let request = envelope.wrap_as(id, message.clone());
-            async move { service(channel).delete_schedule(request).await }
-        })
-        .await
-        .map(drop)
+        self.change(rpc!(ScheduleServiceClient::delete_schedule), message)
+            .await
+            .map(drop)
     }
 
     /// One schedule, with what became of its last ticks.
     pub async fn schedule(&self, name: &str) -> Result<ScheduleInfo> {
         let message = v1::GetScheduleRequest { name: name.to_owned() };
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap(message.clone());
-                async move { service(channel).get_schedule(request).await }
-            })
-            .await?;
+        let response = self.ask(rpc!(ScheduleServiceClient::get_schedule), message).await?;
         Ok(self.opened(response.schedule))
     }
 
@@ -278,12 +257,7 @@ impl Client {
                 page_size: PAGE,
                 after: schedules.last().map(|last| last.name.clone()).unwrap_or_default(),
             };
-            let response = self
-                .call(|channel, envelope| {
-                    let request = envelope.wrap(message.clone());
-                    async move { service(channel).list_schedules(request).await }
-                })
-                .await?;
+            let response = self.ask(rpc!(ScheduleServiceClient::list_schedules), message).await?;
             schedules.extend(response.schedules.into_iter().map(ScheduleInfo::from));
             if !response.more {
                 return Ok(schedules);
@@ -297,36 +271,24 @@ impl Client {
             name: name.to_owned(),
             note: note.to_owned(),
         };
-        let id = RequestId::new();
-        self.call(|channel, envelope| {
-            let request = envelope.wrap_as(id, message.clone());
-            async move { service(channel).pause_schedule(request).await }
-        })
-        .await
-        .map(drop)
+        self.change(rpc!(ScheduleServiceClient::pause_schedule), message)
+            .await
+            .map(drop)
     }
 
     /// Ends a pause. What would have ticked meanwhile does not run.
     pub async fn resume_schedule(&self, name: &str) -> Result<()> {
         let message = v1::ResumeScheduleRequest { name: name.to_owned() };
-        let id = RequestId::new();
-        self.call(|channel, envelope| {
-            let request = envelope.wrap_as(id, message.clone());
-            async move { service(channel).resume_schedule(request).await }
-        })
-        .await
-        .map(drop)
+        self.change(rpc!(ScheduleServiceClient::resume_schedule), message)
+            .await
+            .map(drop)
     }
 
     /// Enqueues the job of a schedule now, whatever else runs.
     pub async fn trigger_schedule(&self, name: &str) -> Result<Enqueued> {
         let message = v1::TriggerScheduleRequest { name: name.to_owned() };
-        let id = RequestId::new();
         let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap_as(id, message.clone());
-                async move { service(channel).trigger_schedule(request).await }
-            })
+            .change(rpc!(ScheduleServiceClient::trigger_schedule), message)
             .await?;
         let job = response.job.unwrap_or_default();
         job.id.parse().map(|id| Enqueued {
@@ -344,12 +306,8 @@ impl Client {
             from: Some(from.into()),
             until: until.map(Into::into),
         };
-        let id = RequestId::new();
         let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap_as(id, message.clone());
-                async move { service(channel).backfill_schedule(request).await }
-            })
+            .change(rpc!(ScheduleServiceClient::backfill_schedule), message)
             .await?;
         Ok(response.runs)
     }
@@ -390,12 +348,7 @@ impl Client {
     }
 
     async fn preview(&self, message: v1::PreviewScheduleRequest) -> Result<Vec<PreviewedInstant>> {
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap(message.clone());
-                async move { service(channel).preview_schedule(request).await }
-            })
-            .await?;
+        let response = self.ask(rpc!(ScheduleServiceClient::preview_schedule), message).await?;
         Ok(response.instants.into_iter().map(PreviewedInstant::from).collect())
     }
 
@@ -407,34 +360,23 @@ impl Client {
                 days: days.to_vec(),
             }),
         };
-        let id = RequestId::new();
-        self.call(|channel, envelope| {
-            let request = envelope.wrap_as(id, message.clone());
-            async move { service(channel).set_calendar(request).await }
-        })
-        .await
-        .map(drop)
+        self.change(rpc!(ScheduleServiceClient::set_calendar), message)
+            .await
+            .map(drop)
     }
 
     /// Removes a calendar that no schedule names.
     pub async fn delete_calendar(&self, name: &str) -> Result<()> {
         let message = v1::DeleteCalendarRequest { name: name.to_owned() };
-        let id = RequestId::new();
-        self.call(|channel, envelope| {
-            let request = envelope.wrap_as(id, message.clone());
-            async move { service(channel).delete_calendar(request).await }
-        })
-        .await
-        .map(drop)
+        self.change(rpc!(ScheduleServiceClient::delete_calendar), message)
+            .await
+            .map(drop)
     }
 
     /// Names and days of the tenant's calendars.
     pub async fn calendars(&self) -> Result<Vec<(String, Vec<String>)>> {
         let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap(v1::ListCalendarsRequest {});
-                async move { service(channel).list_calendars(request).await }
-            })
+            .ask(rpc!(ScheduleServiceClient::list_calendars), v1::ListCalendarsRequest {})
             .await?;
         let calendars = response.calendars.into_iter();
         Ok(calendars.map(|calendar| (calendar.name, calendar.days)).collect())
@@ -447,13 +389,9 @@ impl Client {
             schedules_max: Some(schedules),
             ..v1::UpdateTenantRequest::default()
         };
-        let id = RequestId::new();
-        self.call(|channel, envelope| {
-            let request = envelope.wrap_as(id, message.clone());
-            async move { TenantServiceClient::new(channel).update_tenant(request).await }
-        })
-        .await
-        .map(drop)
+        self.change(rpc!(TenantServiceClient::update_tenant), message)
+            .await
+            .map(drop)
     }
 }
 

@@ -1,15 +1,11 @@
 //! Reads that any node answers from what it has: with their age, and without a leader.
 
-use std::future::Future;
 use std::time::{Duration, SystemTime};
 
 use muster_proto::v1;
-use tonic::transport::Channel;
-use tonic::{Response, Status};
 
-use crate::call::{Envelope, Prefer};
 use crate::client::Client;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::explain::JobExplanation;
 use crate::history::JobSearch;
 use crate::id::JobId;
@@ -97,25 +93,6 @@ impl Client {
     /// majority, and work while there is no leader; each answer says how old it may be. All other reads are linearizable.
     pub fn stale(&self) -> StaleReads<'_> {
         StaleReads { client: self }
-    }
-
-    /// A read, of the leader or of any node.
-    pub(crate) async fn read<T, F, Fut>(&self, consistency: Consistency, send: F) -> Result<T>
-    where
-        F: Fn(Channel, Envelope) -> Fut,
-        Fut: Future<Output = std::result::Result<Response<T>, Status>>,
-    {
-        let prefer = match consistency {
-            Consistency::Linearizable => Prefer::Leader,
-            Consistency::Stale => Prefer::Any,
-        };
-        let attempt = self.members().timing().attempt;
-        let answer = self.call_as(prefer, self.deadline_of(None), attempt, send).await;
-        answer.map_err(|error| match error {
-            // A read without an answer changed nothing.
-            Error::Unknown(reason) => Error::NotDone(reason),
-            other => other,
-        })
     }
 }
 

@@ -7,6 +7,7 @@ use muster_proto::v1::stats_service_client::StatsServiceClient;
 
 use crate::client::Client;
 use crate::error::Result;
+use crate::rpc::rpc;
 use crate::span;
 use crate::stale::{Answer, Consistency, Stale, StaleReads};
 use crate::views::time;
@@ -81,10 +82,7 @@ impl Client {
             consistency: consistency.to_proto(),
         };
         let response = self
-            .read(consistency, |channel, envelope| {
-                let request = envelope.wrap(message);
-                async move { StatsServiceClient::new(channel).get_stats(request).await }
-            })
+            .read(consistency, rpc!(StatsServiceClient::get_stats), message)
             .await?;
         let stats = Stats {
             step: response.step.and_then(|step| step.try_into().ok()).unwrap_or_default(),

@@ -7,9 +7,9 @@ use muster_proto::v1::tenant_service_client::TenantServiceClient;
 use serde::Serialize;
 
 use crate::audit::AuditRecord;
-use crate::call::RequestId;
 use crate::client::Client;
 use crate::error::Result;
+use crate::rpc::rpc;
 use crate::views::{TenantInfo, rfc3339, time};
 
 /// What a purge removed.
@@ -39,26 +39,14 @@ impl Client {
             note: note.to_owned(),
             cancel_running,
         };
-        let id = RequestId::new();
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap_as(id, message.clone());
-                async move { TenantServiceClient::new(channel).suspend_tenant(request).await }
-            })
-            .await?;
+        let response = self.change(rpc!(TenantServiceClient::suspend_tenant), message).await?;
         Ok(response.tenant.unwrap_or_default().into())
     }
 
     /// A suspended tenant goes on.
     pub async fn resume_tenant(&self, name: &str) -> Result<TenantInfo> {
         let message = v1::ResumeTenantRequest { name: name.to_owned() };
-        let id = RequestId::new();
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap_as(id, message.clone());
-                async move { TenantServiceClient::new(channel).resume_tenant(request).await }
-            })
-            .await?;
+        let response = self.change(rpc!(TenantServiceClient::resume_tenant), message).await?;
         Ok(response.tenant.unwrap_or_default().into())
     }
 
@@ -67,12 +55,8 @@ impl Client {
     pub async fn purge_tenant(&self, name: &str, mut progress: impl FnMut(u64)) -> Result<PurgeReceipt> {
         let message = v1::PurgeTenantRequest { name: name.to_owned() };
         loop {
-            let id = RequestId::new();
             let response = self
-                .call(|channel, envelope| {
-                    let request = envelope.wrap_as(id, message.clone());
-                    async move { TenantServiceClient::new(channel).purge_tenant(request).await }
-                })
+                .change(rpc!(TenantServiceClient::purge_tenant), message.clone())
                 .await?;
             if let Some(receipt) = response.receipt {
                 return Ok(PurgeReceipt {

@@ -7,6 +7,7 @@ use serde::Serialize;
 use crate::client::Client;
 use crate::error::Result;
 use crate::job::number;
+use crate::rpc::rpc;
 
 /// Feature levels of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -46,11 +47,7 @@ impl Client {
     /// The feature level in force, and what the members' programs understand.
     pub async fn upgrade_info(&self) -> Result<UpgradeInfo> {
         let response = self
-            .call(|channel, envelope| async move {
-                ClusterServiceClient::new(channel)
-                    .get_upgrade(envelope.wrap(v1::GetUpgradeRequest {}))
-                    .await
-            })
+            .ask(rpc!(ClusterServiceClient::get_upgrade), v1::GetUpgradeRequest {})
             .await?;
         Ok(response.into())
     }
@@ -61,12 +58,7 @@ impl Client {
         let message = v1::UpgradeRequest {
             level: number("level", level)?,
         };
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap(message);
-                async move { ClusterServiceClient::new(channel).upgrade(request).await }
-            })
-            .await?;
+        let response = self.call(rpc!(ClusterServiceClient::upgrade), message).await?;
         Ok((response.level_before, response.level))
     }
 }

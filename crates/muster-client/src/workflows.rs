@@ -7,13 +7,12 @@ use muster_proto::v1;
 use muster_proto::v1::workflow_service_client::WorkflowServiceClient;
 use serde::Serialize;
 
-use crate::call::RequestId;
 use crate::client::Client;
 use crate::codec::Codec;
 use crate::error::{Error, Result};
 use crate::id::JobId;
 use crate::job::{Enqueue, Job, RawJob, decode_output};
-use crate::jobs::MESSAGE_MAX;
+use crate::rpc::rpc;
 use crate::span::optional;
 use crate::states::JobState;
 use crate::views::{JobFailure, rfc3339, time};
@@ -283,10 +282,6 @@ impl ParentResult {
     }
 }
 
-fn service(channel: tonic::transport::Channel) -> WorkflowServiceClient<tonic::transport::Channel> {
-    WorkflowServiceClient::new(channel).max_decoding_message_size(MESSAGE_MAX)
-}
-
 impl Client {
     /// Enqueues all jobs of a workflow, or none. A repeat under the same id finds the first one.
     pub async fn run_workflow(&self, workflow: Workflow) -> Result<WorkflowRun> {
@@ -304,13 +299,7 @@ impl Client {
             name,
             jobs,
         };
-        let request_id = RequestId::new();
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap_as(request_id, message.clone());
-                async move { service(channel).run_workflow(request).await }
-            })
-            .await?;
+        let response = self.change(rpc!(WorkflowServiceClient::run_workflow), message).await?;
         let existed = response.existed;
         Ok(WorkflowRun { id, existed })
     }
@@ -318,12 +307,7 @@ impl Client {
     /// A workflow with its jobs. The cluster knows those that go on, and the last 1,000 of the tenant that ended.
     pub async fn workflow(&self, id: JobId) -> Result<WorkflowInfo> {
         let message = v1::GetWorkflowRequest { id: id.to_string() };
-        let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap(message.clone());
-                async move { service(channel).get_workflow(request).await }
-            })
-            .await?;
+        let response = self.ask(rpc!(WorkflowServiceClient::get_workflow), message).await?;
         let mut workflow = response.workflow.unwrap_or_default();
         for member in &mut workflow.members {
             let mut job = v1::Job {
@@ -350,12 +334,7 @@ impl Client {
                 page_size: PAGE.min(u32::try_from(left).unwrap_or(PAGE)),
                 after: workflows.last().map(|last| last.id.clone()).unwrap_or_default(),
             };
-            let response = self
-                .call(|channel, envelope| {
-                    let request = envelope.wrap(message.clone());
-                    async move { service(channel).list_workflows(request).await }
-                })
-                .await?;
+            let response = self.ask(rpc!(WorkflowServiceClient::list_workflows), message).await?;
             workflows.extend(response.workflows.into_iter().map(WorkflowInfo::from));
             if !response.more {
                 return Ok(workflows);
@@ -370,12 +349,8 @@ impl Client {
             id: id.to_string(),
             grace: optional("grace", grace)?,
         };
-        let request_id = RequestId::new();
         let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap_as(request_id, message.clone());
-                async move { service(channel).cancel_workflow(request).await }
-            })
+            .change(rpc!(WorkflowServiceClient::cancel_workflow), message)
             .await?;
         Ok((response.cancelled, response.running))
     }
@@ -383,12 +358,8 @@ impl Client {
     /// Runs an ended workflow again from where it failed. Returns how many jobs run again.
     pub async fn retry_workflow(&self, id: JobId) -> Result<u32> {
         let message = v1::RetryWorkflowRequest { id: id.to_string() };
-        let request_id = RequestId::new();
         let response = self
-            .call(|channel, envelope| {
-                let request = envelope.wrap_as(request_id, message.clone());
-                async move { service(channel).retry_workflow(request).await }
-            })
+            .change(rpc!(WorkflowServiceClient::retry_workflow), message)
             .await?;
         Ok(response.jobs)
     }

@@ -21,7 +21,7 @@ use crate::caller::{NAME_RULE, is_name};
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::job::Job;
-use crate::jobs::MESSAGE_MAX;
+use crate::rpc::MESSAGE_MAX;
 use crate::span::length;
 
 /// The protocol's bounds.

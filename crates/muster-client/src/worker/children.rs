@@ -9,6 +9,7 @@ use crate::codec::Codec;
 use crate::error::{Error, Result};
 use crate::job::{Enqueue, Job};
 use crate::new_job::NewJob;
+use crate::rpc::rpc;
 
 /// Children of one job, and their bytes. A report with more would not fit into a message.
 const CHILDREN_MAX: usize = 10_000;
@@ -81,10 +82,7 @@ impl Context {
             fence: self.fence(),
             jobs,
         };
-        let sent = client.call(|channel, envelope| {
-            let request = envelope.wrap(message.clone());
-            async move { BatchServiceClient::new(channel).extend_batch(request).await }
-        });
+        let sent = client.call(rpc!(BatchServiceClient::extend_batch), message);
         sent.await.map(drop)
     }
 }

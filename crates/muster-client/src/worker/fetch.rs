@@ -15,8 +15,8 @@ use super::secret;
 use crate::client::Client;
 use crate::error::Result;
 use crate::events::ReceivedEvent;
-use crate::jobs::MESSAGE_MAX;
 use crate::new_job::NewJob;
+use crate::rpc::rpc;
 use crate::span::{after, optional};
 use crate::states::JobState;
 use crate::workflows::ParentResult;
@@ -104,14 +104,10 @@ impl Client {
             .unwrap_or(WAIT)
             .saturating_add(self.members().timing().attempt);
         let deadline = self.deadline_of(None).max(after(Instant::now(), time));
-        let response = self.call_until(deadline, time, |channel, envelope| {
-            let request = envelope.wrap(request.clone());
-            async move {
-                let mut service = WorkerServiceClient::new(channel).max_decoding_message_size(MESSAGE_MAX);
-                service.fetch_jobs(request).await
-            }
-        });
-        Ok(response.await?.jobs.into_iter().map(|job| self.fetched(job)).collect())
+        let (response, _) = self
+            .call_until(deadline, time, rpc!(WorkerServiceClient::fetch_jobs), request)
+            .await?;
+        Ok(response.jobs.into_iter().map(|job| self.fetched(job)).collect())
     }
 
     fn fetched(&self, mut job: v1::LeasedJob) -> FetchedJob {
@@ -199,10 +195,7 @@ impl Client {
             }),
         };
         let client = self.with_tenant(&job.tenant)?;
-        let sent = client.call(|channel, envelope| {
-            let request = envelope.wrap(message.clone());
-            async move { WorkerServiceClient::new(channel).report_attempt(request).await }
-        });
+        let sent = client.call(rpc!(WorkerServiceClient::report_attempt), message);
         sent.await
     }
 
@@ -217,10 +210,7 @@ impl Client {
             }),
         };
         let client = self.with_tenant(&job.tenant)?;
-        let sent = client.call(|channel, envelope| {
-            let request = envelope.wrap(message.clone());
-            async move { WorkerServiceClient::new(channel).heartbeat(request).await }
-        });
+        let sent = client.call(rpc!(WorkerServiceClient::heartbeat), message);
         Ok(sent.await?.cancel_asked)
     }
 }

@@ -14,7 +14,7 @@ use tonic::{Status, Streaming};
 use super::pulse::Pulse;
 use crate::client::Client;
 use crate::error::{Attempt, is_of_cluster, local, silent};
-use crate::jobs::MESSAGE_MAX;
+use crate::rpc::MESSAGE_MAX;
 
 /// An open session.
 pub(super) struct Session {

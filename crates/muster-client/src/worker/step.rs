@@ -14,6 +14,7 @@ use super::context::Context;
 use super::failure::JobError;
 use crate::client::Client;
 use crate::codec::Codec;
+use crate::rpc::rpc;
 
 /// The steps of an attempt, and the way to keep more.
 #[derive(Debug)]
@@ -93,10 +94,7 @@ impl Context {
             JobError::retry(message).with_class("StepNotKept")
         };
         let client = steps.client.with_tenant(self.tenant()).map_err(failed)?;
-        let sent = client.call(|channel, envelope| {
-            let request = envelope.wrap(message.clone());
-            async move { WorkerServiceClient::new(channel).keep_step(request).await }
-        });
+        let sent = client.call(rpc!(WorkerServiceClient::keep_step), message);
         sent.await.map_err(failed)?;
         steps.done.lock().insert(name.to_owned(), kept);
         Ok(result)

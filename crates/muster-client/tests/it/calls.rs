@@ -68,6 +68,13 @@ async fn what_a_proxy_says_proves_nothing() {
 }
 
 #[tokio::test]
+async fn a_read_without_an_answer_is_not_done() {
+    let node = Fake::start(&Cluster::default(), |_| Act::Intercept(Code::Unimplemented)).await;
+    let error = within(client(&[&node]).unroutable()).await.unwrap_err();
+    assert!(matches!(error, Error::NotDone(_)), "{error}");
+}
+
+#[tokio::test]
 async fn a_port_where_no_node_listens_is_told_at_once() {
     let address = stranger().await;
     let begun = std::time::Instant::now();

@@ -502,7 +502,8 @@ impl JobService for Service {
         &self,
         _: Request<v1::ListUnroutableRequest>,
     ) -> Result<Response<v1::ListUnroutableResponse>, Status> {
-        Err(Status::unimplemented("not scripted"))
+        self.call().await?;
+        Ok(Response::new(v1::ListUnroutableResponse::default()))
     }
 
     async fn set_priority(
