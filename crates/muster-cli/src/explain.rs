@@ -10,7 +10,7 @@ use muster_client::{
 use serde_json::{Value, json};
 
 use crate::json::{Json, rfc3339};
-use crate::{events, human, limits, table, unique};
+use crate::{events, human, jobs, limits, table, unique};
 
 /// All that is known, a line per fact.
 pub(crate) fn page(explained: &JobExplanation, now: SystemTime) -> String {
@@ -36,7 +36,7 @@ pub(crate) fn page(explained: &JobExplanation, now: SystemTime) -> String {
     if let Some(failure) = &job.failure {
         fact("last error", human::shorten(&failure.to_string(), 100));
     }
-    if let Some(attempt) = table::last_attempt(job) {
+    if let Some(attempt) = jobs::last_attempt(job) {
         fact("last attempt", human::shorten(&attempt, 140));
     }
     if let Some(position) = explained.position {
@@ -362,7 +362,7 @@ pub(crate) fn json(explained: &JobExplanation) -> Json {
         "gatherer": explained.gatherer.as_ref().map(holder_json),
         "expected_start": explained.expected_start.and_then(rfc3339),
     });
-    Json::from(told).with("job", crate::json::job(&explained.job, false))
+    Json::from(told).with("job", jobs::json(&explained.job, false))
 }
 
 fn holder_json(holder: &AttemptHolder) -> Value {
@@ -442,7 +442,7 @@ mod tests {
     use muster_client::{AttemptHolder, Backlog, LanePosition, Limit, LimitLevel, LimitSelector};
 
     use super::*;
-    use crate::table::tests::{at, dead_job};
+    use crate::jobs::tests::{at, dead_job};
 
     fn explained(reasons: Vec<WaitReason>) -> JobExplanation {
         let mut job = dead_job();

@@ -9,6 +9,7 @@
 mod args;
 mod backoff;
 mod batches;
+mod cluster;
 mod command;
 mod context;
 mod defaults;
@@ -20,12 +21,14 @@ mod failure;
 #[doc(hidden)]
 pub mod fuzz;
 mod human;
+mod jobs;
 mod json;
 mod kinds;
 mod limits;
 mod lines;
 mod output;
 mod parse;
+mod queues;
 mod retention;
 mod schedules;
 mod stats;
@@ -34,6 +37,7 @@ mod table;
 mod tenants;
 mod top;
 mod unique;
+mod workers;
 mod workflows;
 
 use futures::future::BoxFuture;

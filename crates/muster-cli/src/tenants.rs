@@ -1,9 +1,11 @@
-//! Tenants for people: a row in a list, a page of one.
+//! Tenants, for people and for scripts.
 
 use std::fmt::Write;
 
 use muster_client::{PriorityOrder, TenantInfo};
+use serde_json::{Value, json};
 
+use crate::json::millis;
 use crate::{human, retention};
 
 pub(crate) const HEADINGS: [&str; 13] = [
@@ -148,6 +150,53 @@ pub(crate) fn page(tenant: &TenantInfo) -> String {
     }
     page.truncate(page.trim_end().len());
     page
+}
+
+pub(crate) fn json(tenant: &TenantInfo) -> Value {
+    let totals = &tenant.totals;
+    json!({
+        "name": tenant.name,
+        "weight": tenant.weight,
+        "guaranteed_slots": tenant.guaranteed_slots,
+        "keep": tenant.retention.iter().map(retention::text).collect::<Vec<_>>(),
+        "payload_bytes_max": tenant.payload_bytes_max,
+        "priority_order": tenant.priority_order.as_str(),
+        "aging_ms": match tenant.priority_order {
+            PriorityOrder::Aging(aging) => Some(millis(aging)),
+            _ => None,
+        },
+        "scheduled": tenant.scheduled,
+        "blocked": tenant.blocked,
+        "available": tenant.available,
+        "running": tenant.running,
+        "running_slots": tenant.running_slots,
+        "retrying": tenant.retrying,
+        "totals": {
+            "enqueued": totals.enqueued,
+            "started": totals.started,
+            "succeeded": totals.succeeded,
+            "dead": totals.dead,
+            "cancelled": totals.cancelled,
+            "expired": totals.expired,
+            "failures": totals.failures,
+            "crashes": totals.crashes,
+            "run_time_ms": millis(totals.run_time),
+        },
+        "schedules_max": tenant.schedules_max,
+        "quota": {
+            "jobs_max": tenant.quota.jobs_max,
+            "bytes_max": tenant.quota.bytes_max,
+            "enqueue_rate": tenant.quota.enqueue_rate.map(|rate| json!({
+                "count": rate.count,
+                "period_ms": millis(rate.period),
+                "burst": rate.burst,
+            })),
+        },
+        "bytes": tenant.bytes,
+        "enqueue_tokens": tenant.enqueue_tokens,
+        "concurrency": tenant.concurrency,
+        "suspended": tenant.suspended,
+    })
 }
 
 #[cfg(test)]

@@ -12,11 +12,11 @@ use crate::client::Client;
 use crate::error::Result;
 use crate::job::{Backoff, number};
 use crate::kinds::{KindInfo, kind};
+use crate::queues::QueueInfo;
 use crate::rpc::rpc;
 use crate::span::optional;
 use crate::states::Priority;
 use crate::unique::{OnConflict, UniqueUntil};
-use crate::views::QueueInfo;
 
 /// Options for the jobs of a queue or kind that leave them open, with the ranges of [`Enqueue`](crate::Enqueue). `None`: no default here. The
 /// job's own options come first, then those of its kind, then those of its queue, then the built-in ones.

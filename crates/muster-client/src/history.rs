@@ -17,7 +17,8 @@ use crate::rpc::rpc;
 use crate::span;
 use crate::stale::Consistency;
 use crate::states::JobState;
-use crate::views::{JobPage, TenantInfo, time};
+use crate::tenants::TenantInfo;
+use crate::views::{JobPage, time};
 
 /// How long some ended jobs are kept. Of the rules that fit a job the most specific one counts: one that names its kind comes before one that
 /// names its queue, and that before one that names its end.

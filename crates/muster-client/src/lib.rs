@@ -46,7 +46,6 @@
 //! `tls` (on by default): `https://` addresses. Producers that only speak to their own machine do without.
 
 mod address;
-mod admin;
 mod attempts;
 mod audit;
 mod backup;
@@ -82,6 +81,7 @@ mod outage;
 mod priority;
 mod private;
 mod producer;
+mod queues;
 mod refusal;
 mod rpc;
 mod schedule_views;
@@ -92,6 +92,7 @@ mod stale;
 mod states;
 mod stats;
 mod tenancy;
+mod tenants;
 #[cfg_attr(not(feature = "tls"), path = "no_tls.rs")]
 mod tls;
 mod unique;
@@ -99,9 +100,9 @@ mod upgrade;
 mod views;
 #[cfg(feature = "worker")]
 mod worker;
+mod workers;
 mod workflows;
 
-pub use admin::{NewTenant, Quota, TenantChange};
 pub use attempts::{AttemptEnd, AttemptInfo, LogLine};
 pub use audit::{AuditChecked, AuditInfo, AuditPage, AuditRecord, AuditSearch};
 pub use backup::{ArchiveInfo, BackupInfo, BackupProgress, BackupStatus};
@@ -133,16 +134,18 @@ pub use new_job::NewJob;
 pub use operate::{ChangedJobs, JobEvent, RefusedJob};
 pub use origin::Origin;
 pub use priority::{PriorityChange, PriorityOrder};
+pub use queues::QueueInfo;
 pub use schedule_views::{PreviewedInstant, ScheduleChange, ScheduleInfo, TickInfo};
 pub use schedules::{CatchUp, Overlap, Schedule};
 pub use stale::{Stale, StaleReads};
 pub use states::{JobState, Priority};
 pub use stats::{Stats, StatsPoint};
 pub use tenancy::PurgeReceipt;
+pub use tenants::{NewTenant, Quota, TenantChange, TenantInfo, TenantTotals};
 pub use tonic::Code;
 pub use unique::{OnConflict, Unique, UniqueUntil};
 pub use upgrade::{MemberLevel, UpgradeInfo};
-pub use views::{JobFailure, JobInfo, JobPage, NextJob, Progress, QueueInfo, TenantInfo, TenantTotals, WorkerInfo};
+pub use views::{JobFailure, JobInfo, JobPage, NextJob, Progress};
 #[cfg(feature = "log-layer")]
 pub use worker::LogLayer;
 #[cfg(feature = "worker")]
@@ -150,4 +153,5 @@ pub use worker::{
     Context, FetchJobs, FetchedJob, GroupedJob, JobError, RawPayload, Run, StopReason, Worker, WorkerBuilder,
     WorkerStats, shutdown_signal,
 };
+pub use workers::WorkerInfo;
 pub use workflows::{MemberJob, Need, ParentJob, ParentResult, Workflow, WorkflowInfo, WorkflowRun, WorkflowState};

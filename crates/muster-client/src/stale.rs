@@ -10,7 +10,10 @@ use crate::explain::JobExplanation;
 use crate::history::JobSearch;
 use crate::id::JobId;
 use crate::jobs::ListJobs;
-use crate::views::{JobInfo, JobPage, QueueInfo, TenantInfo, WorkerInfo, time};
+use crate::queues::QueueInfo;
+use crate::tenants::TenantInfo;
+use crate::views::{JobInfo, JobPage, time};
+use crate::workers::WorkerInfo;
 
 /// How fresh an answer must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,7 +10,8 @@ use crate::audit::AuditRecord;
 use crate::client::Client;
 use crate::error::Result;
 use crate::rpc::rpc;
-use crate::views::{TenantInfo, rfc3339, time};
+use crate::tenants::TenantInfo;
+use crate::views::{rfc3339, time};
 
 /// What a purge removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]

@@ -1,4 +1,4 @@
-//! What the cluster tells: jobs, queues, tenants, nodes, workers. Plain data, all of it serialisable.
+//! What the cluster tells of jobs. Plain data, all of it serialisable.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,18 +8,13 @@ use bytes::Bytes;
 use muster_proto::v1;
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::admin::Quota;
 use crate::attempts::AttemptInfo;
 use crate::cancel::CancelOutcome;
-use crate::defaults::JobDefaults;
 use crate::error::Result;
 use crate::events::{ReceivedEvent, WaitFor};
-use crate::history::Retention;
 use crate::id::JobId;
 use crate::job::{Backoff, OrderingPolicy, TAGS};
-use crate::limits::RateLimit;
 use crate::origin::Origin;
-use crate::priority::PriorityOrder;
 use crate::sealed;
 use crate::states::{JobState, Priority};
 use crate::unique::Unique;
@@ -396,228 +391,6 @@ pub struct JobPage {
     pub jobs: Vec<JobInfo>,
     /// For the next page; `None` at the end.
     pub next: Option<String>,
-}
-
-/// A named line within a tenant.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct QueueInfo {
-    /// Name.
-    pub name: String,
-    /// No job of it starts.
-    pub paused: bool,
-    /// Why it is paused.
-    pub note: String,
-    /// Jobs that wait for their time.
-    pub scheduled: u64,
-    /// Jobs that wait for an earlier one of their ordering key.
-    pub blocked: u64,
-    /// Jobs that may start.
-    pub available: u64,
-    /// Jobs under lease.
-    pub running: u64,
-    /// Jobs that wait for their backoff.
-    pub retrying: u64,
-    /// How long the oldest available job has waited.
-    pub oldest_wait: Option<Duration>,
-    /// Available jobs that no connected worker accepts.
-    pub unroutable: u64,
-    /// Its weight among the tenant's queues; `None`: it stands with all others that have none.
-    pub weight: Option<u32>,
-    /// What it gives to jobs that leave options open.
-    pub defaults: JobDefaults,
-}
-
-impl From<v1::Queue> for QueueInfo {
-    fn from(queue: v1::Queue) -> Self {
-        Self {
-            name: queue.name,
-            paused: queue.paused,
-            note: queue.note,
-            scheduled: queue.scheduled,
-            blocked: queue.blocked,
-            available: queue.available,
-            running: queue.running,
-            retrying: queue.retrying,
-            oldest_wait: queue.oldest_wait.and_then(|wait| wait.try_into().ok()),
-            unroutable: queue.unroutable,
-            weight: (queue.weight > 0).then_some(queue.weight),
-            defaults: JobDefaults::from_proto(queue.defaults),
-        }
-    }
-}
-
-/// An owner of queues and jobs.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct TenantInfo {
-    /// Name.
-    pub name: String,
-    /// Share relative to others.
-    pub weight: u32,
-    /// Largest payload in bytes.
-    pub payload_bytes_max: u32,
-    /// How its jobs are ordered.
-    pub priority_order: PriorityOrder,
-    /// Counts since creation.
-    pub totals: TenantTotals,
-    /// Jobs that wait for their time.
-    pub scheduled: u64,
-    /// Jobs that wait for an earlier one of their ordering key.
-    pub blocked: u64,
-    /// Jobs that may start.
-    pub available: u64,
-    /// Jobs under lease.
-    pub running: u64,
-    /// Jobs that wait for their backoff.
-    pub retrying: u64,
-    /// Bounds on the jobs that it brings in.
-    pub quota: Quota,
-    /// Bytes of its live jobs that count for the quota.
-    pub bytes: u64,
-    /// Jobs that the enqueue rate of the quota would let in at once now; `None`: it has none.
-    pub enqueue_tokens: Option<u32>,
-    /// Jobs that may run at once, by the limit of the level tenant; 0: not limited.
-    pub concurrency: u32,
-    /// Slots that it has for sure while it has jobs for them; 0: none.
-    pub guaranteed_slots: u32,
-    /// Slots that its running jobs take.
-    pub running_slots: u64,
-    /// How long its ended jobs are kept; those that no rule fits, as [`crate::HistoryInfo`] says.
-    pub retention: Vec<Retention>,
-    /// Schedules that it may have.
-    pub schedules_max: u32,
-    /// Why nothing is accepted or started for it; `None`: it goes on.
-    pub suspended: Option<String>,
-}
-
-impl TenantInfo {
-    /// Live jobs, in whatever state.
-    pub fn live(&self) -> u64 {
-        self.scheduled + self.blocked + self.available + self.running + self.retrying
-    }
-}
-
-/// Counts since a tenant's creation.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct TenantTotals {
-    /// Jobs accepted.
-    pub enqueued: u64,
-    /// Attempts begun.
-    pub started: u64,
-    /// Jobs ended well.
-    pub succeeded: u64,
-    /// Jobs ended dead.
-    pub dead: u64,
-    /// Jobs cancelled.
-    pub cancelled: u64,
-    /// Jobs never started in time.
-    pub expired: u64,
-    /// Attempts that failed.
-    pub failures: u64,
-    /// Attempts whose worker vanished.
-    pub crashes: u64,
-    /// Worker time used.
-    pub run_time: Duration,
-}
-
-impl From<v1::Tenant> for TenantInfo {
-    fn from(tenant: v1::Tenant) -> Self {
-        let priority_order = PriorityOrder::from_proto(&tenant);
-        let totals = tenant.totals.unwrap_or_default();
-        let quota = tenant.quota.unwrap_or_default();
-        Self {
-            name: tenant.name,
-            weight: tenant.weight,
-            guaranteed_slots: tenant.guaranteed_slots,
-            running_slots: tenant.running_slots,
-            retention: Retention::all_from_proto(tenant.retention),
-            schedules_max: quota.schedules_max,
-            suspended: tenant.suspended,
-            payload_bytes_max: tenant.payload_bytes_max,
-            priority_order,
-            totals: TenantTotals {
-                enqueued: totals.enqueued,
-                started: totals.started,
-                succeeded: totals.succeeded,
-                dead: totals.dead,
-                cancelled: totals.cancelled,
-                expired: totals.expired,
-                failures: totals.failures,
-                crashes: totals.crashes,
-                run_time: totals
-                    .run_time
-                    .and_then(|time| time.try_into().ok())
-                    .unwrap_or_default(),
-            },
-            scheduled: tenant.scheduled,
-            blocked: tenant.blocked,
-            available: tenant.available,
-            running: tenant.running,
-            retrying: tenant.retrying,
-            quota: Quota {
-                jobs_max: quota.jobs_max,
-                bytes_max: quota.bytes_max,
-                enqueue_rate: quota.enqueue_rate.as_ref().map(RateLimit::from_proto),
-            },
-            bytes: tenant.bytes,
-            enqueue_tokens: tenant.enqueue_tokens,
-            concurrency: tenant.concurrency,
-        }
-    }
-}
-
-/// A connected worker.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct WorkerInfo {
-    /// Identity of its session.
-    pub session_id: String,
-    /// For people.
-    pub name: String,
-    /// Node that holds its stream.
-    pub node_id: u64,
-    /// Tenants served; empty: all.
-    pub tenants: Vec<String>,
-    /// Queues served; empty: all.
-    pub queues: Vec<String>,
-    /// Kinds it runs.
-    pub kinds: Vec<String>,
-    /// What it is.
-    pub labels: BTreeMap<String, String>,
-    /// When its session began.
-    #[serde(serialize_with = "rfc3339")]
-    pub opened_at: Option<SystemTime>,
-    /// Leases held.
-    pub running: u32,
-    /// Slots it has free.
-    pub credits: u32,
-    /// Takes no more jobs.
-    pub quiet: bool,
-    /// Slots it has in all.
-    pub slots: u32,
-    /// It gathers free slots until it has so many, for a job that takes them; 0: it does not.
-    pub gathers: u32,
-    /// An operator drains it.
-    pub drained: bool,
-}
-
-impl From<v1::WorkerInfo> for WorkerInfo {
-    fn from(worker: v1::WorkerInfo) -> Self {
-        Self {
-            session_id: worker.session_id,
-            name: worker.name,
-            node_id: worker.node_id,
-            tenants: worker.tenants,
-            queues: worker.queues,
-            kinds: worker.kinds.into_iter().map(|kind| kind.kind).collect(),
-            labels: worker.labels.into_iter().collect(),
-            opened_at: time(worker.opened_at),
-            running: worker.running,
-            credits: worker.credits,
-            quiet: worker.quiet,
-            slots: worker.slots,
-            gathers: worker.gathers,
-            drained: worker.drained,
-        }
-    }
 }
 
 pub(crate) fn time(timestamp: Option<prost_types::Timestamp>) -> Option<SystemTime> {

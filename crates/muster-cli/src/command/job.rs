@@ -17,7 +17,7 @@ use crate::events::WaitArgs;
 use crate::failure::Failure;
 use crate::json::Json;
 use crate::unique::UniqueArgs;
-use crate::{backoff, exit, explain, human, json, kinds, parse, table};
+use crate::{backoff, exit, explain, human, jobs, kinds, parse};
 
 /// Jobs asked for in one call.
 pub(super) const PAGE_MAX: u32 = 1_000;
@@ -318,10 +318,10 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             } else {
                 (run.client.get(id).await.map_err(failed)?, None)
             };
-            let page = || table::job_page(&job, SystemTime::now());
+            let page = || jobs::page(&job, SystemTime::now());
             match stale {
                 _ if (payload || result) && job.data_withheld => {
-                    return Err(Failure::local("read the job's data", table::WITHHELD, exit::FAILED));
+                    return Err(Failure::local("read the job's data", jobs::WITHHELD, exit::FAILED));
                 }
                 _ if payload && job.payload.is_empty() && job.payload_stored > 0 => {
                     let message = "the object store in which it lies does not have it, or does not answer; the log of the node says why";
@@ -329,8 +329,8 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 }
                 _ if payload => muster_print::bytes(plain(&job.payload, job.payload_key())?),
                 _ if result => muster_print::bytes(plain(&job.result, job.result_key())?),
-                None => run.output.text(json::job(&job, true), &page()),
-                Some(stale) => run.output.stale_text(json::job(&job, true), &page(), &stale),
+                None => run.output.text(jobs::json(&job, true), &page()),
+                Some(stale) => run.output.stale_text(jobs::json(&job, true), &page(), &stale),
             }
             Ok(())
         }
@@ -371,7 +371,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             let ended = wait::until_ended(run, id).await;
             let job = ended.map_err(|error| Failure::new(&action, error).of_job(id))?;
             run.output
-                .text(json::job(&job, true), &table::job_page(&job, SystemTime::now()));
+                .text(jobs::json(&job, true), &jobs::page(&job, SystemTime::now()));
             wait::succeeded(action, id, job)
         }
         Verb::Cancel(args) => cancel::run(run, args).await,
@@ -428,7 +428,7 @@ async fn enqueue(run: &Run, args: EnqueueArgs) -> Result<(), Failure> {
     }
     // People and `$(…)` get the id at once and nothing else. Scripts get one value: the job at its end if they wait for that.
     if !wait_for_end || run.output.format == Format::Table {
-        run.output.text(json::enqueued(&enqueued), &enqueued.id.to_string());
+        run.output.text(jobs::enqueued(&enqueued), &enqueued.id.to_string());
     }
     if !wait_for_end {
         return Ok(());
@@ -438,8 +438,8 @@ async fn enqueue(run: &Run, args: EnqueueArgs) -> Result<(), Failure> {
     let ended = wait::until_ended(run, id).await;
     let job = ended.map_err(|error| Failure::new(&action, error).accepted(id))?;
     match run.output.format {
-        Format::Json => run.output.text(json::job(&job, true), ""),
-        Format::Table => run.output.remark(&table::job_page(&job, SystemTime::now())),
+        Format::Json => run.output.text(jobs::json(&job, true), ""),
+        Format::Table => run.output.remark(&jobs::page(&job, SystemTime::now())),
     }
     wait::succeeded(action, id, job)
 }
@@ -558,9 +558,9 @@ pub(super) async fn list(run: &Run, mut filter: JobSearch, limit: u32, stale: St
         }
     }
     let now = SystemTime::now();
-    let value = jobs.iter().map(|job| json::job(job, false)).collect::<Json>();
-    let rows = jobs.iter().map(|job| table::job(job, now)).collect();
-    run.output.rows_of(value, &table::JOBS, rows, oldest.as_ref());
+    let value = jobs.iter().map(|job| jobs::json(job, false)).collect::<Json>();
+    let rows = jobs.iter().map(|job| jobs::row(job, now)).collect();
+    run.output.rows_of(value, &jobs::HEADINGS, rows, oldest.as_ref());
     if jobs.is_empty() && oldest.is_none() {
         let filter = ListJobs {
             queue: filter.queue,
@@ -618,7 +618,7 @@ async fn watch(run: &Run, id: JobId) -> Result<(), Failure> {
     while let Some(change) = changes.next().await {
         let job = change.map_err(|error| Failure::new(action(), error))?;
         run.output
-            .text(json::job(&job, false), &table::change(&job, SystemTime::now()));
+            .text(jobs::json(&job, false), &jobs::change(&job, SystemTime::now()));
         if job.state.is_terminal() {
             return wait::succeeded(action(), id, job);
         }

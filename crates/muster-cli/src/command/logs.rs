@@ -123,7 +123,7 @@ fn check(job: &JobInfo, number: u32) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::table::tests::dead_job;
+    use crate::jobs::tests::dead_job;
 
     fn attempt(number: u32, left_out: u64, texts: &[&str]) -> AttemptInfo {
         let mut attempt = AttemptInfo::default();

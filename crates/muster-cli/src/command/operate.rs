@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{Run, names};
 use crate::failure::Failure;
-use crate::{exit, human, json, table};
+use crate::{exit, human, jobs};
 
 /// Jobs by what they have in common: all that is given must match.
 #[derive(Args, Debug)]
@@ -120,8 +120,8 @@ pub(super) async fn watch(run: &Run, filter: Filter) -> Result<(), Failure> {
     while let Some(event) = events.next().await {
         match event.map_err(failed)? {
             JobEvent::Changed(job) => {
-                let line = table::change_of(&job, SystemTime::now());
-                run.output.text(json::job(&job, false), &line);
+                let line = jobs::change_of(&job, SystemTime::now());
+                run.output.text(jobs::json(&job, false), &line);
             }
             _ => run.output.text(
                 json!({ "missed": true }),

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::{Run, Stale, names};
 use crate::defaults::{self, DefaultsArgs};
 use crate::failure::Failure;
-use crate::{json, limits, parse, table};
+use crate::{limits, parse, queues, table};
 
 /// What to do with queues.
 #[derive(Debug, Subcommand)]
@@ -79,9 +79,9 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             } else {
                 (run.client.queues().await.map_err(failed)?, None)
             };
-            let value = queues.iter().map(json::queue).collect::<Value>();
-            let rows = queues.iter().map(table::queue).collect();
-            run.output.rows_of(value, &table::QUEUES, rows, stale.as_ref());
+            let value = queues.iter().map(queues::json).collect::<Value>();
+            let rows = queues.iter().map(queues::row).collect();
+            run.output.rows_of(value, &queues::HEADINGS, rows, stale.as_ref());
         }
         Verb::Pause { queue, note } => {
             let action = format!("pause queue {queue:?}");
@@ -128,8 +128,8 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 ("note", found.note.clone()),
                 ("defaults", defaults::text(&found.defaults)),
             ];
-            let page = table::settings(&table::QUEUES, table::queue(&found), more);
-            run.output.text(json::queue(&found), &page);
+            let page = table::settings(&queues::HEADINGS, queues::row(&found), more);
+            run.output.text(queues::json(&found), &page);
             names::tell_if_unused(run, LimitLevel::Queue, &queue).await;
         }
         Verb::Set { queue, defaults } => {

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::job::{AT_ONCE, Dead, PAGE_MAX};
 use super::{Run, names};
 use crate::failure::Failure;
-use crate::{human, json};
+use crate::{human, jobs};
 
 pub(super) async fn run(run: &Run, which: Dead) -> Result<(), Failure> {
     match which.id {
@@ -31,7 +31,7 @@ async fn one(run: &Run, id: JobId, new_id: Option<JobId>) -> Result<(), Failure>
     if enqueued.existed {
         run.output.remark("revived before, as:");
     }
-    run.output.text(json::enqueued(&enqueued), &enqueued.id.to_string());
+    run.output.text(jobs::enqueued(&enqueued), &enqueued.id.to_string());
     Ok(())
 }
 

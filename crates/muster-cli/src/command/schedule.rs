@@ -11,7 +11,7 @@ use super::job::{EnqueueArgs, template};
 use super::{Run, schedule_file};
 use crate::failure::Failure;
 use crate::json::Json;
-use crate::{human, json, parse, schedules};
+use crate::{human, jobs, json, parse, schedules};
 
 /// What to do with schedules.
 #[derive(Debug, Subcommand)]
@@ -268,7 +268,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 let advice = "see `muster schedule get` before you repeat it: that would make a second job";
                 Failure::new(format!("trigger schedule {name:?}"), error).if_unknown(advice)
             })?;
-            run.output.text(json::enqueued(&job), &job.id.to_string());
+            run.output.text(jobs::enqueued(&job), &job.id.to_string());
         }
         Verb::Backfill {
             name,

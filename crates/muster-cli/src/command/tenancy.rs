@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::failure::Failure;
 use crate::json::Json;
 use crate::lines::Lines;
-use crate::{human, json, limits, tenants};
+use crate::{human, jobs, json, limits, queues, tenants};
 
 /// Jobs of one page, and payloads that are asked for at once.
 const PAGE: u32 = 1_000;
@@ -31,7 +31,7 @@ pub(super) async fn resume(run: &Run, name: &str) -> Result<(), Failure> {
 
 fn shown(run: &Run, action: &str, done: Result<TenantInfo, Error>) -> Result<(), Failure> {
     let tenant = done.map_err(|error| Failure::new(action, error).if_unknown("repeating the command is safe"))?;
-    run.output.text(json::tenant(&tenant), &tenants::page(&tenant));
+    run.output.text(tenants::json(&tenant), &tenants::page(&tenant));
     Ok(())
 }
 
@@ -87,9 +87,9 @@ pub(super) async fn export(run: &Run, name: &str, file: &Path, payloads: bool) -
     let tenant = client.get_tenant(name).await.map_err(failed)?;
     let mut lines = Lines::open("export a tenant", Some(file))?;
     let mut write = |sort: &str, value: Value| lines.write(&line(sort, value.into()));
-    write("tenant", json::tenant(&tenant))?;
+    write("tenant", tenants::json(&tenant))?;
     for queue in client.queues().await.map_err(failed)? {
-        write("queue", json::queue(&queue))?;
+        write("queue", queues::json(&queue))?;
     }
     for limit in client.limits(false).await.map_err(failed)? {
         write("limit", limits::info_json(&limit))?;
@@ -133,7 +133,7 @@ pub(super) async fn export(run: &Run, name: &str, file: &Path, payloads: bool) -
         let found = futures::stream::iter(page.jobs).map(|job| whole(&client, job, payloads));
         let found: Vec<Option<JobInfo>> = found.buffered(AT_ONCE).try_collect().await.map_err(failed)?;
         for job in found.into_iter().flatten() {
-            lines.write(&line("job", json::job(&job, payloads)))?;
+            lines.write(&line("job", jobs::json(&job, payloads)))?;
             jobs += 1;
         }
         search.page = page.next;

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::{Run, Stale, tenancy};
 use crate::failure::Failure;
-use crate::{json, parse, retention, tenants};
+use crate::{parse, retention, tenants};
 
 /// What to do with tenants.
 #[derive(Debug, Subcommand)]
@@ -164,7 +164,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                     .if_unknown("repeat the command: \"exists already\" then means that it was done")
             })?;
             bound_schedules(run, &created, schedules_max).await?;
-            show(run, json::tenant(&tenant), &[tenant]);
+            show(run, tenants::json(&tenant), &[tenant]);
         }
         Verb::Set { name, settings } => {
             bound_schedules(run, &name, settings.schedules_max).await?;
@@ -180,7 +180,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             let tenant = run.client.update_tenant(&name, change).await.map_err(|error| {
                 Failure::new(format!("change tenant {name:?}"), error).if_unknown("repeating the command is safe")
             })?;
-            show(run, json::tenant(&tenant), &[tenant]);
+            show(run, tenants::json(&tenant), &[tenant]);
         }
         Verb::Suspend {
             name,
@@ -200,17 +200,17 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 Failure::new(format!("change how long tenant {name:?} keeps ended jobs"), error)
                     .if_unknown("repeating the command is safe")
             })?;
-            run.output.text(json::tenant(&tenant), &tenants::page(&tenant));
+            run.output.text(tenants::json(&tenant), &tenants::page(&tenant));
         }
         Verb::Show { name, stale } => {
             let failed = |error| Failure::new(format!("show tenant {name:?}"), error);
             if stale.stale {
                 let found = run.client.stale().get_tenant(&name).await.map_err(failed)?;
                 let page = tenants::page(&found.value);
-                run.output.stale_text(json::tenant(&found.value), &page, &found);
+                run.output.stale_text(tenants::json(&found.value), &page, &found);
             } else {
                 let tenant = run.client.get_tenant(&name).await.map_err(failed)?;
-                run.output.text(json::tenant(&tenant), &tenants::page(&tenant));
+                run.output.text(tenants::json(&tenant), &tenants::page(&tenant));
             }
         }
         Verb::List { stale } => {
@@ -221,7 +221,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             } else {
                 (run.client.tenants().await.map_err(failed)?, None)
             };
-            let value = found.iter().map(json::tenant).collect::<Value>();
+            let value = found.iter().map(tenants::json).collect::<Value>();
             // People look here for who fills the memory. Scripts keep the order of the names.
             found.sort_by_key(|tenant| Reverse(tenant.bytes));
             let rows = found.iter().map(tenants::row).collect();

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::{Run, Stale, operate, payload};
 use crate::failure::Failure;
 use crate::json::Json;
-use crate::{events, exit, human, json, parse, table};
+use crate::{events, exit, human, jobs, json, parse, workers};
 
 /// Longest payload in a table.
 const PAYLOAD_CHARS: usize = 200;
@@ -109,9 +109,9 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         (run.client.workers().await.map_err(failed)?, None)
     };
     let now = SystemTime::now();
-    let rows = workers.iter().map(|worker| table::worker(worker, now)).collect();
-    let value = workers.iter().map(json::worker).collect::<Value>();
-    run.output.rows_of(value, &table::WORKERS, rows, stale.as_ref());
+    let rows = workers.iter().map(|worker| workers::row(worker, now)).collect();
+    let value = workers.iter().map(workers::json).collect::<Value>();
+    run.output.rows_of(value, &workers::HEADINGS, rows, stale.as_ref());
     Ok(())
 }
 
@@ -193,6 +193,6 @@ async fn report(
         ));
     }
     run.output
-        .text(json::job(&job, false), &format!("job {id} is {}", job.state));
+        .text(jobs::json(&job, false), &format!("job {id} is {}", job.state));
     Ok(())
 }

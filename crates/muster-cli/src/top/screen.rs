@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::attention::{self, Trouble};
 use super::feed::{Got, Live, Troubles, Update};
 use super::rows::{self, Item, Tab};
-use crate::{human, table};
+use crate::{human, jobs};
 
 /// What is to be done after a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -194,7 +194,7 @@ impl Screen {
         if let (Some(page), Some((job, found))) = (&mut self.page, live.job)
             && page.job == job
         {
-            page.text = found.map_or_else(|error| error.to_string(), |job: JobInfo| table::job_page(&job, now));
+            page.text = found.map_or_else(|error| error.to_string(), |job: JobInfo| jobs::page(&job, now));
         }
         self.silent = failed.map(|why| (self.silent.take().map_or(live.at, |(since, _)| since), why));
     }

@@ -137,7 +137,7 @@ fn job(id: JobId) -> JobInfo {
         id: id.to_string(),
         kind: "encode".to_owned(),
         schema_version: 1,
-        ..crate::table::tests::dead_job()
+        ..crate::jobs::tests::dead_job()
     }
 }
 

@@ -9,7 +9,7 @@ use muster_client::{ClusterStatus, MembershipChange};
 use super::Run;
 use crate::args::Format;
 use crate::failure::Failure;
-use crate::{human, json};
+use crate::{cluster, human};
 
 /// Between two looks.
 const LOOK: Duration = Duration::from_millis(200);
@@ -230,7 +230,7 @@ fn show(run: &Run, change: &MembershipChange) {
         .map(|took| format!(" in {}", human::duration(took)))
         .unwrap_or_default();
     run.output.text(
-        json::change(change),
+        cluster::scripts::change(change),
         &format!("{}: {}{took}", change.change, change.outcome),
     );
 }

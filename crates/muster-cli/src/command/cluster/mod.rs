@@ -16,7 +16,7 @@ use clap::{Args, Subcommand};
 use super::Run;
 use crate::args::Format;
 use crate::failure::Failure;
-use crate::{human, json, parse, table};
+use crate::{cluster, human, parse};
 
 /// After so long people are told what they wait for.
 const SILENCE: Duration = Duration::from_secs(1);
@@ -195,10 +195,14 @@ async fn status(run: &Run) -> Result<(), Failure> {
         status.change = seen.change;
     }
     if run.output.format == Format::Table {
-        run.output.text(json::status(&status), &table::status(&status));
+        run.output
+            .text(cluster::scripts::status(&status), &cluster::status(&status));
     }
-    run.output
-        .rows(json::status(&status), &table::MEMBERS, table::members(&status));
+    run.output.rows(
+        cluster::scripts::status(&status),
+        &cluster::MEMBERS,
+        cluster::members(&status),
+    );
     Ok(())
 }
 

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::Run;
 use crate::failure::Failure;
-use crate::{json as show, parse, table};
+use crate::{cluster, json as show, parse};
 
 /// What to do with join tokens.
 #[derive(Debug, Subcommand)]
@@ -59,9 +59,9 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             let tokens = run.client.join_tokens().await;
             let tokens = tokens.map_err(|error| Failure::new("list the join tokens", error))?;
             let now = SystemTime::now();
-            let rows = tokens.iter().map(|token| table::token(token, now)).collect();
-            let value = tokens.iter().map(show::token).collect::<Value>();
-            run.output.rows(value, &table::TOKENS, rows);
+            let rows = tokens.iter().map(|token| cluster::token(token, now)).collect();
+            let value = tokens.iter().map(cluster::scripts::token).collect::<Value>();
+            run.output.rows(value, &cluster::TOKENS, rows);
         }
         Verb::Revoke { node } => {
             let action = format!("revoke the join tokens of node {node}");

@@ -3,9 +3,9 @@
 use clap::Args;
 
 use crate::args::Format;
+use crate::cluster;
 use crate::command::Run;
 use crate::failure::Failure;
-use crate::{json, table};
 
 /// Options of `upgrade`.
 #[derive(Debug, Args)]
@@ -23,8 +23,11 @@ pub(super) async fn run(run: &Run, args: UpgradeArgs) -> Result<(), Failure> {
     let failed = |error| Failure::new("raise the feature level", error);
     let before = run.client.upgrade_info().await.map_err(failed)?;
     if args.check || run.output.format == Format::Table {
-        run.output
-            .rows(json::upgrade(&before), &table::LEVELS, table::levels(&before));
+        run.output.rows(
+            cluster::scripts::upgrade(&before),
+            &cluster::LEVELS,
+            cluster::levels(&before),
+        );
     }
     if args.check {
         return Ok(());
@@ -35,6 +38,6 @@ pub(super) async fn run(run: &Run, args: UpgradeArgs) -> Result<(), Failure> {
     } else {
         format!("feature level {level} is in force; it was {was}\n")
     };
-    run.output.text(json::upgraded(was, level), &text);
+    run.output.text(cluster::scripts::upgraded(was, level), &text);
     Ok(())
 }

@@ -1,18 +1,18 @@
-//! Calls about queues, tenants and workers.
+//! Tenants: their settings and counts.
+
+use std::time::Duration;
 
 use muster_proto::v1;
-use muster_proto::v1::queue_service_client::QueueServiceClient;
 use muster_proto::v1::tenant_service_client::TenantServiceClient;
-use muster_proto::v1::worker_service_client::WorkerServiceClient;
 use serde::Serialize;
 
 use crate::client::Client;
-use crate::error::{Error, Result};
+use crate::error::Result;
+use crate::history::Retention;
 use crate::limits::RateLimit;
 use crate::priority::PriorityOrder;
 use crate::rpc::rpc;
 use crate::stale::{Answer, Consistency};
-use crate::views::{QueueInfo, TenantInfo, WorkerInfo};
 
 /// A tenant to be created. What is not set has the cluster's default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,6 +31,16 @@ pub struct NewTenant {
     pub guaranteed_slots: u32,
 }
 
+impl NewTenant {
+    /// A tenant of this name with the defaults.
+    pub fn new(name: impl Into<String>) -> Self {
+        Self {
+            name: name.into(),
+            ..Self::default()
+        }
+    }
+}
+
 /// Bounds on the jobs that a tenant brings in. A job over one of them is refused (`QUOTA_EXCEEDED`); producers try again after
 /// the time that the cluster names, until their deadline.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -41,16 +51,6 @@ pub struct Quota {
     pub bytes_max: u64,
     /// Jobs accepted over time.
     pub enqueue_rate: Option<RateLimit>,
-}
-
-impl NewTenant {
-    /// A tenant of this name with the defaults.
-    pub fn new(name: impl Into<String>) -> Self {
-        Self {
-            name: name.into(),
-            ..Self::default()
-        }
-    }
 }
 
 /// Changes to a tenant. What is `None` stays as it is.
@@ -72,62 +72,126 @@ pub struct TenantChange {
     pub guaranteed_slots: Option<u32>,
 }
 
-impl Client {
-    /// Queues of the tenant that have jobs or settings.
-    pub async fn queues(&self) -> Result<Vec<QueueInfo>> {
-        Ok(self.read_queues(Consistency::Linearizable).await?.0)
-    }
+/// An owner of queues and jobs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct TenantInfo {
+    /// Name.
+    pub name: String,
+    /// Share relative to others.
+    pub weight: u32,
+    /// Largest payload in bytes.
+    pub payload_bytes_max: u32,
+    /// How its jobs are ordered.
+    pub priority_order: PriorityOrder,
+    /// Counts since creation.
+    pub totals: TenantTotals,
+    /// Jobs that wait for their time.
+    pub scheduled: u64,
+    /// Jobs that wait for an earlier one of their ordering key.
+    pub blocked: u64,
+    /// Jobs that may start.
+    pub available: u64,
+    /// Jobs under lease.
+    pub running: u64,
+    /// Jobs that wait for their backoff.
+    pub retrying: u64,
+    /// Bounds on the jobs that it brings in.
+    pub quota: Quota,
+    /// Bytes of its live jobs that count for the quota.
+    pub bytes: u64,
+    /// Jobs that the enqueue rate of the quota would let in at once now; `None`: it has none.
+    pub enqueue_tokens: Option<u32>,
+    /// Jobs that may run at once, by the limit of the level tenant; 0: not limited.
+    pub concurrency: u32,
+    /// Slots that it has for sure while it has jobs for them; 0: none.
+    pub guaranteed_slots: u32,
+    /// Slots that its running jobs take.
+    pub running_slots: u64,
+    /// How long its ended jobs are kept; those that no rule fits, as [`crate::HistoryInfo`] says.
+    pub retention: Vec<Retention>,
+    /// Schedules that it may have.
+    pub schedules_max: u32,
+    /// Why nothing is accepted or started for it; `None`: it goes on.
+    pub suspended: Option<String>,
+}
 
-    pub(crate) async fn read_queues(&self, consistency: Consistency) -> Result<Answer<Vec<QueueInfo>>> {
-        let message = v1::ListQueuesRequest {
-            consistency: consistency.to_proto(),
-        };
-        let response = self
-            .read(consistency, rpc!(QueueServiceClient::list_queues), message)
-            .await?;
-        let queues = response.queues.into_iter().map(QueueInfo::from).collect();
-        Ok((queues, response.freshness))
+impl TenantInfo {
+    /// Live jobs, in whatever state.
+    pub fn live(&self) -> u64 {
+        self.scheduled + self.blocked + self.available + self.running + self.retrying
     }
+}
 
-    /// No job of the queue starts any more; what runs goes on. `note` (at most 1 KiB) tells the next operator why.
-    pub async fn pause_queue(&self, queue: &str, note: &str) -> Result<()> {
-        let message = v1::PauseQueueRequest {
-            queue: queue.to_owned(),
-            note: note.to_owned(),
-        };
-        self.change(rpc!(QueueServiceClient::pause_queue), message)
-            .await
-            .map(drop)
-    }
+/// Counts since a tenant's creation.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct TenantTotals {
+    /// Jobs accepted.
+    pub enqueued: u64,
+    /// Attempts begun.
+    pub started: u64,
+    /// Jobs ended well.
+    pub succeeded: u64,
+    /// Jobs ended dead.
+    pub dead: u64,
+    /// Jobs cancelled.
+    pub cancelled: u64,
+    /// Jobs never started in time.
+    pub expired: u64,
+    /// Attempts that failed.
+    pub failures: u64,
+    /// Attempts whose worker vanished.
+    pub crashes: u64,
+    /// Worker time used.
+    pub run_time: Duration,
+}
 
-    /// Ends a pause.
-    pub async fn resume_queue(&self, queue: &str) -> Result<()> {
-        let message = v1::ResumeQueueRequest {
-            queue: queue.to_owned(),
-        };
-        self.change(rpc!(QueueServiceClient::resume_queue), message)
-            .await
-            .map(drop)
-    }
-
-    /// Gives a queue a weight within the tenant, 1–10,000; `None` takes it away. Queues without weights together count as one of 100.
-    pub async fn set_queue_weight(&self, queue: &str, weight: Option<u32>) -> Result<()> {
-        // On the wire 0 takes the weight away. Whoever computed a share of 0 did not mean that.
-        if weight == Some(0) {
-            return Err(Error::Invalid {
-                field: "weight",
-                message: "0 given, allowed are 1 to 10000, or None for no weight".to_owned(),
-            });
+impl From<v1::Tenant> for TenantInfo {
+    fn from(tenant: v1::Tenant) -> Self {
+        let priority_order = PriorityOrder::from_proto(&tenant);
+        let totals = tenant.totals.unwrap_or_default();
+        let quota = tenant.quota.unwrap_or_default();
+        Self {
+            name: tenant.name,
+            weight: tenant.weight,
+            guaranteed_slots: tenant.guaranteed_slots,
+            running_slots: tenant.running_slots,
+            retention: Retention::all_from_proto(tenant.retention),
+            schedules_max: quota.schedules_max,
+            suspended: tenant.suspended,
+            payload_bytes_max: tenant.payload_bytes_max,
+            priority_order,
+            totals: TenantTotals {
+                enqueued: totals.enqueued,
+                started: totals.started,
+                succeeded: totals.succeeded,
+                dead: totals.dead,
+                cancelled: totals.cancelled,
+                expired: totals.expired,
+                failures: totals.failures,
+                crashes: totals.crashes,
+                run_time: totals
+                    .run_time
+                    .and_then(|time| time.try_into().ok())
+                    .unwrap_or_default(),
+            },
+            scheduled: tenant.scheduled,
+            blocked: tenant.blocked,
+            available: tenant.available,
+            running: tenant.running,
+            retrying: tenant.retrying,
+            quota: Quota {
+                jobs_max: quota.jobs_max,
+                bytes_max: quota.bytes_max,
+                enqueue_rate: quota.enqueue_rate.as_ref().map(RateLimit::from_proto),
+            },
+            bytes: tenant.bytes,
+            enqueue_tokens: tenant.enqueue_tokens,
+            concurrency: tenant.concurrency,
         }
-        let message = v1::SetQueueWeightRequest {
-            queue: queue.to_owned(),
-            weight: weight.unwrap_or_default(),
-        };
-        self.change(rpc!(QueueServiceClient::set_queue_weight), message)
-            .await
-            .map(drop)
     }
+}
 
+impl Client {
     /// Creates a tenant. Refused with `ALREADY_EXISTS` when there is one of that name.
     pub async fn create_tenant(&self, tenant: NewTenant) -> Result<TenantInfo> {
         let message = v1::CreateTenantRequest {
@@ -201,33 +265,5 @@ impl Client {
             .await?;
         let tenants = response.tenants.into_iter().map(TenantInfo::from).collect();
         Ok((tenants, response.freshness))
-    }
-
-    /// Open worker sessions in the cluster.
-    pub async fn workers(&self) -> Result<Vec<WorkerInfo>> {
-        Ok(self.read_workers(Consistency::Linearizable).await?.0)
-    }
-
-    pub(crate) async fn read_workers(&self, consistency: Consistency) -> Result<Answer<Vec<WorkerInfo>>> {
-        let message = v1::ListWorkersRequest {
-            consistency: consistency.to_proto(),
-        };
-        let response = self
-            .read(consistency, rpc!(WorkerServiceClient::list_workers), message)
-            .await?;
-        let workers = response.workers.into_iter().map(WorkerInfo::from).collect();
-        Ok((workers, response.freshness))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn a_weight_of_0_is_refused_and_not_taken_for_none() {
-        let client = Client::builder().addresses(["http://127.0.0.1:1"]).connect_lazy();
-        let refused = client.unwrap().set_queue_weight("mail", Some(0)).await.unwrap_err();
-        assert!(matches!(refused, Error::Invalid { field: "weight", .. }), "{refused}");
     }
 }
