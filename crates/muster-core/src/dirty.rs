@@ -137,6 +137,43 @@ pub(crate) struct Dirty {
     pub(crate) ended_deleted: Vec<LogIndex>,
 }
 
+/// Names the fields of [`Core`] that mark their own rows, once for counting and for taking.
+macro_rules! parts_with_rows {
+    ($($($field:ident).+,)+) => {
+        impl Core {
+            fn changes_of_parts(&self) -> usize {
+                [$(self.$($field).+.changes_len()),+].iter().sum()
+            }
+
+            fn take_from_parts(&mut self, changes: &mut Changes) {
+                $(self.$($field).+.take_changes(changes);)+
+            }
+        }
+    };
+}
+
+parts_with_rows! {
+    cluster,
+    identity.keys,
+    requests.rows,
+    history,
+    notes,
+    graces,
+    defaults,
+    unique.timed,
+    dead.groups,
+    dead.redrives,
+    schedules,
+    audit,
+    long.leases,
+    workflows.rows,
+    workflows.parents,
+    charts,
+    batches.rows,
+    waits.kept,
+    event_rules.rows,
+}
+
 impl Core {
     pub(crate) fn mark_job(&mut self, number: u32) {
         let job = &mut self.jobs[number];
@@ -196,25 +233,7 @@ impl Core {
             + dirty.ended_deleted.len()
             + self.dispatch.changes_len()
             + self.ended.fresh()
-            + self.cluster.changes_len()
-            + self.identity.keys.changes_len()
-            + self.requests.rows.changes_len()
-            + self.history.changes_len()
-            + self.notes.changes_len()
-            + self.graces.changes_len()
-            + self.defaults.changes_len()
-            + self.unique.timed.changes_len()
-            + self.dead.groups.changes_len()
-            + self.dead.redrives.changes_len()
-            + self.schedules.changes_len()
-            + self.audit.changes_len()
-            + self.long.leases.changes_len()
-            + self.workflows.rows.changes_len()
-            + self.workflows.parents.changes_len()
-            + self.charts.changes_len()
-            + self.batches.rows.changes_len()
-            + self.waits.kept.changes_len()
-            + self.event_rules.rows.changes_len()
+            + self.changes_of_parts()
     }
 
     /// Takes rows of about `max` changed jobs, ended jobs or tenants ahead of `take_changes`, while there are more than that; then
@@ -281,25 +300,7 @@ impl Core {
                 .into_iter()
                 .map(RowKey::Ended),
         );
-        self.cluster.take_changes(&mut changes);
-        self.identity.keys.take_changes(&mut changes);
-        self.requests.rows.take_changes(&mut changes);
-        self.history.take_changes(&mut changes);
-        self.notes.take_changes(&mut changes);
-        self.graces.take_changes(&mut changes);
-        self.defaults.take_changes(&mut changes);
-        self.unique.timed.take_changes(&mut changes);
-        self.dead.groups.take_changes(&mut changes);
-        self.dead.redrives.take_changes(&mut changes);
-        self.schedules.take_changes(&mut changes);
-        self.audit.take_changes(&mut changes);
-        self.long.leases.take_changes(&mut changes);
-        self.workflows.rows.take_changes(&mut changes);
-        self.workflows.parents.take_changes(&mut changes);
-        self.charts.take_changes(&mut changes);
-        self.batches.rows.take_changes(&mut changes);
-        self.waits.kept.take_changes(&mut changes);
-        self.event_rules.rows.take_changes(&mut changes);
+        self.take_from_parts(&mut changes);
         changes
     }
 
