@@ -8,6 +8,7 @@ use prost::Message;
 use prost_reflect::{DescriptorError, DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor};
 use serde_json::value::RawValue;
 
+use super::parse::parse;
 use super::payload::{self, Way};
 use crate::errors::{Error, Violation};
 use crate::reason::Reason;
@@ -86,7 +87,7 @@ impl Calls {
         }
         let message = parse(kind, &moved.text).map_err(|error| {
             let as_sent = (text.len() <= EXACT_MAX).then(|| parse(kind, text).err()).flatten();
-            Error::Unreadable(as_sent.unwrap_or(error).to_string())
+            as_sent.unwrap_or(error)
         })?;
         Ok(message.encode_to_vec())
     }
@@ -99,13 +100,6 @@ impl Calls {
         let text = serde_json::value::to_raw_value(&message).map_err(|error| failed(&error))?;
         Ok(payload::walk(&self.holders, Way::Out, kind, &text)?.text)
     }
-}
-
-fn parse(kind: &MessageDescriptor, text: &str) -> Result<DynamicMessage, serde_json::Error> {
-    let mut reader = serde_json::Deserializer::from_str(text);
-    let message = DynamicMessage::deserialize(kind.clone(), &mut reader)?;
-    reader.end()?;
-    Ok(message)
 }
 
 pub(super) fn path(call: &MethodDescriptor) -> String {

@@ -9,6 +9,7 @@ mod ask;
 mod calls;
 mod host;
 mod openapi;
+mod parse;
 mod payload;
 mod refusal;
 mod stream;

@@ -238,6 +238,15 @@ async fn refusals_say_why() {
         ("{\"jobs\": [\n{\"payload\": {\"json\": [1]}, \"knid\": 1}]}", "line 2"),
         ("{", "EOF"),
         (
+            r#"{"jobs": [{}, {"delay": "5m"}]}"#,
+            r#"jobs[1].delay is "5m", allowed is a number of seconds"#,
+        ),
+        (
+            r#"{"jobs": [{"priority": "high"}]}"#,
+            r#"jobs[0].priority is "high", allowed is one of PRIORITY_CRITICAL, "#,
+        ),
+        (r#"{"jobs": [{"slots": true}]}"#, "jobs[0].slots"),
+        (
             r#"{"jobs": [{"payload": {"json": 1, "data": "aGk="}}]}"#,
             "json is given beside data",
         ),
