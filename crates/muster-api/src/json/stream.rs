@@ -22,6 +22,10 @@ const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
 pub(super) fn many(door: Arc<Door>, call: Call, form: Form, answer: Answer) -> Answer {
     let (mut parts, mut body) = answer.into_parts();
     let mut end = failure(&parts.headers);
+    // Connect and `EventSource` read an error in the body. Others look at the status.
+    if let (Form::Lines, Some(status)) = (form, &end) {
+        return refusal::answer(&door.calls, status);
+    }
     forget_grpc(&mut parts.headers);
     let kind = match form {
         Form::Events => "text/event-stream",

@@ -228,6 +228,12 @@ async fn many_answers_come_in_the_form_that_was_asked_for() {
 }
 
 #[tokio::test]
+async fn a_stream_that_is_refused_has_the_status_of_its_error() {
+    let (status, code, ..) = refused(post("WatchJobs", "{}")).await;
+    assert_eq!((status, code.as_str()), (501, "unimplemented"));
+}
+
+#[tokio::test]
 async fn refusals_say_why() {
     let (status, code, reason, _) = refused(post("GetJob", r#"{"id":"other"}"#)).await;
     assert_eq!(
