@@ -10,6 +10,7 @@ use muster_failpoint::failpoint;
 use muster_raft::ProposeError;
 use tokio::time::Instant;
 
+use crate::consensus::read;
 use crate::context::Context;
 use crate::error::Error;
 use crate::metrics;
@@ -20,6 +21,10 @@ use crate::session::{ReportAck, SessionEnd, SessionHandle, SessionHello, Session
 
 /// Time for the log to hear whom the jobs belong to. A session that ends undecided takes them back.
 const DETACH_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Time for the log to hear of the free slots, if the caller waits for less, and between two looks at whether it has.
+const DISPATCH_TIMEOUT: Duration = Duration::from_secs(2);
+const LOOK: Duration = Duration::from_millis(2);
 
 /// Hands its jobs back, uncounted, if the caller goes away before it has them.
 struct Fetch(SessionHandle);
@@ -47,12 +52,16 @@ pub(crate) async fn fetch(
     if fetch.0.send(credits).await.is_err() {
         return Err(over(fetch.0.end()));
     }
+    // However short the wait is, dispatch must have seen the slots before "no jobs" is true.
+    let stays_empty = || read(&*context.consensus, |core| core.free_slots(session)).flatten() == Some(slots.into());
+    let latest = until.max(Instant::now() + DISPATCH_TIMEOUT);
     let jobs = loop {
         let now = Instant::now();
-        if now >= until {
+        if now >= latest || (now >= until && stays_empty()) {
             return Ok(Vec::new());
         }
-        match tokio::time::timeout_at(until.min(now + life), fetch.0.next()).await {
+        let look_at = if now < until { until.min(now + life) } else { now + LOOK };
+        match tokio::time::timeout_at(look_at, fetch.0.next()).await {
             Ok(Some(output)) if !output.jobs.is_empty() => break output.jobs,
             Ok(Some(output)) if output.leave => return Err(Error::Drained),
             Ok(Some(_)) => {}

@@ -126,6 +126,13 @@ async fn a_lease_belongs_to_no_node_and_ends_without_heartbeats() {
     let none = json!({ "kinds": [{ "kind": "print" }], "wait": "0.1s" });
     assert_eq!(call(&addresses[1], "FetchJobs", none).await, json!({}));
 
+    // Who does not wait gets what is there.
+    let waiting = print(Enqueue::new()).await.unwrap().id;
+    let at_once = json!({ "kinds": [{ "kind": "print" }], "wait": "0s" });
+    let answer = call(&addresses[1], "FetchJobs", at_once.clone()).await;
+    assert_eq!(answer["jobs"][0]["id"], json!(waiting), "{answer}");
+    assert_eq!(call(&addresses[2], "FetchJobs", at_once).await, json!({}));
+
     // By hand.
     let by_hand = print(Enqueue::new()).await.unwrap().id;
     let fetched = cluster.muster("worker fetch print --lease-for 1m -o json").await.json();

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use crate::core::Core;
 use crate::defaults::JobDefaults;
-use crate::ids::{JobId, Name, RequestId, TenantId};
+use crate::ids::{JobId, Name, RequestId, SessionId, TenantId};
 use crate::job::{JobRow, JobSpec};
 use crate::limit::LimitLevel;
 use crate::query::{Acceptance, JobFilter, LiveCounts, QueueView, SessionView, TenantView};
@@ -140,6 +140,11 @@ impl Core {
             }
         };
         self.session_of.values().map(view).collect()
+    }
+
+    /// Slots that an open session has announced and not been given jobs for.
+    pub fn free_slots(&self, session: SessionId) -> Option<u64> {
+        Some(self.sessions[*self.session_of.get(&session)?].free())
     }
 
     /// A live job.
