@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use muster_core::{Command, TenantId, UnroutableKey, UnroutableView};
+use muster_core::{Command, Millis, TenantId, UnroutableKey, UnroutableView};
 use muster_proto::v1;
 use tokio::time::Instant;
 
@@ -15,6 +15,9 @@ use crate::{convert, validate};
 
 /// Lanes looked at under one lock of the state.
 const LOOK_BUDGET: usize = 2_000;
+
+/// For so long after its report a worker that fetches is taken to ask again.
+const BETWEEN_FETCHES: Millis = 10_000;
 
 impl Api {
     pub(crate) async fn list_kinds(
@@ -72,6 +75,8 @@ impl Api {
         let tenant = self.tenant_of_read(&caller.tenant)?;
         let now = self.raft().read(|core| core.meta().now);
         let (mut groups, all) = self.unroutable_groups(tenant, caller.deadline).await?;
+        let clock = self.raft().clock();
+        groups.retain(|group| clock.saturating_sub(group.fetcher_seen_at) >= BETWEEN_FETCHES);
         groups.sort_by(|a, b| (b.jobs, &a.what).cmp(&(a.jobs, &b.what)));
         let more = !all || groups.len() > UNROUTABLE_GROUPS_MAX;
         groups.truncate(UNROUTABLE_GROUPS_MAX);
@@ -97,6 +102,7 @@ impl Api {
                 let oldest = group.oldest_available_at;
                 if let Some(known) = groups.get_mut(&group.what) {
                     known.jobs += group.jobs;
+                    known.fetcher_seen_at = known.fetcher_seen_at.max(group.fetcher_seen_at);
                     known.oldest_available_at = known.oldest_available_at.min(oldest);
                 } else if groups.len() < UNROUTABLE_GROUPS_COUNTED {
                     groups.insert(group.what.clone(), group);

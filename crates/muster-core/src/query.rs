@@ -157,6 +157,8 @@ pub struct UnroutableView {
     pub oldest_available_at: Timestamp,
     /// How far the open sessions match them.
     pub workers: WorkerMatch,
+    /// When an attempt of such a job ended last that a worker had fetched; 0: none is known. That worker has no session until it asks again.
+    pub fetcher_seen_at: Timestamp,
 }
 
 /// What a worker must accept.

@@ -133,8 +133,14 @@ async fn a_lease_belongs_to_no_node_and_ends_without_heartbeats() {
     assert_eq!(answer["jobs"][0]["id"], json!(waiting), "{answer}");
     assert_eq!(call(&addresses[2], "FetchJobs", at_once).await, json!({}));
 
-    // By hand.
+    // Between two fetches the worker is not missed.
     let by_hand = print(Enqueue::new()).await.unwrap().id;
+    for job in [&again, &answer["jobs"][0]] {
+        call(&addresses[1], "ReportAttempt", done(job)).await;
+    }
+    assert_eq!(client.unroutable().await.unwrap(), []);
+
+    // By hand.
     let fetched = cluster.muster("worker fetch print --lease-for 1m -o json").await.json();
     assert_eq!(
         (&fetched[0]["id"], &fetched[0]["payload"]),

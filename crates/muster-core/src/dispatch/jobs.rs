@@ -116,6 +116,7 @@ impl Core {
         }
         if self.sessions[run.session].row.detached {
             self.entry.detached.push(run.session);
+            self.dispatch.lanes[lane].fetcher_seen_at = self.meta.now;
         }
         // If the session gathers slots, it may not come to have them.
         self.heat(class);

@@ -53,6 +53,8 @@ pub(crate) struct Lane {
     pub(crate) held: u32,
     /// Live jobs, whether they may start or not.
     pub(crate) jobs: u32,
+    /// When an attempt ended last whose worker had fetched it, for views alone. It is not stored.
+    pub(crate) fetcher_seen_at: Timestamp,
     /// Classes that serve it.
     pub(crate) classes: SmallVec<[u32; 4]>,
     /// The turn of its next job; `None` while it has none that is available.
@@ -77,6 +79,7 @@ impl Lane {
             next: None,
             held: 0,
             jobs: 0,
+            fetcher_seen_at: 0,
             classes: SmallVec::new(),
             head: None,
             stand: Stand::default(),

@@ -99,8 +99,10 @@ impl Core {
                     jobs: 0,
                     oldest_available_at: oldest,
                     workers: self.worker_match(number),
+                    fetcher_seen_at: 0,
                 }
             });
+            group.fetcher_seen_at = group.fetcher_seen_at.max(lane.fetcher_seen_at);
             group.jobs += lane.available() as u64;
             group.oldest_available_at = group.oldest_available_at.min(oldest);
         }
