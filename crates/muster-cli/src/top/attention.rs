@@ -1,6 +1,6 @@
 //! What needs somebody's attention, the worst first.
 
-use muster_client::{ClusterStatus, DeadGroup, KindInfo, QueueInfo, UnroutableJobs};
+use muster_client::{ClusterStatus, DeadGroup, KindInfo, QueueInfo, TenantInfo, UnroutableJobs};
 
 use crate::{explain, human};
 
@@ -102,6 +102,24 @@ pub(super) fn of_unroutable(groups: &[UnroutableJobs]) -> impl Iterator<Item = T
         );
         trouble(true, "no worker", text)
     })
+}
+
+/// `shown`: the tenant on the screen.
+pub(super) fn of_tenants(tenants: &[TenantInfo], shown: &str) -> Vec<Trouble> {
+    let suspended = tenants.iter().filter_map(|tenant| {
+        let note = tenant.suspended.as_ref()?;
+        let why = if note.is_empty() {
+            "no job is accepted or started"
+        } else {
+            note
+        };
+        Some(trouble(
+            tenant.name == shown,
+            "suspended",
+            format!("tenant {}: {why}", tenant.name),
+        ))
+    });
+    suspended.collect()
 }
 
 pub(super) fn of_pauses(queues: &[QueueInfo], kinds: &[KindInfo]) -> Vec<Trouble> {

@@ -58,7 +58,7 @@ pub(super) fn draw(frame: &mut Frame, screen: &mut Screen) {
     }
     if lines.is_empty() {
         let calm = if screen.status.is_some() {
-            "nothing needs attention"
+            "nothing needs attention in this tenant"
         } else {
             "looking …"
         };

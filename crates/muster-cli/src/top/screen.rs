@@ -56,6 +56,7 @@ pub(super) struct Screen {
     pub(super) status: Option<ClusterStatus>,
     pub(super) stats: Stats,
     nodes: Vec<Trouble>,
+    tenants: Vec<Trouble>,
     dead: Vec<Trouble>,
     stuck: Vec<Trouble>,
     queues: Vec<muster_client::QueueInfo>,
@@ -87,6 +88,7 @@ impl Screen {
             status: None,
             stats: Stats::default(),
             nodes: Vec::new(),
+            tenants: Vec::new(),
             dead: Vec::new(),
             stuck: Vec::new(),
             queues: Vec::new(),
@@ -110,7 +112,7 @@ impl Screen {
     /// What needs attention, the worst first.
     pub(super) fn troubles(&self) -> Vec<Trouble> {
         let mut all = self.nodes.clone();
-        all.extend(self.dead.iter().chain(&self.stuck).cloned());
+        all.extend(self.tenants.iter().chain(&self.dead).chain(&self.stuck).cloned());
         all.extend(attention::of_pauses(&self.queues, &self.kinds));
         all.sort_by_key(|trouble| !trouble.bad);
         all
@@ -172,6 +174,7 @@ impl Screen {
             );
         }
         if let Some(tenants) = kept(live.tenants, &mut failed) {
+            self.tenants = attention::of_tenants(&tenants, &self.tenant);
             let ended = tenants.iter().map(|tenant| (tenant.name.clone(), rows::ended(tenant)));
             let ended: BTreeMap<String, u64> = ended.collect();
             let before = self.ended.take();

@@ -89,6 +89,20 @@ fn the_busiest_queue_stands_first_and_what_is_chosen_stays_so() {
 }
 
 #[test]
+fn a_suspended_tenant_needs_attention() {
+    let mut screen = Screen::new("shop");
+    let tenant = TenantInfo {
+        name: "shop".to_owned(),
+        suspended: Some("unpaid".to_owned()),
+        ..TenantInfo::default()
+    };
+    let mut update = live(Vec::new());
+    update.tenants = Ok(vec![tenant]);
+    screen.take(Update::Live(Box::new(update)));
+    assert_eq!(screen.troubles()[0].text, "tenant shop: unpaid");
+}
+
+#[test]
 fn a_queue_is_paused_only_after_a_yes() {
     let mut screen = shown();
     press(&mut screen, KeyCode::Char('p'));
