@@ -128,6 +128,14 @@ struct State<J> {
     number: u64,
 }
 
+impl<J: Job> State<J> {
+    /// The members of a group, unless that has begun.
+    fn take(&mut self, tenant: &str, number: u64) -> Option<Vec<Member<J>>> {
+        self.gathering.get(tenant).filter(|group| group.number == number)?;
+        self.gathering.remove(tenant).map(|group| group.members)
+    }
+}
+
 type Function<J> = Box<dyn Fn(Vec<GroupedJob<J>>) -> BoxFuture<'static, Result<(), JobError>> + Send + Sync>;
 
 /// The groups of one handler.
@@ -212,25 +220,30 @@ impl<J: Job> Groups<J> {
 
     fn join(self: &Arc<Self>, member: Member<J>) {
         let tenant = member.context.tenant().to_owned();
-        let (number, members) = {
-            let mut state = self.state.lock();
-            let next = state.number + 1;
-            let gathering = state.gathering.entry(tenant.clone()).or_insert_with(|| Gathering {
-                number: next,
-                members: Vec::new(),
-            });
-            gathering.members.push(member);
-            let (number, members) = (gathering.number, gathering.members.len());
-            state.number = state.number.max(number);
-            (number, members)
-        };
-        if members >= self.max_batch {
-            self.begin(&tenant, number);
+        let mut state = self.state.lock();
+        let next = state.number + 1;
+        let gathering = state.gathering.entry(tenant.clone()).or_insert_with(|| Gathering {
+            number: next,
+            members: Vec::new(),
+        });
+        gathering.members.push(member);
+        let (number, members) = (gathering.number, gathering.members.len());
+        state.number = state.number.max(number);
+        // Taken out under the same lock, or another thread could add to a full group.
+        let full = (members >= self.max_batch)
+            .then(|| state.take(&tenant, number))
+            .flatten();
+        drop(state);
+        if let Some(members) = full {
+            self.begin(members);
         } else if members == 1 {
             let groups = Arc::clone(self);
             tokio::spawn(async move {
                 tokio::time::sleep(groups.linger).await;
-                groups.begin(&tenant, number);
+                let waiting = groups.state.lock().take(&tenant, number);
+                if let Some(members) = waiting {
+                    groups.begin(members);
+                }
             });
         }
     }
@@ -249,18 +262,11 @@ impl<J: Job> Groups<J> {
         found.is_some()
     }
 
-    /// Calls the handler with a group, unless that has begun.
-    fn begin(self: &Arc<Self>, tenant: &str, number: u64) {
-        let members = {
-            let mut state = self.state.lock();
-            if state.gathering.get(tenant).is_none_or(|group| group.number != number) {
-                return;
-            }
-            state.gathering.remove(tenant).map(|group| group.members)
-        };
+    /// Calls the handler with a group.
+    fn begin(self: &Arc<Self>, members: Vec<Member<J>>) {
         let mut open = BTreeMap::new();
         let mut jobs = Vec::new();
-        for member in members.unwrap_or_default() {
+        for member in members {
             let id = member.context.job_id();
             member.context.begin_call();
             self.shared.busy.lock().insert(id);

@@ -86,6 +86,31 @@ async fn each_job_of_a_group_has_its_own_outcome() {
     assert_eq!((class(&outcomes[&2]), class(&outcomes[&3])), ("Two", "NoOutcome"));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 8)]
+async fn no_group_is_larger_than_it_may_be() {
+    const JOBS: u64 = 4_000;
+    let mut node = node().await;
+    let handler = |rows: Vec<GroupedJob<Row>>| async move {
+        let rows_at_once = rows.len() as u32;
+        for row in rows {
+            row.end(Ok(rows_at_once));
+        }
+        Ok::<_, JobError>(())
+    };
+    let linger = Duration::from_millis(100);
+    let _stop = start(worker(&node).concurrency(JOBS as u32).group_handler(2, linger, handler));
+    let mut session = node.worker().await;
+    let frame = v1::NodeFrame {
+        jobs: (1..=JOBS).map(|fence| leased(fence, "row", "0")).collect(),
+        ..v1::NodeFrame::default()
+    };
+    session.send(frame).await;
+    for outcome in outcomes(&mut session, JOBS as usize).await.values() {
+        let fits = matches!(outcome, Outcome::Succeeded(done) if matches!(&done.result[..], b"1" | b"2"));
+        assert!(fits, "{outcome:?}");
+    }
+}
+
 #[tokio::test]
 async fn a_cancel_or_a_failure_of_the_call_is_only_for_whom_it_concerns() {
     let mut node = node().await;
