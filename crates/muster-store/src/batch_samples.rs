@@ -43,6 +43,7 @@ pub(crate) fn row() -> BatchRow {
         added_at: 1_700_000_000_200,
         ended_at: 1_700_000_000_900,
         pace: [(1_700_000_000_300, 9), (1_700_000_000_400, 10)],
+        inner_cancelled: true,
     }
 }
 

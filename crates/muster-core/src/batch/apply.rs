@@ -69,6 +69,7 @@ impl Core {
             added_at: now,
             ended_at: 0,
             pace: [(now, 0); 2],
+            inner_cancelled: false,
         };
         self.batches.index.add(&row);
         self.batches.rows.insert(row);
@@ -130,7 +131,13 @@ impl Core {
             sequence: 0,
         };
         let is_to_close = |row: &&BatchRow| row.ended_at == 0 && !row.cancelled;
-        let mut closing = if is_to_close(&row) { vec![id] } else { Vec::new() };
+        let mut closing = Vec::new();
+        if is_to_close(&row) {
+            closing.push(id);
+            for outer in row.within.clone() {
+                self.batches.change((tenant, outer), |row| row.inner_cancelled = true);
+            }
+        }
         while let Some(id) = closing.pop() {
             closing.extend(
                 self.batches(tenant, Some(id), None)

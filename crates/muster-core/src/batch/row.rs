@@ -166,6 +166,8 @@ pub struct BatchRow {
     pub ended_at: Timestamp,
     /// Two past times, the older one first, with how many jobs had ended by then.
     pub pace: [(Timestamp, u64); 2],
+    /// A batch within it was cancelled, so it does not succeed: work was dropped, even if none of its jobs was.
+    pub inner_cancelled: bool,
 }
 
 impl BatchRow {
@@ -176,7 +178,7 @@ impl BatchRow {
 
     /// It has ended, and nothing of it went wrong.
     pub fn has_succeeded(&self) -> bool {
-        self.ended_at != 0 && !self.cancelled && self.counts.succeeded == self.counts.jobs()
+        self.ended_at != 0 && !self.cancelled && !self.inner_cancelled && self.counts.succeeded == self.counts.jobs()
     }
 
     /// When the jobs that it has may have ended, if they go on as they did lately.

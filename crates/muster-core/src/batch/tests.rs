@@ -189,6 +189,18 @@ fn an_outer_one_waits_for_the_inner_one_and_its_callback() {
 }
 
 #[test]
+fn an_outer_one_does_not_succeed_without_its_inner_one() {
+    let mut bed = Bed::new();
+    bed.all(vec![
+        open(OUTER, None, &ALL),
+        open(INNER, Some(OUTER), &[]),
+        seal(OUTER),
+    ]);
+    bed.one(cancel(INNER));
+    assert_eq!(called(&bed), [Complete]);
+}
+
+#[test]
 fn a_cancel_takes_a_thousand_jobs_an_entry_and_no_others() {
     let mut bed = Bed::new();
     bed.open(1, 1);

@@ -21,6 +21,7 @@ struct Batch {
     live: u64,
     succeeded: u64,
     has_failed: bool,
+    any_cancelled: bool,
 }
 
 impl Batch {
@@ -29,7 +30,7 @@ impl Batch {
         match on {
             Occasion::Failure => self.has_failed,
             Occasion::Complete => over,
-            Occasion::Success => over && !self.cancelled && self.succeeded == self.jobs,
+            Occasion::Success => over && !self.any_cancelled && self.succeeded == self.jobs,
         }
     }
 
@@ -86,7 +87,10 @@ impl Batches {
                 self.count(id, |batch| batch.unsealed += 1);
             }
             BatchEffect::Sealed | BatchEffect::Cancelled => {
-                self.of(id).cancelled |= *what == BatchEffect::Cancelled;
+                if *what == BatchEffect::Cancelled {
+                    self.of(id).cancelled = true;
+                    self.count(id, |batch| batch.any_cancelled = true);
+                }
                 if !std::mem::replace(&mut self.of(id).sealed, true) {
                     self.count(id, |batch| batch.unsealed -= 1);
                 }
