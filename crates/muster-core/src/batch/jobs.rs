@@ -58,6 +58,7 @@ impl Core {
         let Some(place) = &mut extras.batch else { return };
         let entrance = std::mem::take(&mut place.entrance);
         if let Entrance::Revives(state) = entrance {
+            self.skip_forgotten(tenant, place);
             if !self.has_place(tenant, place, state) {
                 extras.batch = None;
                 return;
@@ -73,6 +74,20 @@ impl Core {
         });
         for id in &place.within {
             rows.change(&(tenant, *id), |row| row.count_in(entrance, now));
+        }
+    }
+
+    /// An inner batch may be forgotten while those around it go on. They still count its jobs.
+    fn skip_forgotten(&self, tenant: TenantId, place: &mut BatchJob) {
+        let chain: Vec<JobId> = place.batches().collect();
+        let is_gone = |depth: &usize| {
+            let row = self.batch(tenant, chain[*depth]);
+            row.is_none_or(|row| row.within != chain[depth + 1..])
+        };
+        if let Some(gone) = (0..chain.len()).rfind(is_gone)
+            && let [batch, within @ ..] = &chain[gone + 1..]
+        {
+            (place.batch, place.within) = (*batch, within.to_vec());
         }
     }
 

@@ -296,6 +296,23 @@ fn a_job_of_a_forgotten_one_is_revived_without_it() {
 }
 
 #[test]
+fn a_job_of_a_forgotten_inner_one_is_revived_in_the_outer_one() {
+    let mut bed = Bed::new();
+    bed.open(1, 9);
+    let opened = [open(OUTER, None, &[Success]), open(INNER, Some(OUTER), &[])];
+    bed.all([opened, [add(of(INNER, 1)), seal(INNER)]].concat());
+    bed.end(1, failed(false, 0));
+    let dead = bed.ended(1);
+    bed.now += super::KEPT_OTHERS;
+    bed.one(seal(OUTER));
+    assert_eq!(bed.core.batch(TenantId(1), INNER), None);
+    let again = JobId(1).revived();
+    bed.one(revive(&dead, again));
+    bed.end(again.0, succeeded());
+    assert_eq!(called(&bed), [Success]);
+}
+
+#[test]
 fn depth_and_number_are_bounded() {
     let mut bed = Bed::new();
     let is_refused = |reply: &Reply| matches!(reply, Reply::Refused(Refusal::OutOfRange { .. }));
