@@ -99,6 +99,17 @@ pub enum Error {
         /// Its state.
         state: JobState,
     },
+    /// A job of a workflow runs again with it.
+    #[error(
+        "job {job} is of a workflow: `muster workflow retry {workflow}` runs it again. \
+         A redrive with a new id runs it alone, without the results of its parents"
+    )]
+    JobOfWorkflow {
+        /// The job.
+        job: JobId,
+        /// Its workflow.
+        workflow: JobId,
+    },
     /// Only jobs that wait can start before their time.
     #[error("job {job} is {}; only a job that waits can be run now", convert::state_name(*state))]
     JobNotWaiting {
@@ -380,6 +391,7 @@ impl Error {
             Self::LimitNotFound(_) => Reason::LimitNotFound,
             Self::OrderNotHeld { .. } => Reason::OrderNotHeld,
             Self::JobNotDead { .. } => Reason::JobNotDead,
+            Self::JobOfWorkflow { .. } => Reason::JobOfWorkflow,
             Self::JobNotWaiting { .. } => Reason::JobNotWaiting,
             Self::JobNotOver { .. } => Reason::JobNotOver,
             Self::JobHoldsOrder(_) => Reason::JobHoldsOrder,

@@ -33,6 +33,7 @@ impl Error {
             Self::JobNotFound(job) | Self::PayloadLost(job) | Self::Refused(Refusal::UnknownJob(job)) => {
                 vec![("job", job.to_string())]
             }
+            Self::JobOfWorkflow { job, workflow } => vec![("job", job.to_string()), ("workflow", workflow.to_string())],
             Self::JobNotDead { job, state } => {
                 vec![
                     ("job", job.to_string()),

@@ -127,6 +127,8 @@ reasons! {
     EventRuleNotFound "EVENT_RULE_NOT_FOUND" NotFound;
     /// The job is not dead.
     JobNotDead "JOB_NOT_DEAD" FailedPrecondition;
+    /// A job of a workflow is retried with it.
+    JobOfWorkflow "JOB_OF_WORKFLOW" FailedPrecondition;
     /// The job runs or has ended, so it does not wait for its time.
     JobNotWaiting "JOB_NOT_WAITING" FailedPrecondition;
     /// The job has not ended.

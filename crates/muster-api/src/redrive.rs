@@ -35,6 +35,9 @@ impl Api {
                     state: dead.state,
                 });
             }
+            if let Some(workflow) = dead.retried_with(id) {
+                return Err(Error::JobOfWorkflow { job: from, workflow });
+            }
             if let Some(first) = self.known(tenant, id, caller.deadline).await? {
                 return match first.redriven_from {
                     Some(origin) if origin == from => Ok(answer(&Enqueued {

@@ -49,6 +49,13 @@ impl JobSpec {
 }
 
 impl JobRow {
+    /// The workflow with which the job is to be retried, if `id` is that of an ordinary redrive. Alone it would get no results of its
+    /// parents, and the workflow's retry would run it once more.
+    pub fn retried_with(&self, id: JobId) -> Option<JobId> {
+        let member = self.spec.member().filter(|_| id == self.spec.id.revived());
+        member.map(|member| member.workflow)
+    }
+
     /// The description of a job that revives this one. `searched`: index up to which the history was searched for the new id.
     #[must_use]
     pub fn revived(&self, id: JobId, seed: u64, searched: LogIndex) -> JobSpec {

@@ -96,6 +96,18 @@ async fn a_workflow_goes_on_after_its_leader_and_from_where_it_failed() {
     ];
     assert_eq!(states(&failed), expected);
 
+    // Alone it would run without the result of `fetch`, and once more with the retry.
+    let alone = cluster.muster(&format!("job redrive {}", failed.members[1].job)).await;
+    alone.bad(&[&format!("workflow retry {id}")]);
+    let all = cluster.muster("job redrive --kind check -o json").await.json();
+    assert_eq!(all["redriven"], 0);
+    let group = &client.dead_groups().await.unwrap().groups[0].id;
+    let group = cluster
+        .muster(&format!("dead redrive --group {group} -o json"))
+        .await
+        .json();
+    assert_eq!((&group["revived"], &group["not_revived"]), (&0.into(), &1.into()));
+
     mended.store(true, Ordering::SeqCst);
     let retried = cluster.muster(&format!("workflow retry {id}")).await.good();
     assert_eq!(retried.stdout.trim(), "3 jobs run again");

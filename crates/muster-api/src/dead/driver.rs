@@ -113,6 +113,7 @@ impl Api {
         let mut mint = Mint::new();
         for (job, known) in found {
             let payload = match &what.payload {
+                _ if job.retried_with(job.spec.id.revived()).is_some() => None,
                 None => Some(job.spec.payload.clone()),
                 // Nothing is merged with what lies elsewhere.
                 Some(NewPayload::Merged(_)) if job.spec.blob().is_some() => None,

@@ -122,7 +122,7 @@ async fn redrive(run: &Run, which: Redrive) -> Result<(), Failure> {
         let count = which.limit.map_or(count, |limit| count.min(limit));
         let value = json!({ "jobs": count, "redriven": false });
         run.output
-            .text(value, &format!("{} jobs would be revived", human::count(count)));
+            .text(value, &format!("up to {} jobs would be revived", human::count(count)));
         return Ok(());
     }
     let payload = which.payload.as_deref();
@@ -193,7 +193,11 @@ fn said(redrive: &RedriveInfo) -> String {
         human::count(redrive.revived)
     );
     if redrive.not_revived > 0 {
-        let _ = write!(text, ", {} could not be", human::count(redrive.not_revived));
+        let _ = write!(
+            text,
+            ", {} could not be; `muster job redrive ID` says why",
+            human::count(redrive.not_revived)
+        );
     }
     text
 }

@@ -42,6 +42,8 @@ struct Redriven {
     new: u64,
     /// Jobs that had been revived before.
     before: u64,
+    /// Jobs that run again with their workflows only.
+    of_workflows: u64,
 }
 
 /// Redrives what the filter matches, and says how many also when it could not go on.
@@ -70,9 +72,14 @@ async fn many(run: &Run, which: Dead) -> Result<(), Failure> {
     if done.before > 0 {
         let _ = write!(text, "; {} had been before", human::count(done.before));
     }
+    if done.of_workflows > 0 {
+        let left = human::count(done.of_workflows);
+        run.output
+            .remark(&format!("{left} jobs of workflows are left to `muster workflow retry`"));
+    }
     let value = json!({ "redriven": done.new, "redriven_before": done.before });
     run.output.text(value, &text);
-    if result.is_ok() && done.new + done.before == 0 {
+    if result.is_ok() && done.new + done.before + done.of_workflows == 0 {
         names::tell_similar(run, &named).await;
     }
     result.map_err(|error| Failure::new("redrive jobs by filter", error).if_unknown("repeating the command is safe"))
@@ -90,7 +97,9 @@ async fn pages(
     let wanted = limit.unwrap_or(u64::MAX);
     loop {
         let page = client.search(&filter).await?;
-        let mut dead = &page.jobs[..];
+        let (alone, of_workflows): (Vec<_>, Vec<_>) = page.jobs.iter().partition(|job| job.workflow.is_none());
+        done.of_workflows += of_workflows.iter().filter(|job| job.redriven_as.is_none()).count() as u64;
+        let mut dead = &alone[..];
         while !dead.is_empty() {
             let left = usize::try_from(wanted - done.new).unwrap_or(usize::MAX);
             if left == 0 {
