@@ -151,8 +151,11 @@ impl Generation {
 
     /// Notes these before anything is written there.
     pub fn add_buckets(&self, buckets: [Bucket; 2]) {
-        let known = self.buckets();
-        if buckets.iter().any(|bucket| !known.contains(bucket)) {
+        let are_known = {
+            let known = self.buckets.read();
+            buckets.iter().all(|bucket| known.contains(bucket))
+        };
+        if !are_known {
             Arc::make_mut(&mut self.buckets.write()).extend(buckets);
         }
     }

@@ -53,27 +53,33 @@ pub(super) fn put(
     counts: &mut Counts,
     find: impl Fn(JobId) -> Result<Option<KnownJob>>,
 ) -> Result<()> {
-    let mut postings = postings::Postings::default();
+    let mut jobs = Vec::with_capacity(ended.len());
     for row in ended {
-        let amended = amendments.fresh(row);
-        let row = amended.as_ref().unwrap_or(row);
+        let row = amendments.fresh(row).map_or_else(|| Arc::clone(row), Arc::new);
         let revived = row.redriven_from.map(&find).transpose()?.flatten();
-        let known = KnownJob::of(row, revived.as_ref());
-        let bucket = known.bucket();
-        if !known.removed {
-            batch.put_cf(
-                state.history()?,
-                place::row_key(bucket, known.place()),
-                encode_job(row)?,
-            );
-            postings.add(bucket, row);
-        }
-        let key = place::known_key(known.own_bucket(), row.spec.id);
-        batch.put_cf(state.history()?, key, encode_known(&known)?);
-        state.add_buckets([bucket, known.own_bucket()]);
-        keys::put(state, batch, row)?;
-        postings.add(bucket, row);
-        counts.add(bucket, row);
+        let known = KnownJob::of(&row, revived.as_ref());
+        state.add_buckets([known.bucket(), known.own_bucket()]);
+        keys::put(state, batch, &row)?;
+        counts.add(known.bucket(), &row);
+        jobs.push((known, row));
+    }
+    // Rows and ids each in the order of their keys: RocksDB then finds the place of one beside the last, and flushes memory that lies together.
+    let history = state.history()?;
+    let mut postings = postings::Postings::default();
+    let mut order: Vec<&(KnownJob, Arc<JobRow>)> = jobs.iter().collect();
+    order.sort_by_cached_key(|(known, _)| (known.bucket(), known.place()));
+    for (known, row) in order.iter().filter(|(known, _)| !known.removed) {
+        batch.put_cf(history, place::row_key(known.bucket(), known.place()), encode_job(row)?);
+        postings.add(known.bucket(), row);
+    }
+    // Of two ends of one id the later one comes last.
+    order.sort_by_cached_key(|(known, row)| (known.own_bucket(), row.spec.id, known.ended_index));
+    for (known, row) in order {
+        batch.put_cf(
+            history,
+            place::known_key(known.own_bucket(), row.spec.id),
+            encode_known(known)?,
+        );
     }
     postings.write(state, batch)
 }

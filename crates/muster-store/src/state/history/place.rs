@@ -7,6 +7,8 @@
 //! - `3`, a term (8 bytes), [`Place`]: the jobs that have it ([`super::postings`]);
 //! - `4`, tenant, group and time of leaving (8 bytes each): how many dead jobs that are ([`super::groups`]).
 
+use std::cmp::Ordering;
+
 use muster_core::{JobId, JobRow};
 
 use super::super::types::HistoryCursor;
@@ -20,8 +22,21 @@ pub(super) const POSTINGS: u8 = 3;
 pub(super) const GROUPS: u8 = 4;
 
 /// When a job ended, among all: inverted log index of its end, inverted sequence; big endian. So those that ended last come first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(in crate::state) struct Place([u8; 16]);
+
+// The order of the bytes, without a call to compare them.
+impl Ord for Place {
+    fn cmp(&self, other: &Self) -> Ordering {
+        u128::from_be_bytes(self.0).cmp(&u128::from_be_bytes(other.0))
+    }
+}
+
+impl PartialOrd for Place {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 impl Place {
     /// Before all.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use muster_core::{BatchJob, GroupId, JobId, JobRow, Origin, TenantId, Timestamp};
 use rocksdb::{DBRawIterator, ReadOptions, WriteBatch};
 use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::super::generation::Generation;
 use super::bucket::Bucket;
@@ -70,7 +70,7 @@ impl By<'_> {
                 (9, &state[..])
             }
         };
-        xxh3_64(&[&tenant.0.to_le_bytes()[..], &[what], value].concat())
+        xxh3_64_with_seed(value, tenant.0 << 8 | what)
     }
 }
 

@@ -95,6 +95,24 @@ fn jobs_leave_at_their_time_and_their_ids_after_a_day() {
 }
 
 #[test]
+fn terms_stay_as_they_are_stored() {
+    assert_eq!(super::postings::By::Queue("mail").term(TENANT), 0x40e6_a1d3_f3b2_4e81);
+}
+
+#[test]
+fn an_index_has_each_job_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    store.note_time(BEGIN);
+    store.write(with_ended(1, vec![Arc::new(ended(1, 0))])).unwrap();
+    let (state, place) = (store.state(), Place::of(&ended(1, 0)));
+    let key = super::place::posting_key(super::Bucket::NEVER, super::postings::By::Tenant.term(TENANT), place);
+    let list = state.db.get_cf(state.history().unwrap(), key).unwrap().unwrap();
+    let list = crate::codec::decode_posting(&list).unwrap();
+    assert_eq!(list.places().collect::<Vec<_>>(), [place]);
+}
+
+#[test]
 fn nothing_goes_from_the_disk_that_a_restart_could_show() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
