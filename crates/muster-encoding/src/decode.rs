@@ -1,4 +1,4 @@
-//! Bytes to values.
+//! Bytes to values. What is called for each field is `#[inline]`, as for the encoder.
 
 use serde::de::value::U32Deserializer;
 use serde::de::{self, DeserializeOwned, DeserializeSeed, IntoDeserializer, Visitor};
@@ -58,23 +58,24 @@ impl<'a> Decoder<'a> {
         }
     }
 
+    #[inline]
     fn take(&mut self, length: usize) -> Result<&'a [u8], Error> {
-        let (taken, rest) = self.rest.split_at_checked(length).ok_or_else(|| {
-            Error::other(format!(
-                "{length} bytes are expected where {} are left",
-                self.rest.len()
-            ))
-        })?;
+        let (taken, rest) = self
+            .rest
+            .split_at_checked(length)
+            .ok_or_else(|| cut_short(length, self.rest.len()))?;
         self.rest = rest;
         Ok(taken)
     }
 
+    #[inline]
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
         let mut array = [0; N];
         array.copy_from_slice(self.take(N)?);
         Ok(array)
     }
 
+    #[inline]
     fn byte(&mut self) -> Result<u8, Error> {
         if self.absent {
             return Ok(0);
@@ -82,10 +83,16 @@ impl<'a> Decoder<'a> {
         self.array().map(|[byte]| byte)
     }
 
+    #[inline]
     fn integer(&mut self) -> Result<u64, Error> {
-        let first = self.byte()?;
+        match self.byte()? {
+            first if u64::from(first) <= ONE_BYTE_MAX => Ok(first.into()),
+            first => self.wide(first),
+        }
+    }
+
+    fn wide(&mut self, first: u8) -> Result<u64, Error> {
         Ok(match first {
-            _ if u64::from(first) <= ONE_BYTE_MAX => first.into(),
             WIDTH_16 => u16::from_le_bytes(self.array()?).into(),
             WIDTH_32 => u32::from_le_bytes(self.array()?).into(),
             WIDTH_64 => u64::from_le_bytes(self.array()?),
@@ -93,6 +100,7 @@ impl<'a> Decoder<'a> {
         })
     }
 
+    #[inline]
     fn narrow<T: TryFrom<u64>>(&mut self) -> Result<T, Error> {
         let value = self.integer()?;
         T::try_from(value).map_err(|_| Error::other(format!("{value} is too large for its field")))
@@ -104,6 +112,7 @@ impl<'a> Decoder<'a> {
         T::try_from(value).map_err(|_| Error::other(format!("{value} is too large for its field")))
     }
 
+    #[inline]
     fn bytes(&mut self) -> Result<&'a [u8], Error> {
         let length = self.narrow()?;
         self.take(length)
@@ -113,6 +122,7 @@ impl<'a> Decoder<'a> {
         std::str::from_utf8(self.bytes()?).map_err(|err| Error::other(format!("a string is not UTF-8: {err}")))
     }
 
+    #[inline]
     fn flag(&mut self) -> Result<bool, Error> {
         match self.byte()? {
             0 => Ok(false),
@@ -122,6 +132,7 @@ impl<'a> Decoder<'a> {
     }
 
     /// One value deeper.
+    #[inline]
     fn nested<T>(&mut self, visit: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
         if self.depth == DEPTH_MAX {
             return Err(Error::other(format!("values are nested more than {DEPTH_MAX} deep")));
@@ -169,6 +180,11 @@ impl<'a> Decoder<'a> {
     fn list<'de, V: Visitor<'de>>(&mut self, length: usize, visitor: V) -> Result<V::Value, Error> {
         self.nested(|decoder| visitor.visit_seq(Elements { decoder, left: length }))
     }
+}
+
+#[cold]
+fn cut_short(length: usize, left: usize) -> Error {
+    Error::other(format!("{length} bytes are expected where {left} are left"))
 }
 
 /// What all integer methods have in common.
@@ -317,6 +333,7 @@ struct Fields<'b, 'a> {
 impl<'de> de::SeqAccess<'de> for Fields<'_, '_> {
     type Error = Error;
 
+    #[inline]
     fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Error> {
         if self.left == 0 {
             return Ok(None);
@@ -360,6 +377,7 @@ impl Elements<'_, '_> {
 impl<'de> de::SeqAccess<'de> for Elements<'_, '_> {
     type Error = Error;
 
+    #[inline]
     fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Error> {
         if !self.next(size_of::<T::Value>())? {
             return Ok(None);

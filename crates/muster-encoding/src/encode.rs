@@ -1,4 +1,6 @@
 //! Values to bytes.
+//!
+//! What is called for each field is `#[inline]`: other crates could not inline it otherwise, and the calls cost more than the work.
 
 use serde::ser::{self, Serialize};
 
@@ -17,16 +19,27 @@ struct Encoder<'a> {
 }
 
 impl Encoder<'_> {
+    #[inline]
     fn integer(&mut self, value: u64) {
-        let bytes = value.to_le_bytes();
+        if value <= ONE_BYTE_MAX {
+            self.out.push(value as u8);
+        } else {
+            self.wide(value);
+        }
+    }
+
+    fn wide(&mut self, value: u64) {
         let (mark, width) = match value {
-            0..=ONE_BYTE_MAX => return self.out.push(bytes[0]),
-            251..=0xffff => (WIDTH_16, 2),
+            ..=0xffff => (WIDTH_16, 2),
             0x1_0000..=0xffff_ffff => (WIDTH_32, 4),
             _ => (WIDTH_64, 8),
         };
-        self.out.push(mark);
-        self.out.extend_from_slice(&bytes[..width]);
+        // A copy of a fixed length needs no call.
+        let end = self.out.len() + 1 + width;
+        let mut bytes = [mark; 9];
+        bytes[1..].copy_from_slice(&value.to_le_bytes());
+        self.out.extend_from_slice(&bytes);
+        self.out.truncate(end);
     }
 
     /// Numbers near zero stay short, whatever their sign.
@@ -34,6 +47,7 @@ impl Encoder<'_> {
         self.integer(((value << 1) ^ (value >> 63)).cast_unsigned());
     }
 
+    #[inline]
     fn length(&mut self, length: Option<usize>) -> Result<(), Error> {
         let length = length.ok_or_else(|| Error::other("a list of unknown length cannot be written"))?;
         self.integer(length as u64);
@@ -56,6 +70,7 @@ impl<'b, 'a> ser::Serializer for &'b mut Encoder<'a> {
         false
     }
 
+    #[inline]
     fn serialize_bool(self, value: bool) -> Result<(), Error> {
         self.serialize_u8(u8::from(value))
     }
@@ -68,24 +83,30 @@ impl<'b, 'a> ser::Serializer for &'b mut Encoder<'a> {
     fn serialize_i32(self, value: i32) -> Result<(), Error> {
         self.serialize_i64(value.into())
     }
+    #[inline]
     fn serialize_i64(self, value: i64) -> Result<(), Error> {
         self.signed(value);
         Ok(())
     }
+    #[inline]
     fn serialize_u8(self, value: u8) -> Result<(), Error> {
         self.out.push(value);
         Ok(())
     }
+    #[inline]
     fn serialize_u16(self, value: u16) -> Result<(), Error> {
         self.serialize_u64(value.into())
     }
+    #[inline]
     fn serialize_u32(self, value: u32) -> Result<(), Error> {
         self.serialize_u64(value.into())
     }
+    #[inline]
     fn serialize_u64(self, value: u64) -> Result<(), Error> {
         self.integer(value);
         Ok(())
     }
+    #[inline]
     fn serialize_u128(self, value: u128) -> Result<(), Error> {
         if let Ok(short) = u64::try_from(value) {
             return self.serialize_u64(short);
@@ -103,17 +124,21 @@ impl<'b, 'a> ser::Serializer for &'b mut Encoder<'a> {
     fn serialize_char(self, value: char) -> Result<(), Error> {
         self.serialize_u32(value.into())
     }
+    #[inline]
     fn serialize_str(self, value: &str) -> Result<(), Error> {
         self.serialize_bytes(value.as_bytes())
     }
+    #[inline]
     fn serialize_bytes(self, value: &[u8]) -> Result<(), Error> {
         self.integer(value.len() as u64);
         self.out.extend_from_slice(value);
         Ok(())
     }
+    #[inline]
     fn serialize_none(self) -> Result<(), Error> {
         self.serialize_u8(0)
     }
+    #[inline]
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<(), Error> {
         self.out.push(1);
         value.serialize(self)
@@ -124,9 +149,11 @@ impl<'b, 'a> ser::Serializer for &'b mut Encoder<'a> {
     fn serialize_unit_struct(self, _: &'static str) -> Result<(), Error> {
         Ok(())
     }
+    #[inline]
     fn serialize_unit_variant(self, _: &'static str, index: u32, _: &'static str) -> Result<(), Error> {
         self.serialize_u32(index)
     }
+    #[inline]
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &'static str, value: &T) -> Result<(), Error> {
         value.serialize(self)
     }
@@ -140,6 +167,7 @@ impl<'b, 'a> ser::Serializer for &'b mut Encoder<'a> {
         self.integer(index.into());
         value.serialize(self)
     }
+    #[inline]
     fn serialize_seq(self, length: Option<usize>) -> Result<Self, Error> {
         self.length(length)?;
         Ok(self)
@@ -158,9 +186,11 @@ impl<'b, 'a> ser::Serializer for &'b mut Encoder<'a> {
         self.length(length)?;
         Ok(self)
     }
+    #[inline]
     fn serialize_struct(self, _: &'static str, _: usize) -> Result<Fields<'b, 'a>, Error> {
         Ok(Fields::begin(self))
     }
+    #[inline]
     fn serialize_struct_variant(
         self,
         _: &'static str,
@@ -185,6 +215,7 @@ struct Fields<'b, 'a> {
 }
 
 impl<'b, 'a> Fields<'b, 'a> {
+    #[inline]
     fn begin(encoder: &'b mut Encoder<'a>) -> Self {
         let begin = encoder.out.len();
         encoder.out.push(0);
@@ -197,9 +228,10 @@ impl<'b, 'a> Fields<'b, 'a> {
         }
     }
 
+    #[inline]
     fn field<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
         if self.written == FIELDS_MAX {
-            return Err(Error::other(format!("a struct has more than {FIELDS_MAX} fields")));
+            return Err(too_many_fields());
         }
         let from = self.encoder.out.len();
         value.serialize(&mut *self.encoder)?;
@@ -210,10 +242,16 @@ impl<'b, 'a> Fields<'b, 'a> {
         Ok(())
     }
 
+    #[inline]
     fn finish(self) {
         self.encoder.out.truncate(self.end);
         self.encoder.out[self.begin] = self.kept;
     }
+}
+
+#[cold]
+fn too_many_fields() -> Error {
+    Error::other(format!("a struct has more than {FIELDS_MAX} fields"))
 }
 
 /// A field that is left out by an attribute would move those after it.
@@ -226,12 +264,14 @@ fn skipped(name: &str) -> Error {
 impl ser::SerializeStruct for Fields<'_, '_> {
     type Ok = ();
     type Error = Error;
+    #[inline]
     fn serialize_field<T: Serialize + ?Sized>(&mut self, _: &'static str, value: &T) -> Result<(), Error> {
         self.field(value)
     }
     fn skip_field(&mut self, name: &'static str) -> Result<(), Error> {
         Err(skipped(name))
     }
+    #[inline]
     fn end(self) -> Result<(), Error> {
         self.finish();
         Ok(())
@@ -241,12 +281,14 @@ impl ser::SerializeStruct for Fields<'_, '_> {
 impl ser::SerializeStructVariant for Fields<'_, '_> {
     type Ok = ();
     type Error = Error;
+    #[inline]
     fn serialize_field<T: Serialize + ?Sized>(&mut self, _: &'static str, value: &T) -> Result<(), Error> {
         self.field(value)
     }
     fn skip_field(&mut self, name: &'static str) -> Result<(), Error> {
         Err(skipped(name))
     }
+    #[inline]
     fn end(self) -> Result<(), Error> {
         self.finish();
         Ok(())
@@ -285,6 +327,7 @@ impl ser::SerializeMap for &mut Encoder<'_> {
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
         value.serialize(&mut **self)
     }
+    #[inline]
     fn end(self) -> Result<(), Error> {
         Ok(())
     }
