@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{JobId, Millis, TenantId, Timestamp};
 use crate::job::JobSpec;
+use crate::ranges::OutOfRange;
 
 /// How long after its payload was stored a job may be accepted: 12 hours of replicated time. What is older and belongs to no job is removed, after
 /// more than this.
@@ -52,6 +53,19 @@ impl JobSpec {
         match self.blob() {
             Some(blob) if self.payload.data.is_empty() => blob.bytes,
             _ => 0,
+        }
+    }
+
+    /// A stored payload leaves with the call that brought it, so it cannot become that of another job. The policy may come from defaults,
+    /// which only `apply` knows.
+    pub(crate) fn check_blob(&self) -> Result<(), OutOfRange> {
+        match (self.blob(), self.unique()) {
+            (Some(blob), Some(unique)) if unique.on_conflict.changes_holder() => Err(OutOfRange::new(
+                "payload.data",
+                format!("{} bytes long", blob.bytes),
+                "at most the tenant's payload_bytes_max, for a job that replaces or debounces",
+            )),
+            _ => Ok(()),
         }
     }
 
@@ -123,7 +137,9 @@ mod tests {
         let mut bed = Bed::new();
         let stored_at = bed.now;
         let call = |id| unique(id, "k", Until::Finished, OnConflict::Replace);
-        bed.enqueue(put_away(call(1), stored_at));
+        bed.enqueue(put_away(unique(1, "k", Until::Finished, OnConflict::Reject), stored_at));
+        let large = enqueue(&mut bed, put_away(call(3), stored_at));
+        assert!(matches!(large, Err(Refusal::OutOfRange { .. })), "{large:?}");
         let changed = enqueue(&mut bed, call(2));
         assert!(changed.is_ok_and(|job| job.job == JobId(1)));
         let row = bed.row(1);

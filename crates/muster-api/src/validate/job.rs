@@ -3,8 +3,8 @@
 use muster_core::ranges::{DEADLINE, JITTER_PERCENT, LEASE_FOR};
 use muster_core::{
     Backoff, Encoding, Entrance, EventWait, JobExtras, JobId, JobLimits, JobOptions, JobSpec, JobState, LIMIT_KEYS_MAX,
-    LimitKey, LogIndex, Millis, Name, OnConflict, OrderingKey, OrderingPolicy, Origin, Payload, Priority, Start, TAGS,
-    TAGS_MAX, Timestamp, Unique,
+    LimitKey, LogIndex, Millis, Name, OrderingKey, OrderingPolicy, Origin, Payload, Priority, Start, TAGS, TAGS_MAX,
+    Timestamp,
 };
 use muster_proto::v1;
 
@@ -142,9 +142,8 @@ fn plain_spec(job: v1::JobSpec, context: &mut Context) -> Result<JobSpec, Violat
     options.check()?;
     let unique = unique::unique(job.unique)?;
     // A payload that takes the place of another one would outlive the call that it belongs to.
-    let replaces = |unique: &Unique| matches!(unique.on_conflict, OnConflict::Replace | OnConflict::Debounce);
     let large = match &unique {
-        Some(unique) if replaces(unique) => Large::Refused,
+        Some(unique) if unique.on_conflict.changes_holder() => Large::Refused,
         _ => context.large,
     };
     let start = start(job.run_at.as_ref(), job.delay.as_ref())?;

@@ -207,6 +207,7 @@ impl Core {
             };
         }
         self.check_not_suspended(tenant)?;
+        spec.check_blob()?;
         if spec.may_lose_blob(self.meta.now) {
             // What was looked at before is too old here as well.
             return Err(Refusal::SearchHistoryAgain {

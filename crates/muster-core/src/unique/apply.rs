@@ -112,7 +112,7 @@ impl Core {
         let job = &mut self.jobs[number];
         let own = Arc::make_mut(&mut job.spec);
         own.payload.clone_from(&spec.payload);
-        own.set_blob(spec.blob().cloned());
+        own.set_blob(None);
         own.metadata.clone_from(&spec.metadata);
         own.schema_version = spec.schema_version;
         if begins_again {

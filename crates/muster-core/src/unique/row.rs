@@ -53,6 +53,11 @@ impl OnConflict {
         Self::Debounce,
         Self::Supersede,
     ];
+
+    /// Whether a job that waits takes the payload.
+    pub fn changes_holder(self) -> bool {
+        matches!(self, Self::Replace | Self::Debounce)
+    }
 }
 
 /// A unique key that is taken for a time.
