@@ -446,6 +446,7 @@ fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &Event, caus
             };
             accepted(effects, core.meta().now, spec, None, &made);
         }
+        Event::JobReplaced { job, .. } => effects.push(Effect::Replaced { job: (*job).into() }),
         Event::OrderReleased { job, .. } => effects.push(Effect::Released { job: (*job).into() }),
         Event::PriorityChanged { job, .. } => {
             effects.extend(cause.priority.map(|priority| Effect::Prioritised {
@@ -465,7 +466,6 @@ fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &Event, caus
         | Event::MembershipChange
         | Event::ProgressMade { .. }
         | Event::HistoryRemoved(_)
-        | Event::JobReplaced { .. }
         | Event::WorkerDrained { .. }
         | Event::Published(_)
         | Event::CallMerged(_) => {}

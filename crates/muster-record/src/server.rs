@@ -55,6 +55,11 @@ pub enum Effect {
         /// The state.
         state: JobState,
     },
+    /// A waiting job took the payload of a later call.
+    Replaced {
+        /// The job.
+        job: Id,
+    },
     /// A job waits for its backoff until an instant of replicated time.
     Waits {
         /// The job.

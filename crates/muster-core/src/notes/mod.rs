@@ -80,7 +80,7 @@ impl Notes {
         self.checkpoints.insert(row);
     }
 
-    fn forget_checkpoint(&mut self, job: JobId) {
+    pub(crate) fn forget_checkpoint(&mut self, job: JobId) {
         if let Some(row) = self.checkpoints.remove(&job) {
             self.bytes -= row.data.len() as u64;
         }

@@ -32,6 +32,27 @@ fn given(bed: &Bed) -> Vec<String> {
 }
 
 #[test]
+fn a_job_with_another_payload_begins_anew() {
+    let mut bed = Bed::new();
+    bed.open(1, 9);
+    bed.enqueue(unique(1, "k", Until::Finished, OnConflict::Replace));
+    bed.one(report(&bed, 1, "charge", "17"));
+    let note = Note {
+        checkpoint: Some(Bytes::from_static(b"page 7")),
+        ..Note::heartbeat(JobId(1), bed.row(1).lease.expect("it runs").id)
+    };
+    let (said_at, notes) = (1, vec![note]);
+    bed.one(Command::Notes { said_at, notes });
+    bed.end(1, failed(true, 1));
+    bed.one(Command::Enqueue(
+        unique(2, "k", Until::Finished, OnConflict::Replace).into(),
+    ));
+    bed.tick();
+    assert_eq!(given(&bed), [""; 0]);
+    assert_eq!(bed.core.notes.checkpoint(JobId(1)), Bytes::new());
+}
+
+#[test]
 fn the_next_attempt_gets_the_steps_and_a_stale_one_adds_none() {
     let mut bed = Bed::new();
     bed.open(1, 9);

@@ -106,6 +106,11 @@ impl Core {
         let available_at = self.start_of(&spec);
         let job = &self.jobs[number];
         let (id, lane, waited) = (job.spec.id, job.lane, job.state == JobState::Available);
+        // What attempts have done was for the old payload.
+        if job.rare.is_some() {
+            self.notes.forget_checkpoint(id);
+            self.change_rare(number, |rare| rare.steps = Vec::new());
+        }
         let stood = self.before_change(lane);
         self.unindex(number);
         self.forget_bytes(tenant, number);

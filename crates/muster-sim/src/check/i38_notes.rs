@@ -98,6 +98,11 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     jobs.entry(job).or_default().held = None;
                     continue;
                 }
+                Effect::Replaced { job } => {
+                    let own = jobs.entry(job).or_default();
+                    (own.checkpoint.2, own.steps, own.revives) = (0, Vec::new(), false);
+                    continue;
+                }
                 Effect::Given(ref next) => {
                     given = next;
                     continue;
