@@ -92,6 +92,7 @@ impl Core {
         }
         match self.live_number(taken.holder) {
             Some(holder) => {
+                self.hold_until_end(&key);
                 self.cancel_live(tenant, holder, None);
             }
             None => self.free_unique_key(&key),

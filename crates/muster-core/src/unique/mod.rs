@@ -27,6 +27,9 @@ use crate::table::Table;
 /// A key with what it is unique in: number of the tenant, kind, key.
 type Key = (u32, Name, Name);
 
+/// In the place of its time, for a key whose holder is superseded while it runs: it is free when that has ended, and however.
+const UNTIL_ITS_END: Timestamp = Timestamp::MAX;
+
 /// Who has a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Taken {
@@ -54,7 +57,10 @@ impl UniqueKeys {
 
     /// When the next key is free that is taken for a time.
     pub(crate) fn first_end(&self) -> Option<Timestamp> {
-        self.ends.first().map(|(until, _)| *until)
+        self.ends
+            .first()
+            .map(|(until, _)| *until)
+            .filter(|until| *until != UNTIL_ITS_END)
     }
 }
 
@@ -109,7 +115,10 @@ impl Core {
         Some(KeyWait {
             holder,
             state: self.live_number(holder).map(|holder| self.jobs[holder].state),
-            until: timed.map_or(0, |row| row.until),
+            until: timed
+                .map(|row| row.until)
+                .filter(|until| *until != UNTIL_ITS_END)
+                .unwrap_or_default(),
             key: key.2,
         })
     }
@@ -210,12 +219,21 @@ impl Core {
             self.unique.taken.insert(key, Taken { next: None, ..taken });
             return;
         }
-        let timed = spec
-            .unique()
-            .is_some_and(|unique| matches!(unique.until, Until::For(_)));
-        if !timed || state != JobState::Succeeded {
+        let timed = self.unique.timed.get(&row_key(&key));
+        let outlasts = timed.is_some_and(|row| row.until != UNTIL_ITS_END);
+        if !outlasts || state != JobState::Succeeded {
             self.free_if_held(Some(key), spec.id);
         }
+    }
+
+    /// A key that was taken for a time is now held as long as its job lives.
+    fn hold_until_end(&mut self, key: &Key) {
+        let (key, keys) = (row_key(key), &mut self.unique);
+        keys.timed.change(&key, |row| {
+            keys.ends.remove(&(row.until, key.clone()));
+            row.until = UNTIL_ITS_END;
+            keys.ends.insert((row.until, key.clone()));
+        });
     }
 
     fn free_if_held(&mut self, key: Option<Key>, holder: JobId) {

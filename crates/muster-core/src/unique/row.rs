@@ -71,6 +71,6 @@ pub struct UniqueRow {
     pub key: Name,
     /// Who took it. It may have succeeded since.
     pub job: JobId,
-    /// When it is free, in replicated time.
+    /// When it is free, in replicated time. The greatest time: when its job has ended.
     pub until: Timestamp,
 }

@@ -238,6 +238,25 @@ fn a_superseded_job_is_cancelled_and_the_new_one_starts_after_it() {
 }
 
 #[test]
+fn who_supersedes_a_running_job_waits_for_its_end_and_not_for_its_time() {
+    for time in [1_000, 3_600_000] {
+        let mut bed = Bed::new();
+        bed.open(1, 9);
+        for id in [1, 2] {
+            assert_eq!(
+                call(&mut bed, id, Until::For(time), OnConflict::Supersede),
+                Ok((id, false))
+            );
+        }
+        bed.now += 2_000;
+        bed.one(Command::Tick);
+        assert_eq!(bed.state(2), Some(JobState::Blocked), "{time}");
+        bed.end(1, succeeded());
+        assert_eq!(bed.started(), [2], "{time}");
+    }
+}
+
+#[test]
 fn a_key_taken_for_a_time_is_free_to_the_millisecond() {
     let mut bed = Bed::new();
     let (until, reject) = (Until::For(60_000), OnConflict::Reject);

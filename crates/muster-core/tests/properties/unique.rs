@@ -75,6 +75,7 @@ struct Job {
     ended: Option<JobState>,
     /// When it took its key.
     took: Option<Timestamp>,
+    superseded: bool,
 }
 
 impl Job {
@@ -87,6 +88,7 @@ impl Job {
         self.took.is_some_and(|took| match self.unique().until {
             Until::Finished => live,
             Until::Started => live && !self.started,
+            Until::For(_) if self.superseded => live,
             Until::For(time) => now < took + time && (live || self.ended == Some(JobState::Succeeded)),
         })
     }
@@ -244,9 +246,9 @@ impl Run {
         // One that has succeeded gives its key up; others do so when they end.
         if policy == OnConflict::Supersede
             && let Some(holder) = self.holder(&key).map(|holder| self.job(holder))
-            && holder.ended.is_some()
         {
-            holder.took = None;
+            holder.superseded = true;
+            holder.took = holder.took.filter(|_| holder.ended.is_none());
         }
         if !existed {
             self.jobs.push(Job {
@@ -256,6 +258,7 @@ impl Run {
                 started: false,
                 ended: None,
                 took: None,
+                superseded: false,
             });
         } else if policy != OnConflict::ReturnExisting {
             self.job(job).payload = spec.id.0;

@@ -17,6 +17,7 @@ struct Claim<'a> {
     unique: &'a Unique,
     accepted_at: u64,
     state: JobState,
+    superseded: bool,
 }
 
 impl Claim<'_> {
@@ -25,6 +26,7 @@ impl Claim<'_> {
         match self.unique.until {
             Until::Finished => live,
             Until::Started => live && self.state != JobState::Running,
+            Until::For(_) if self.superseded => live,
             // At least so long: one that waited got the key later.
             Until::For(time) => (live || self.state == JobState::Succeeded) && now < self.accepted_at + time,
         }
@@ -53,12 +55,16 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     let own = claims.entry(key).or_default();
                     if unique.on_conflict == OnConflict::Supersede {
                         own.retain(|claim| !claim.state.is_terminal());
+                        for claim in &mut *own {
+                            claim.superseded = claim.stands(entry.now);
+                        }
                     }
                     own.push(Claim {
                         job: job.job,
                         unique,
                         accepted_at: entry.now,
                         state: job.state,
+                        superseded: false,
                     });
                     key_of.insert(job.job, key);
                     touched.insert(key);
