@@ -8,6 +8,9 @@ use super::bucket::{Bucket, FIRST};
 use super::removals::{cut, cut_range, rows_begin};
 use crate::Result;
 
+/// Rows may always take one in so many bytes of the limit.
+const LEAST_PART: u64 = 16;
+
 /// Bytes on the disk, about.
 pub(in crate::state) struct Sizes {
     /// What no removal frees: ids, indexes, what the first release stored.
@@ -41,9 +44,13 @@ impl Sizes {
         self.other + self.rows.iter().map(|(_, bytes)| bytes).sum::<u64>()
     }
 
-    /// Until when rows must go for the rest to take at most `limit` bytes.
+    /// Until when rows must go for the rest to take at most `limit` bytes. If what cannot go takes that by itself, the rows that leave last
+    /// keep a little room: to remove dead jobs as they come would free next to nothing.
     pub fn until(&self, limit: u64) -> Option<Timestamp> {
         let mut left = self.total();
+        let leaving = self.rows.iter().filter(|(bucket, _)| bucket.end().is_some());
+        let stays = left - leaving.map(|(_, bytes)| bytes).sum::<u64>();
+        let limit = limit.max(stays + limit / LEAST_PART);
         let mut until = None;
         for (bucket, bytes) in self.rows.iter().filter(|(_, bytes)| *bytes > 0) {
             if left <= limit {
@@ -73,5 +80,10 @@ mod tests {
         assert_eq!(sizes.until(199), near.end());
         assert_eq!(sizes.until(149), far.end());
         assert_eq!(sizes.until(0), far.end(), "what stays for ever stays");
+        let many_ids = Sizes {
+            other: 5_000,
+            rows: vec![(near, 900), (far, 40)],
+        };
+        assert_eq!(many_ids.until(1_000), near.end(), "a few that are kept long stay");
     }
 }
