@@ -1,9 +1,9 @@
-//! Keeps the history of ended jobs within the room that it may take.
+//! Keeps the history of ended jobs within its time and the room that it may take.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_core::{HistoryCommand, NodeId, SECOND_RELEASE};
+use muster_core::{Command, HistoryCommand, Millis, NodeId, SECOND_RELEASE};
 use muster_store::Store;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
@@ -12,6 +12,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use crate::blocking::blocking;
+use crate::clock::ReplicatedClock;
 use crate::facts::Facts;
 use crate::leadership::Lead;
 use crate::proposer::Submitter;
@@ -20,6 +21,8 @@ use crate::types::OpenRaft;
 
 /// Between two looks. What is removed is counted at the next flush of the state, which comes sooner.
 const LOOK: Duration = Duration::from_secs(15);
+/// Milliseconds without an entry after which time is moved on.
+const IDLE: Millis = 1_000;
 /// For the proposal.
 const PROPOSE: Duration = Duration::from_secs(5);
 
@@ -30,6 +33,7 @@ pub(crate) struct HistoryWatch {
     pub(crate) store: Store,
     pub(crate) state: Arc<Mutex<AppliedState>>,
     pub(crate) facts: Facts,
+    pub(crate) clock: Arc<ReplicatedClock>,
     pub(crate) lead: watch::Receiver<Lead>,
     pub(crate) submitter: Submitter,
 }
@@ -43,7 +47,15 @@ impl HistoryWatch {
                 _ = look.tick() => {}
                 () = stop.cancelled() => return,
             }
-            let limit = self.limit().filter(|_| matches!(*self.lead.borrow(), Lead::Me { .. }));
+            let leads = matches!(*self.lead.borrow(), Lead::Me { .. });
+            if leads && self.waits_for_time() {
+                // The next look tries again.
+                let _failed = self
+                    .submitter
+                    .submit(vec![Command::Tick], Instant::now() + PROPOSE)
+                    .await;
+            }
+            let limit = self.limit().filter(|_| leads);
             let store = self.store.clone();
             let looked = blocking(move || {
                 metrics::gauge!("muster_history_bytes").set(store.state().history_bytes() as f64);
@@ -68,6 +80,16 @@ impl HistoryWatch {
                 tracing::warn!(%error, "nothing was removed from the history yet");
             }
         }
+    }
+
+    /// Jobs leave by replicated time, which stands still in a cluster that has nothing to do.
+    fn waits_for_time(&self) -> bool {
+        let now = self.clock.now();
+        let stands_still = {
+            let core = &self.state.lock().core;
+            core.history().stopped_at == 0 && core.meta().now.saturating_add(IDLE) < now
+        };
+        stands_still && self.store.state().history_leaves_by(now)
     }
 
     /// The bytes that it may take; `None`: it is not bounded.

@@ -44,9 +44,7 @@ async fn ended_jobs_leave_and_a_repeat_is_still_recognised() {
     let key = || Enqueue::new().idempotency_key("order-1");
     let gone = ended(&client, "short", key()).await;
     let kept = ended(&client, "kept", Enqueue::new()).await;
-    eventually("the job leaves", LONG, || async {
-        // Time goes on with the log.
-        ended(&client, "short", Enqueue::new()).await;
+    eventually("the job leaves, though nothing else happens", 3 * LONG, || async {
         client.get(gone).await.is_err().then_some(())
     })
     .await;

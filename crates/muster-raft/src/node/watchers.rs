@@ -76,6 +76,7 @@ pub(super) fn spawn_watchers(handle: &Started, disk_alarm: DiskAlarm, book: Hash
         store: store.clone(),
         state: state.clone(),
         facts: facts.clone(),
+        clock: handle.clock.clone(),
         lead: lead.clone(),
         submitter: submitter.clone(),
     };

@@ -438,6 +438,14 @@ impl StateStore {
         Ok(history::Sizes::of(&self.state())?.until(limit))
     }
 
+    /// Whether something may have left the history by this time that has not left yet.
+    pub fn history_leaves_by(&self, time: Timestamp) -> bool {
+        let leaves = |bucket: &history::Bucket| {
+            !bucket.is_over(self.time()) && bucket.begin().is_some_and(|begin| begin <= time)
+        };
+        self.state().buckets().iter().any(leaves)
+    }
+
     /// What is known of an ended job as long as its id is not free, also when it has left the history.
     pub fn known_job(&self, id: JobId) -> Result<Option<KnownJob>> {
         if let Some(row) = self.shared.overlay.lock().job(id) {

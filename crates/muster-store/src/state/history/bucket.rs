@@ -53,6 +53,11 @@ impl Bucket {
         (self != Self::NEVER).then_some((self.0 & !MARK) >> 8)
     }
 
+    /// Nothing of it leaves before. `None`: never.
+    pub fn begin(self) -> Option<Timestamp> {
+        Some(self.end()?.saturating_sub(1 << (self.0 & (LATE - 1))))
+    }
+
     /// Whether all of it has left at this time.
     pub fn is_over(self, time: Timestamp) -> bool {
         self.end().is_some_and(|end| end <= time)
@@ -107,6 +112,7 @@ mod tests {
                 let bucket = Bucket::of(since + kept, since);
                 let late = bucket.end().unwrap() - since - kept;
                 assert!(late > 0 && late <= (kept / 4).max(4_096), "{kept}: {late}");
+                assert!(bucket.begin().unwrap() <= since + kept);
                 live.insert(bucket);
             }
             assert!(live.len() <= 9, "{kept}: {}", live.len());
