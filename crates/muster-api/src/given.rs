@@ -118,6 +118,8 @@ pub(crate) fn defaults(defaults: &JobDefaults) -> Option<v1::JobDefaults> {
         backoff: defaults.backoff.as_ref().map(backoff),
         attempt_timeout: defaults.attempt_timeout.map(millis),
         expires_in: defaults.expires_in.map(millis),
+        heartbeat_timeout: defaults.heartbeat_timeout.map(millis),
+        deadline: defaults.deadline.map(millis),
         priority: defaults.priority.map(priority).unwrap_or_default(),
         slots: defaults.slots.unwrap_or_default(),
         required_labels: pairs(&defaults.required_labels),

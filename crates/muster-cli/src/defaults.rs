@@ -38,6 +38,12 @@ pub struct DefaultsArgs {
     /// Expire jobs that have not started this long after they became available
     #[arg(long, value_parser = or_none(parse::duration))]
     expires_in: Option<Setting<Duration>>,
+    /// End an attempt that gives no sign of life for this long
+    #[arg(long, value_parser = or_none(parse::duration))]
+    heartbeat_timeout: Option<Setting<Duration>>,
+    /// End jobs this long after they were accepted, whatever has become of them
+    #[arg(long, value_parser = or_none(parse::duration))]
+    deadline: Option<Setting<Duration>>,
     /// critical, high, normal, low or bulk
     #[arg(long, value_parser = or_none(priority))]
     priority: Option<Setting<Priority>>,
@@ -94,6 +100,8 @@ impl DefaultsArgs {
             backoff: pick(self.backoff, JobOption::Backoff, &mut clear),
             attempt_timeout: pick(self.attempt_timeout, JobOption::AttemptTimeout, &mut clear),
             expires_in: pick(self.expires_in, JobOption::ExpiresIn, &mut clear),
+            heartbeat_timeout: pick(self.heartbeat_timeout, JobOption::HeartbeatTimeout, &mut clear),
+            deadline: pick(self.deadline, JobOption::Deadline, &mut clear),
             priority: pick(self.priority, JobOption::Priority, &mut clear),
             slots: pick(self.slots, JobOption::Slots, &mut clear),
             required_labels: labels(self.require, JobOption::RequiredLabels, &mut clear),
@@ -135,6 +143,8 @@ pub(crate) fn text(defaults: &JobDefaults) -> String {
         ("backoff", defaults.backoff.map(backoff::show)),
         ("attempt-timeout", time(defaults.attempt_timeout)),
         ("expires-in", time(defaults.expires_in)),
+        ("heartbeat-timeout", time(defaults.heartbeat_timeout)),
+        ("deadline", time(defaults.deadline)),
         ("priority", defaults.priority.map(|priority| priority.to_string())),
         ("slots", count(defaults.slots)),
         ("require", labels(&defaults.required_labels)),
@@ -162,6 +172,8 @@ pub(crate) fn json(defaults: &JobDefaults) -> Value {
         "backoff": defaults.backoff.map(backoff::json),
         "attempt_timeout_ms": defaults.attempt_timeout.map(millis),
         "expires_in_ms": defaults.expires_in.map(millis),
+        "heartbeat_timeout_ms": defaults.heartbeat_timeout.map(millis),
+        "deadline_ms": defaults.deadline.map(millis),
         "priority": defaults.priority.map(Priority::as_str),
         "slots": defaults.slots,
         "required_labels": defaults.required_labels,

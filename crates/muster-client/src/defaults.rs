@@ -32,6 +32,10 @@ pub struct JobDefaults {
     pub attempt_timeout: Option<Duration>,
     /// A job not started within this time of its availability expires.
     pub expires_in: Option<Duration>,
+    /// Longest silence of an attempt.
+    pub heartbeat_timeout: Option<Duration>,
+    /// Longest life of a job, from its acceptance.
+    pub deadline: Option<Duration>,
     /// Urgency.
     pub priority: Option<Priority>,
     /// Slots of its worker that an attempt takes.
@@ -57,6 +61,8 @@ pub enum JobOption {
     Backoff,
     AttemptTimeout,
     ExpiresIn,
+    HeartbeatTimeout,
+    Deadline,
     Priority,
     Slots,
     RequiredLabels,
@@ -74,6 +80,8 @@ impl JobOption {
             Self::Backoff => "backoff",
             Self::AttemptTimeout => "attempt_timeout",
             Self::ExpiresIn => "expires_in",
+            Self::HeartbeatTimeout => "heartbeat_timeout",
+            Self::Deadline => "deadline",
             Self::Priority => "priority",
             Self::Slots => "slots",
             Self::RequiredLabels => "required_labels",
@@ -99,6 +107,8 @@ impl JobDefaults {
             backoff: self.backoff.map(Backoff::to_proto).transpose()?,
             attempt_timeout: optional("attempt_timeout", self.attempt_timeout)?,
             expires_in: optional("expires_in", self.expires_in)?,
+            heartbeat_timeout: optional("heartbeat_timeout", self.heartbeat_timeout)?,
+            deadline: optional("deadline", self.deadline)?,
             priority: self.priority.map_or(0, Priority::to_proto),
             slots: number("slots", self.slots)?,
             required_labels: labels(&self.required_labels),
@@ -125,6 +135,8 @@ impl JobDefaults {
             backoff: defaults.backoff.as_ref().and_then(Backoff::from_proto),
             attempt_timeout: length(defaults.attempt_timeout),
             expires_in: length(defaults.expires_in),
+            heartbeat_timeout: length(defaults.heartbeat_timeout),
+            deadline: length(defaults.deadline),
             required_labels: defaults.required_labels.into_iter().collect(),
             preferred_labels: defaults.preferred_labels.into_iter().collect(),
         }
@@ -195,6 +207,8 @@ mod tests {
             backoff: Some(Backoff::Fixed(Duration::from_secs(3))),
             attempt_timeout: Some(Duration::from_mins(1)),
             expires_in: Some(Duration::from_mins(10)),
+            heartbeat_timeout: Some(Duration::from_secs(30)),
+            deadline: Some(Duration::from_hours(2)),
             priority: Some(Priority::Normal),
             slots: Some(3),
             required_labels: BTreeMap::from([("gpu".into(), "a100".into())]),

@@ -349,6 +349,12 @@ impl JobDefaults {
             "1 ms to 31 days",
         )?;
         check("expires_in", self.expires_in.unwrap_or(1), &(1..=Millis::MAX))?;
+        let long = JobExtras {
+            heartbeat_timeout: self.heartbeat_timeout.unwrap_or_default(),
+            deadline: self.deadline.unwrap_or_default(),
+            ..JobExtras::default()
+        };
+        long.check()?;
         match self.unique_until {
             Some(Until::For(time)) => check_span("unique_hold_for", time, &UNIQUE_FOR, "1 ms to 31 days"),
             _ => Ok(()),

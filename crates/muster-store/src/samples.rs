@@ -106,6 +106,8 @@ fn defaults() -> JobDefaults {
         preferred_labels: vec![("zone".into(), "eu-1".into())],
         unique_until: Some(Until::For(60_000)),
         on_conflict: Some(OnConflict::Debounce),
+        heartbeat_timeout: Some(30_000),
+        deadline: Some(86_400_000),
     }
 }
 

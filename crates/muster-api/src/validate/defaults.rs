@@ -22,6 +22,8 @@ pub(crate) fn defaults(given: v1::JobDefaults) -> Result<JobDefaults, Violation>
         backoff: has_backoff.then(|| job::backoff(given.backoff)).transpose()?,
         attempt_timeout: span("attempt_timeout", given.attempt_timeout, SPAN_MAX)?,
         expires_in: span("expires_in", given.expires_in, FAR_MAX)?,
+        heartbeat_timeout: span("heartbeat_timeout", given.heartbeat_timeout, SPAN_MAX)?,
+        deadline: span("deadline", given.deadline, FAR_MAX)?,
         priority: (given.priority != 0)
             .then(|| job::priority(given.priority))
             .transpose()?,
@@ -115,6 +117,7 @@ mod tests {
         check(|given| given.priority = 9, "priority");
         check(|given| given.attempt_timeout = Some(millis(0)), "attempt_timeout");
         check(|given| given.unique_hold_for = Some(millis(0)), "unique_hold_for");
+        check(|given| given.heartbeat_timeout = Some(millis(10)), "heartbeat_timeout");
         check(|given| given.on_conflict = 9, "on_conflict");
         check(
             |given| drop(given.required_labels.insert(String::new(), "x".into())),

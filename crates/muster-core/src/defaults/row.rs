@@ -61,6 +61,8 @@ options! {
     PREFERRED_LABELS preferred_labels 8;
     UNIQUE_UNTIL unique_until 9;
     ON_CONFLICT on_conflict 10;
+    HEARTBEAT_TIMEOUT heartbeat_timeout 11;
+    DEADLINE deadline 12;
 }
 
 impl OptionSet {
@@ -139,6 +141,10 @@ pub struct JobDefaults {
     pub unique_until: Option<Until>,
     /// What becomes of it if another job holds that.
     pub on_conflict: Option<OnConflict>,
+    /// Longest silence of an attempt.
+    pub heartbeat_timeout: Option<Millis>,
+    /// Longest life, from the acceptance.
+    pub deadline: Option<Millis>,
 }
 
 impl JobDefaults {
@@ -182,6 +188,13 @@ impl JobDefaults {
             spec.options = options.into();
         }
         put(is_open(OptionSet::PRIORITY), self.priority.as_ref(), &mut spec.priority);
+        // No job can say "none" of these, so 0 leaves them open.
+        if let Some(time) = self.heartbeat_timeout.filter(|_| spec.heartbeat_timeout() == 0) {
+            spec.extras.get_or_insert_default().heartbeat_timeout = time;
+        }
+        if let Some(time) = self.deadline.filter(|_| spec.deadline() == 0) {
+            spec.extras.get_or_insert_default().deadline = time;
+        }
         if let Some(unique) = spec.extras.as_mut().and_then(|extras| extras.unique.as_mut()) {
             put(
                 is_open(OptionSet::UNIQUE_UNTIL),

@@ -37,6 +37,22 @@ fn labels(labels: &[(&str, &str)]) -> Vec<(Name, Name)> {
 }
 
 #[test]
+fn long_jobs_get_their_times() {
+    let mut bed = Bed::new();
+    let defaults = JobDefaults {
+        heartbeat_timeout: Some(5_000),
+        deadline: Some(60_000),
+        ..JobDefaults::default()
+    };
+    give(&mut bed, LimitLevel::Kind, &defaults);
+    let mut spec = silent(1);
+    spec.extras.get_or_insert_default().deadline = 9_000;
+    bed.enqueue(spec);
+    let spec = bed.row(1).spec;
+    assert_eq!((spec.heartbeat_timeout(), spec.deadline()), (5_000, 9_000));
+}
+
+#[test]
 fn the_job_comes_first_then_its_kind_then_its_queue() {
     let mut bed = Bed::new();
     let of_queue = JobDefaults {

@@ -218,6 +218,8 @@ export interface Unroutable {
 }
 
 export interface JobDefaults extends Pick<Job, 'maxAttempts' | 'maxCrashes' | 'backoff' | 'attemptTimeout' | 'expiresIn' | 'priority' | 'slots' | 'requiredLabels' | 'preferredLabels'> {
+  heartbeatTimeout?: Duration;
+  deadline?: Duration;
   uniqueUntil?: string;
   uniqueHoldFor?: Duration;
   onConflict?: string;
