@@ -1,6 +1,8 @@
 //! Purging ended jobs.
 
-use muster_core::{HistoryCommand, JobFilter};
+use std::collections::HashSet;
+
+use muster_core::{HistoryCommand, JobFilter, JobId};
 use muster_proto::v1;
 use muster_raft::blocking;
 
@@ -56,8 +58,12 @@ impl Api {
             Err(_) => return Err(Error::DeadlinePassed("the history was being read")),
         };
         let next = next.map(|cursor| token::text(query, &Place::Ended(cursor).into()));
+        let holders = request
+            .purgeable
+            .then(|| self.raft().read(|core| core.order_holders(tenant)));
+        let holders: HashSet<JobId> = holders.into_iter().flatten().collect();
         Ok(v1::CountHistoryResponse {
-            jobs: jobs.len() as u64,
+            jobs: jobs.iter().filter(|job| !holders.contains(&job.spec.id)).count() as u64,
             next_page_token: next.unwrap_or_default(),
         })
     }

@@ -238,11 +238,21 @@ impl Client {
             .map(drop)
     }
 
-    /// How many jobs [`Client::purge_history`] would take now.
+    /// How many ended jobs match.
     pub async fn count_history(&self, jobs: &JobSearch) -> Result<u64> {
+        self.count_ended(jobs, false).await
+    }
+
+    /// How many of them [`Client::purge_history`] would take: not dead jobs that hold up their ordering keys.
+    pub async fn count_purgeable(&self, jobs: &JobSearch) -> Result<u64> {
+        self.count_ended(jobs, true).await
+    }
+
+    async fn count_ended(&self, jobs: &JobSearch, purgeable: bool) -> Result<u64> {
         let mut message = v1::CountHistoryRequest {
             jobs: Some(jobs.ended()?),
             page_token: String::new(),
+            purgeable,
         };
         let mut count = 0;
         loop {

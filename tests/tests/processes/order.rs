@@ -130,6 +130,8 @@ async fn a_key_that_a_dead_job_holds_stays_held_when_all_nodes_are_killed() {
     assert_eq!(client.get(good).await.unwrap().state, JobState::Blocked);
     let held = client.held_orders("default").await.unwrap();
     assert_eq!(held[0].held_by, bad.to_string());
+    let purged = cluster.muster("history purge --state dead -o json").await.json();
+    assert_eq!(purged["jobs"], 0, "the dead job stays while it holds the key");
     client.release_order("default", "account:1").await.unwrap();
     wait_for_ends(&client, 4).await;
     assert_eq!(client.get(good).await.unwrap().state, JobState::Succeeded);

@@ -62,7 +62,7 @@ fn search(which: Which) -> JobSearch {
 }
 
 pub(super) async fn purge(run: &Run, jobs: &JobSearch, dry_run: bool) -> Result<(), Failure> {
-    let counted = run.client.count_history(jobs).await;
+    let counted = run.client.count_purgeable(jobs).await;
     let count = counted.map_err(|error| Failure::new("count the jobs to purge", error))?;
     let said = if dry_run { "would be purged" } else { "are purged" };
     if !dry_run {

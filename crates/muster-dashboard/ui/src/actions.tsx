@@ -292,7 +292,7 @@ export const discardGroup = async (group: DeadGroup): Promise<void> => {
   let pageToken: string | undefined = '';
   try {
     do {
-      const part: { jobs?: Count; nextPageToken?: string } = await readFresh('HistoryService/CountHistory', { jobs, pageToken });
+      const part: { jobs?: Count; nextPageToken?: string } = await readFresh('HistoryService/CountHistory', { jobs, pageToken, purgeable: true });
       found += number(part.jobs);
       pageToken = part.nextPageToken;
     } while (pageToken);
