@@ -62,6 +62,8 @@ async fn ended_jobs_leave_and_a_repeat_is_still_recognised() {
             .unwrap();
         assert_eq!((again.id, again.existed), (gone, true));
     }
+    let waited = cluster.muster("job enqueue short --key order-1 --wait").await;
+    waited.bad(&["cancelled", "has left the history"]);
     cluster.kill_all();
     cluster.start_all();
     let client = cluster.client().await;

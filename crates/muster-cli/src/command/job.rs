@@ -372,7 +372,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             let job = ended.map_err(|error| Failure::new(&action, error).of_job(id))?;
             run.output
                 .text(jobs::json(&job, true), &jobs::page(&job, SystemTime::now()));
-            wait::succeeded(action, id, job)
+            wait::succeeded(action, id, job.state, job.failure)
         }
         Verb::Cancel(args) => cancel::run(run, args).await,
         Verb::CancelGrace(args) => cancel::grace(run, args).await,
@@ -436,12 +436,25 @@ async fn enqueue(run: &Run, args: EnqueueArgs) -> Result<(), Failure> {
     let id = enqueued.id;
     let action = format!("wait for job {id}");
     let ended = wait::until_ended(run, id).await;
-    let job = ended.map_err(|error| Failure::new(&action, error).accepted(id))?;
+    let job = match ended {
+        Ok(job) => job,
+        // A repeat of a job that has left the history: how it ended is all that is known.
+        Err(error) if error.is_not_found() && enqueued.state.is_terminal() => {
+            match run.output.format {
+                Format::Json => run.output.text(jobs::enqueued(&enqueued), ""),
+                Format::Table => run
+                    .output
+                    .remark(&format!("it is {}, and has left the history", enqueued.state)),
+            }
+            return wait::succeeded(action, id, enqueued.state, None);
+        }
+        Err(error) => return Err(Failure::new(&action, error).accepted(id)),
+    };
     match run.output.format {
         Format::Json => run.output.text(jobs::json(&job, true), ""),
         Format::Table => run.output.remark(&jobs::page(&job, SystemTime::now())),
     }
-    wait::succeeded(action, id, job)
+    wait::succeeded(action, id, job.state, job.failure)
 }
 
 /// A job of a schedule, workflow, batch or rule. It gets its id from there, and nobody waits for it.
@@ -620,7 +633,7 @@ async fn watch(run: &Run, id: JobId) -> Result<(), Failure> {
         run.output
             .text(jobs::json(&job, false), &jobs::change(&job, SystemTime::now()));
         if job.state.is_terminal() {
-            return wait::succeeded(action(), id, job);
+            return wait::succeeded(action(), id, job.state, job.failure);
         }
         if muster_print::reader_is_gone() {
             return Ok(());

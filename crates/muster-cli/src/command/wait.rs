@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::{Duration, SystemTime};
 
-use muster_client::{Error, JobId, JobInfo, JobState};
+use muster_client::{Error, JobFailure, JobId, JobInfo, JobState};
 
 use super::Run;
 use crate::args::Format;
@@ -52,14 +52,19 @@ async fn tell_why(run: &Run, id: JobId) -> Infallible {
 }
 
 /// A failure unless the job has succeeded.
-pub(super) fn succeeded(action: String, id: JobId, job: JobInfo) -> Result<(), Failure> {
-    match job.state {
+pub(super) fn succeeded(
+    action: String,
+    id: JobId,
+    state: JobState,
+    failure: Option<JobFailure>,
+) -> Result<(), Failure> {
+    match state {
         JobState::Succeeded => Ok(()),
         state => {
             let ended = Error::JobEnded {
-                id: job.id,
+                id: id.to_string(),
                 state,
-                failure: job.failure,
+                failure,
             };
             Err(Failure::new(action, ended).of_job(id))
         }
