@@ -63,7 +63,7 @@ pub struct Redrive {
     #[arg(long, short = 'p', value_name = "JSON|@FILE|-", conflicts_with = "merge")]
     payload: Option<String>,
     /// Change their payloads: fields of this JSON object take the place of theirs, null removes one (RFC 7396)
-    #[arg(long, value_name = "JSON")]
+    #[arg(long, value_name = "JSON", value_parser = object)]
     merge: Option<String>,
     /// Only say how many there are
     #[arg(long)]
@@ -108,6 +108,13 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     }
 }
 
+/// Read here, so that a dry run refuses it too.
+fn object(text: &str) -> Result<String, String> {
+    let read = serde_json::from_str::<serde_json::Map<String, Value>>(text);
+    read.map(|_| text.to_owned())
+        .map_err(|error| format!("it is no JSON object: {error}"))
+}
+
 fn of(group: String) -> JobSearch {
     let mut jobs = JobSearch::default();
     jobs.group = Some(group);
@@ -116,6 +123,10 @@ fn of(group: String) -> JobSearch {
 
 async fn redrive(run: &Run, which: Redrive) -> Result<(), Failure> {
     let mut jobs = of(which.group);
+    let payload = which.payload.as_deref();
+    let payload = payload
+        .map(|payload| payload::read("any", Some(payload), None))
+        .transpose()?;
     if which.dry_run {
         let count = run.client.count_history(&jobs).await;
         let count = count.map_err(|error| Failure::new("count the jobs to redrive", error))?;
@@ -125,10 +136,6 @@ async fn redrive(run: &Run, which: Redrive) -> Result<(), Failure> {
             .text(value, &format!("up to {} jobs would be revived", human::count(count)));
         return Ok(());
     }
-    let payload = which.payload.as_deref();
-    let payload = payload
-        .map(|payload| payload::read("any", Some(payload), None))
-        .transpose()?;
     if payload.is_some() {
         // With a keyring it is encrypted for one kind.
         jobs.kind = kind(run, jobs.group.as_deref()).await?;
