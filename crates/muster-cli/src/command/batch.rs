@@ -151,7 +151,10 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             let jobs = jobs.map_err(|error| Failure::new(format!("retry batch {id}"), error).if_unknown(SAFE))?;
             run.output.text(
                 json!({ "id": id, "jobs": jobs }),
-                &format!("jobs that run again: {}", human::count(jobs)),
+                &format!(
+                    "failed jobs that are being redriven: {}; `muster dead redrives` shows how many could be",
+                    human::count(jobs)
+                ),
             );
         }
     }
