@@ -75,6 +75,9 @@ pub struct DevArgs {
     /// Keep the data in this directory instead of a temporary one
     #[arg(long, value_name = "DIR")]
     pub keep: Option<PathBuf>,
+    /// Take payloads of up to 16 MiB, and keep the large ones in a directory beside the data
+    #[arg(long)]
+    pub large_payloads: bool,
     /// First of nine ports: three for clients, three for peers, three for metrics
     #[arg(long, default_value_t = 7001, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=65_000))]
     pub port: u16,

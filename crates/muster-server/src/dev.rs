@@ -1,6 +1,7 @@
 //! `muster dev`: three nodes in one process, no configuration, a sample worker.
 
 use std::fmt::Write as _;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -35,12 +36,14 @@ async fn serve(args: DevArgs) -> Result<(), Error> {
             })?;
         temporary.path().to_owned()
     };
-    std::fs::create_dir_all(&dir).map_err(|error| Error::Config {
-        file: dir.clone(),
+    let payloads = args.large_payloads.then(|| dir.join("payloads"));
+    let innermost = payloads.as_ref().unwrap_or(&dir);
+    std::fs::create_dir_all(innermost).map_err(|error| Error::Config {
+        file: innermost.clone(),
         reason: format!("cannot be made: {error}"),
     })?;
     let file = dir.join("cluster.toml");
-    std::fs::write(&file, config_text(args.port)).map_err(|error| Error::Config {
+    std::fs::write(&file, config_text(args.port, payloads.as_deref())).map_err(|error| Error::Config {
         file: file.clone(),
         reason: format!("cannot be written: {error}"),
     })?;
@@ -108,7 +111,7 @@ async fn serve(args: DevArgs) -> Result<(), Error> {
     outcome
 }
 
-fn config_text(port: u16) -> String {
+fn config_text(port: u16, payloads: Option<&Path>) -> String {
     let mut text = "cluster = \"dev\"\n".to_owned();
     for id in 1..=3u16 {
         let [api, peer, metrics] = [0, 100, 200].map(|offset| u32::from(port) + offset + u32::from(id) - 1);
@@ -117,6 +120,10 @@ fn config_text(port: u16) -> String {
             "\n[[node]]\nid = {id}\napi = \"127.0.0.1:{api}\"\npeer = \"127.0.0.1:{peer}\"\n\
              metrics = \"127.0.0.1:{metrics}\"\ndata = \"node-{id}\"\n"
         );
+    }
+    if let Some(dir) = payloads {
+        let url = toml::Value::from(dir.display().to_string());
+        let _ = write!(text, "\n[payloads]\nurl = {url}\n");
     }
     text
 }

@@ -294,7 +294,7 @@ async fn muster_dev_says_what_to_type_next() {
     // Nine ports follow from the first; all of them are this process's.
     let port = free_ports(1)[0].to_string();
     let mut dev = Command::new(binary())
-        .args(["dev", "--port", &port])
+        .args(["dev", "--port", &port, "--large-payloads"])
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .kill_on_drop(true)
@@ -321,6 +321,12 @@ async fn muster_dev_says_what_to_type_next() {
             "{ran:?}"
         );
     }
+    let large = format!(
+        "head -c 2000000 /dev/zero | {} job enqueue large --payload - --address 127.0.0.1:{port}",
+        binary().display()
+    );
+    let ran = Command::new("sh").args(["-c", &large]).output().await.unwrap();
+    assert!(ran.status.success(), "{ran:?}");
     let stop = format!("kill -INT {}", dev.id().unwrap());
     assert!(Command::new("sh").args(["-c", &stop]).status().await.unwrap().success());
     let ended = tokio::time::timeout(LIMIT, dev.wait())
