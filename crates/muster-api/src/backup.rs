@@ -137,6 +137,7 @@ fn status(node: u64, status: BackupStatus) -> v1::GetBackupStatusResponse {
         node_id: node,
         location: status.location,
         signed_by: status.signed_by.unwrap_or_default(),
+        encrypted_to: status.encrypted_to.unwrap_or_default(),
         running: status.running,
         last_id: last.as_ref().map(|last| last.id.clone()).unwrap_or_default(),
         last_finished: last.as_ref().map(|last| instant(last.finished)),

@@ -59,6 +59,8 @@ pub struct BackupStatus {
     pub location: String,
     /// The key that signs them; `None`: they are not signed.
     pub signed_by: Option<String>,
+    /// The key to which they are encrypted; `None`: they are not.
+    pub encrypted_to: Option<String>,
     /// A backup is being made by this node.
     pub running: bool,
     /// The cluster's newest backup.
@@ -115,6 +117,7 @@ impl Backups {
         let status = BackupStatus {
             location: location.to_string(),
             signed_by: key.as_ref().map(|key| key.verify_key().to_string()),
+            encrypted_to: options.encrypt_to.map(|key| key.to_string()),
             interval: options.interval,
             archive: options.archive.then(ArchiveStatus::default),
             ..BackupStatus::default()

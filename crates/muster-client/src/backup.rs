@@ -55,6 +55,8 @@ pub struct BackupStatus {
     pub location: Option<String>,
     /// Key that signs them, in hexadecimal.
     pub signed_by: Option<String>,
+    /// Public key to which the node encrypts them.
+    pub encrypted_to: Option<String>,
     /// This node is making one.
     pub running: bool,
     /// Name of the cluster's newest backup, whichever node made it.
@@ -180,6 +182,7 @@ impl From<v1::GetBackupStatusResponse> for BackupStatus {
             node_id: status.node_id,
             location: text(status.location),
             signed_by: text(status.signed_by),
+            encrypted_to: text(status.encrypted_to),
             running: status.running,
             last_id: text(status.last_id),
             last_finished: time(status.last_finished),

@@ -56,6 +56,7 @@ pub(super) fn status_json(status: &BackupStatus) -> Value {
         "node_id": status.node_id,
         "location": status.location,
         "signed_by": status.signed_by,
+        "encrypted_to": status.encrypted_to,
         "running": status.running,
         "last_id": status.last_id,
         "last_finished": status.last_finished.and_then(scripts::rfc3339),
@@ -115,8 +116,12 @@ pub(super) fn status_text(status: &BackupStatus) -> String {
         .map(|error| format!("\nerror     {error}"))
         .collect();
     let errors = errors.concat();
+    let encrypted = status
+        .encrypted_to
+        .as_ref()
+        .map_or_else(|| "no".to_owned(), |key| format!("to {key}"));
     format!(
-        "answered by node {}\nlocation  {location}\nsigned by {}\nbackups   {next}\nlast      {last}\narchive   {archive}{errors}",
+        "answered by node {}\nlocation  {location}\nsigned by {}\nencrypted {encrypted}\nbackups   {next}\nlast      {last}\narchive   {archive}{errors}",
         status.node_id,
         status.signed_by.as_deref().unwrap_or("nobody"),
     )

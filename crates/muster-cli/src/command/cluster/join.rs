@@ -56,6 +56,9 @@ async fn join(run: &Run, new: NewNode, joining: Joining, action: String) -> Resu
         file.push_str(
             "\n  [tls]    # with all that it has in the other files; the node gets its certificate by itself\n",
         );
+        if run.access.0.certificate.is_some() {
+            file.push_str("  client_certificates = true\n");
+        }
     }
     ServerConfig::parse(&file).map_err(unusable)?;
     let token = run.client.create_join_token(&new).await.map_err(safe)?;
@@ -130,6 +133,10 @@ fn file(members: &[MemberInfo], backups: &BackupStatus, new: &NewNode, joining: 
             file,
             "\n  [backup]    # with all that it has in the other files\n  url = {url:?}\n  {key}"
         );
+        // Or this node, once it leads, would archive the log in plain text.
+        if let Some(key) = &backups.encrypted_to {
+            let _ = writeln!(file, "  encrypt_to = {key:?}");
+        }
     }
     file
 }
@@ -187,6 +194,13 @@ mod tests {
         assert_eq!(config.nodes[2].metrics, joining.metrics);
         assert_eq!(config.backup.url, backups.location);
         assert_eq!(config.backup.sign_key, Some("backup.key".into()));
+        let dir = tempfile::tempdir().unwrap();
+        let key = muster_backup::DecryptKey::create(&dir.path().join("key"))
+            .unwrap()
+            .encrypt_key();
+        backups.encrypted_to = Some(key.to_string());
+        let config = ServerConfig::parse(&file(&members, &backups, &new(&joining, None), &joining)).unwrap();
+        assert_eq!(config.backup.encrypt_to, Some(key));
         backups.signed_by = None;
         let config = ServerConfig::parse(&file(&members, &backups, &new(&joining, None), &joining)).unwrap();
         assert!(config.backup.unsigned);
