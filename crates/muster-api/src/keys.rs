@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use muster_core::{Command, Grant, IdentityCommand, KeyId, KeyRow, Millis, Reply, Right, Role, TenantId};
+use muster_core::{Command, Grant, IdentityCommand, KeyId, KeyRow, Millis, Name, Reply, Right, Role, TenantId};
 use muster_proto::v1;
 use tokio::time::Instant;
 
 use crate::api::{Api, Caller, unexpected};
+use crate::audit::Asked;
 use crate::errors::{Error, Violation};
 use crate::identity::{Key, id_text, key_id};
 use crate::limits::{PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX, WORKER_NAME_BYTES_MAX};
@@ -46,6 +47,7 @@ impl Api {
             grants: Arc::clone(&row.grants),
             expires_at: row.expires_at,
         };
+        Asked::concerns(self.owner_of(&row.grants), Some(id_text(row.id)));
         // Not under the request's id: a repeat needs a key of its own, as the secret of the first is not kept.
         match self
             .propose(Command::Identity(Box::new(command)), caller.deadline)
@@ -109,6 +111,9 @@ impl Api {
         if !found {
             return Err(Error::KeyNotFound(id_text(id)));
         }
+        if let Some(grants) = self.raft().read(|core| Some(Arc::clone(&core.key(id)?.grants))) {
+            Asked::concerns(self.owner_of(&grants), None);
+        }
         let command = IdentityCommand::RevokeKey { id };
         self.done(Command::Identity(Box::new(command)), caller).await?;
         Ok(v1::RevokeKeyResponse {})
@@ -127,6 +132,13 @@ impl Api {
             rights: caller.access.rights().into_iter().map(Into::into).collect(),
             dashboard_read_only: self.is_dashboard_read_only(),
         })
+    }
+
+    /// The tenant of a key that has roles in one alone.
+    fn owner_of(&self, grants: &[Grant]) -> Option<Name> {
+        let first = grants.first()?.tenant;
+        let only = first.filter(|_| grants.iter().all(|grant| grant.tenant == first))?;
+        self.raft().read(|core| core.tenant_name(only).cloned())
     }
 
     /// The grants of a new key, if the caller may give them.

@@ -6,6 +6,7 @@ use muster_core::{Command, Core, LimitLevel, LimitSelector, LimitUse, LimiterVie
 use muster_proto::v1;
 
 use crate::api::{Api, Caller, unexpected};
+use crate::audit::Asked;
 use crate::convert::{self, TimeOfDay};
 use crate::errors::Error;
 use crate::limits::EXPLAINED_JOBS_MAX;
@@ -16,6 +17,12 @@ const LOOK_BUDGET: usize = 2_000;
 /// Locks of the state to find those who hold a limiter; beyond, the list is short.
 const HOLDER_LOOKS: usize = 50;
 
+/// The tenant of a rule that is for one alone.
+fn owner(selector: &LimitSelector) -> Option<Name> {
+    let tenants = &selector.tenants;
+    (!tenants.is_empty() && !tenants.ends_with('*')).then(|| tenants.clone())
+}
+
 impl Api {
     pub(crate) async fn set_limit(
         &self,
@@ -24,6 +31,7 @@ impl Api {
     ) -> Result<v1::SetLimitResponse, Error> {
         let rule = validate::limit(request.limit, &caller.tenant)?;
         check(&caller, &rule.selector)?;
+        Asked::concerns(owner(&rule.selector), None);
         let answer = v1::SetLimitResponse {
             limit: Some(convert::limit(&rule, None)),
         };
@@ -38,6 +46,7 @@ impl Api {
     ) -> Result<v1::DeleteLimitResponse, Error> {
         let selector = validate::selector(request.level, &request.tenants, &request.names, &caller.tenant)?;
         check(&caller, &selector)?;
+        Asked::concerns(owner(&selector), None);
         self.linearize(caller.deadline).await?;
         // A repeat finds nothing to delete and is answered as the first time.
         if self

@@ -44,6 +44,11 @@ async fn who_did_what_is_recorded_and_verified_on_every_node() {
     let id = id.stdout.trim().to_owned();
     with_key(&all, &operator, &format!("job get {id}")).await.good();
     with_key(&all, &operator, &format!("job cancel {id}")).await.good();
+    for rule in ["mail --tenants shop", "sms --tenants s*"] {
+        with_key(&all, &root, &format!("limit set queue {rule} --concurrency 1"))
+            .await
+            .good();
+    }
     with_key(&all, &producer, "queue resume mail").await.bad(&["operate"]);
     with_key(&all, &producer, "audit list").await.bad(&["audit log"]);
 
@@ -61,17 +66,37 @@ async fn who_did_what_is_recorded_and_verified_on_every_node() {
         ["operator", "CancelJob", "shop", &id, ""],
         ["operator", "GetJob", "shop", &id, ""],
         ["producer", "ResumeQueue", "shop", "", "NOT_PERMITTED"],
-        ["root", "CreateKey", "default", "operator", ""],
+        ["root", "SetLimit", "shop", "mail", ""],
+        ["root", "SetLimit", "*", "sms", ""],
         ["local", "CreateTenant", "shop", "shop", ""],
     ] {
         let is_of_tenant = expected[2] == "shop";
         assert_eq!(found.contains(&expected), is_of_tenant, "{expected:?} in {found:#?}");
     }
+    assert_eq!(
+        found.iter().filter(|fact| fact[1] == "CreateKey").count(),
+        3,
+        "{found:#?}"
+    );
     let root_sees = with_key(&all, &root, "audit list --action CreateKey --by root -o json")
         .await
         .json();
     assert_eq!(facts(&root_sees).len(), 3, "{root_sees}");
     with_key(&all, &owner, "audit verify").await.bad(&["audit log"]);
+
+    // The key chooses the tenant, to which the keyring binds what it encrypts.
+    let keyring = cluster.path().join("keyring");
+    muster_client::Keyring::create(&keyring).unwrap();
+    let secret = format!("--keyring {}", keyring.display());
+    let id = with_key(
+        &all,
+        &producer,
+        &format!("job enqueue send --payload \"card\" {secret}"),
+    )
+    .await;
+    let id = id.good().stdout.trim().to_owned();
+    let shown = with_key(&all, &operator, &format!("job get {id} --payload {secret}")).await;
+    assert_eq!(shown.good().stdout.trim(), "\"card\"");
 
     // The chain is the same everywhere, and after a restart.
     let first = cluster.muster("audit verify -o json").await.json();

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use muster_core::{AuditedCall, Command, Core, Name, Right, SECOND_RELEASE};
 use muster_raft::Raft;
+use parking_lot::Mutex;
 use prost::Message;
 use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, Value};
 
@@ -55,7 +56,7 @@ tokio::task_local! {
 pub(crate) struct Asked(Option<Arc<Inner>>);
 
 struct Inner {
-    call: AuditedCall,
+    call: Mutex<AuditedCall>,
     /// The log has it, or will never have it.
     proposed: AtomicBool,
 }
@@ -64,12 +65,30 @@ impl Asked {
     pub(crate) fn of(caller: &Caller, request: &impl Message) -> Self {
         let call = caller.access.audited_with(request, caller.request);
         let proposed = AtomicBool::new(false);
-        Self(call.map(|call| Arc::new(Inner { call, proposed })))
+        Self(call.map(|call| {
+            Arc::new(Inner {
+                call: Mutex::new(call),
+                proposed,
+            })
+        }))
     }
 
     /// Does the work of the call.
     pub(crate) async fn under<T>(self, work: impl Future<Output = T>) -> T {
         UNDER_WAY.scope(self, work).await
+    }
+
+    /// Files the call under way with the tenant that owns its object, which need not be the one of the call. `None`: several, so that it is
+    /// for those who see the records of all. `object`: if the request does not name it.
+    pub(crate) fn concerns(tenant: Option<Name>, object: Option<String>) {
+        let Ok(Some(asked)) = UNDER_WAY.try_with(|asked| asked.0.clone()) else {
+            return;
+        };
+        let mut call = asked.call.lock();
+        call.tenant = tenant.unwrap_or_else(|| "*".into());
+        if let Some(object) = object {
+            call.object = cut(format!("{object} {}", call.object).trim_end().to_owned()).into();
+        }
     }
 
     /// The command with who asked for it, if the call under way is audited.
@@ -79,7 +98,7 @@ impl Asked {
             Some(asked) if raft.read(Core::level) >= SECOND_RELEASE => {
                 asked.proposed.store(true, Ordering::Relaxed);
                 Command::Audited {
-                    call: Box::new(asked.call.clone()),
+                    call: Box::new(asked.call.lock().clone()),
                     command: Box::new(command),
                 }
             }
@@ -90,7 +109,7 @@ impl Asked {
     /// The call, unless it was proposed.
     pub(super) fn unproposed(&self) -> Option<AuditedCall> {
         let asked = self.0.as_ref()?;
-        (!asked.proposed.load(Ordering::Relaxed)).then(|| asked.call.clone())
+        (!asked.proposed.load(Ordering::Relaxed)).then(|| asked.call.lock().clone())
     }
 }
 
