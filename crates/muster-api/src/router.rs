@@ -37,7 +37,7 @@ use tonic::transport::{self, Server};
 use crate::admit::Permits;
 use crate::api::Api;
 use crate::arriving::Metered;
-use crate::audit::Notes;
+use crate::audit::{Notes, Writer};
 use crate::identity::{self, Door, Guard, Peer};
 use crate::json::JsonLayer;
 use crate::limits::MESSAGE_BYTES_MAX;
@@ -103,8 +103,10 @@ pub fn serve(
     let serving = services
         .router(false, age_max)
         .serve_with_incoming_shutdown(incoming, until(stopped));
+    let notes = services.writer;
     Ok(tokio::spawn(async move {
         let (served, _) = tokio::join!(serving, OptionFuture::from(local));
+        notes.finish().await;
         served
     }))
 }
@@ -114,6 +116,7 @@ struct Services {
     routes: axum::Router,
     json: JsonLayer,
     guard: Arc<Guard>,
+    writer: Writer,
 }
 
 impl Services {
@@ -130,7 +133,7 @@ impl Services {
         let patience = options.call_timeout_max;
         let json = JsonLayer::new(&options)
             .map_err(|error| tonic_reflection::server::Error::InvalidFileDescriptorSet(error.to_string()))?;
-        let notes = Notes::keep(node.raft().clone(), stopping.clone());
+        let (notes, writer) = Notes::keep(node.raft().clone(), stopping.clone());
         let (raft, identity) = (node.raft().clone(), options.identity.clone());
         let guard = Guard::start(
             raft,
@@ -178,6 +181,7 @@ impl Services {
             routes: routes.into_axum_router().layer(json.clone()),
             json,
             guard,
+            writer,
         })
     }
 

@@ -10,4 +10,4 @@ mod notes;
 mod search;
 
 pub(crate) use asked::{Asked, Declared, described};
-pub(crate) use notes::Notes;
+pub(crate) use notes::{Notes, Writer};

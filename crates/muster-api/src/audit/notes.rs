@@ -12,6 +12,7 @@ use muster_core::{
 };
 use muster_raft::Raft;
 use parking_lot::Mutex;
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
@@ -33,12 +34,21 @@ const WAIT_DENIED: Duration = Duration::from_hours(1);
 /// Sorts of calls that are told apart. Further ones are recorded together.
 const SORTS_MAX: usize = 1_000;
 
-/// What tells calls apart: the key, its name, the call, the tenant, and why it was not done.
-type Sort = (KeyId, Name, Name, Name, Name);
+/// Records of one sort and time that name what was shown. Further calls are counted only, so that no reader floods the log.
+const RECORDS_MAX: usize = 40;
+/// Notes in one command.
+const NOTES_MAX: usize = 200;
+/// For what is gathered when the node stops.
+const LAST_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What tells calls apart: the key, its name and address, the call, the tenant, and why it was not done.
+type Sort = (KeyId, Name, Name, Name, Name, Name);
 
 /// Calls of one sort.
 struct Gathered {
     note: AuditNote,
+    /// Earlier notes, whose lists of objects are full.
+    full: Vec<AuditNote>,
     /// When they are written, or forgotten if there are none.
     due: Instant,
     wait: Duration,
@@ -48,13 +58,37 @@ struct Gathered {
 #[derive(Clone, Default)]
 pub(crate) struct Notes(Arc<Mutex<BTreeMap<Sort, Gathered>>>);
 
+/// What writes the notes of a node.
+pub(crate) struct Writer {
+    notes: Notes,
+    raft: Raft,
+    task: JoinHandle<()>,
+}
+
+impl Writer {
+    /// The node takes no more calls: waits for what is being written, and writes what has come since.
+    pub(crate) async fn finish(self) {
+        let _late = tokio::time::timeout(LAST_TIMEOUT, self.task).await;
+        self.notes.flush(&self.raft).await;
+    }
+}
+
 impl Notes {
-    /// Writes notes until the node stops. Call within a tokio runtime.
-    pub(crate) fn keep(raft: Raft, stopping: CancellationToken) -> Self {
+    /// Writes notes until the node begins to stop, and then all that is gathered: a cluster that stops as a whole has no leader a moment
+    /// later. Call within a tokio runtime.
+    pub(crate) fn keep(raft: Raft, stopping: CancellationToken) -> (Self, Writer) {
         let notes = Self::default();
-        let kept = notes.clone();
-        tokio::spawn(async move { stopping.run_until_cancelled(kept.write(&raft)).await });
-        notes
+        let (kept, leader) = (notes.clone(), raft.clone());
+        let task = tokio::spawn(async move {
+            stopping.run_until_cancelled(kept.write(&leader)).await;
+            kept.flush(&leader).await;
+        });
+        let writer = Writer {
+            notes: notes.clone(),
+            raft,
+            task,
+        };
+        (notes, writer)
     }
 
     /// `failed`: why it was not done; empty: it was.
@@ -66,7 +100,13 @@ impl Notes {
         let mut sorts = self.0.lock();
         let sort = |call: &AuditedCall| {
             let (caller, action) = (call.caller.clone(), call.action.clone());
-            (call.key, caller, action, call.tenant.clone(), failed.into())
+            // Denied calls are kept for long: those of many addresses must not fill the table.
+            let from = if failed.is_empty() {
+                call.from.clone()
+            } else {
+                "".into()
+            };
+            (call.key, caller, from, action, call.tenant.clone(), failed.into())
         };
         let call = if sorts.len() < SORTS_MAX || sorts.contains_key(&sort(&call)) {
             call
@@ -91,17 +131,19 @@ impl Notes {
                 failed: failed.into(),
                 count: 0,
             },
+            full: Vec::new(),
             due: now,
             wait: WAIT,
         });
         let note = &mut gathered.note;
+        let is_new = !call.object.is_empty() && !note.call.object.split(' ').any(|named| named == &*call.object);
         if note.count == 0 {
             note.call = call;
-        } else if !call.object.is_empty()
-            && !note.call.object.split(' ').any(|named| named == &*call.object)
-            && note.call.object.len() + call.object.len() < TEXT_MAX
-        {
+        } else if is_new && note.call.object.len() + call.object.len() < TEXT_MAX {
             note.call.object = format!("{} {}", note.call.object, call.object).trim_start().into();
+        } else if is_new && failed.is_empty() && gathered.full.len() + 1 < RECORDS_MAX {
+            gathered.full.push(note.clone());
+            (note.call, note.count) = (call, 0);
         }
         note.count = note.count.saturating_add(1);
     }
@@ -116,6 +158,7 @@ impl Notes {
             if gathered.note.count == 0 {
                 return false;
             }
+            taken.append(&mut gathered.full);
             taken.push(gathered.note.clone());
             gathered.note.count = 0;
             gathered.due = now + gathered.wait;
@@ -133,20 +176,17 @@ impl Notes {
     async fn write(&self, raft: &Raft) {
         loop {
             tokio::time::sleep(PERIOD).await;
-            let notes = self.take(Instant::now());
-            if notes.is_empty() || raft.read(Core::level) < SECOND_RELEASE {
-                continue;
-            }
-            let request = RequestId(rand::random());
-            let command = AuditCommand::Note { request, notes };
-            // The same again is known by its id.
-            while raft
-                .propose(command.clone().into(), Instant::now() + TIMEOUT)
-                .await
-                .is_err()
-            {
-                tokio::time::sleep(PERIOD).await;
-            }
+            record(raft, self.take(Instant::now())).await;
+        }
+    }
+
+    /// Writes all that is gathered, whether it is due or not.
+    async fn flush(&self, raft: &Raft) {
+        let all = record(raft, self.take(Instant::now() + WAIT_DENIED));
+        if tokio::time::timeout(LAST_TIMEOUT, all).await.is_err() {
+            tracing::warn!(
+                "the last reads and denied calls may be missing in the audit log: no leader took them in time"
+            );
         }
     }
 
@@ -176,8 +216,8 @@ impl Notes {
 
     /// A job is shown with its data.
     pub(crate) fn shown(&self, access: &Access, job: &JobRow) {
-        let has_event = job.spec.wait().is_some_and(|wait| wait.event.is_some());
-        if !has_event
+        let on_cancel = job.spec.extras.as_ref().and_then(|extras| extras.on_cancel.as_ref());
+        if on_cancel.is_none_or(|next| next.payload.data.is_empty())
             && job.spec.payload.data.is_empty()
             && job.spec.blob().is_none()
             && job.spec.wait().is_none()
@@ -204,6 +244,24 @@ impl Notes {
             ..access.audited()
         };
         self.add(call, "");
+    }
+}
+
+async fn record(raft: &Raft, notes: Vec<AuditNote>) {
+    if notes.is_empty() || raft.read(Core::level) < SECOND_RELEASE {
+        return;
+    }
+    for notes in notes.chunks(NOTES_MAX) {
+        let (request, notes) = (RequestId(rand::random()), notes.to_vec());
+        let command = AuditCommand::Note { request, notes };
+        // The same again is known by its id.
+        while raft
+            .propose(command.clone().into(), Instant::now() + TIMEOUT)
+            .await
+            .is_err()
+        {
+            tokio::time::sleep(PERIOD).await;
+        }
     }
 }
 
@@ -242,6 +300,24 @@ mod tests {
         // Nothing came any more, so the next one is a first one.
         assert_eq!(notes.take(after(30)), []);
         assert!(notes.0.lock().is_empty());
+    }
+
+    #[test]
+    fn each_job_that_is_shown_is_named_with_the_address_of_its_reader() {
+        let (notes, begun) = (Notes::default(), Instant::now());
+        let ids: Vec<String> = (0..500).map(|number| format!("{number:036}")).collect();
+        for id in &ids {
+            notes.add_at(call(1, id), "", begun);
+        }
+        let taken = notes.take(begun);
+        let named: Vec<&str> = taken.iter().flat_map(|note| note.call.object.split(' ')).collect();
+        assert_eq!(named, ids);
+        let elsewhere = AuditedCall {
+            from: "192.0.2.7".into(),
+            ..call(1, "a")
+        };
+        notes.add_at(elsewhere.clone(), "", begun);
+        assert_eq!(notes.take(begun)[0].call, elsewhere);
     }
 
     #[test]
