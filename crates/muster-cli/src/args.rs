@@ -155,6 +155,22 @@ impl Access {
         Ok(self)
     }
 
+    /// What a keyring encrypts is bound to its tenant. If a key or certificate chooses that, the cluster is asked which it is.
+    pub(crate) async fn with_tenant(mut self, deadline: Duration) -> Result<Self, Failure> {
+        if self.0.keyring.is_some() && self.0.tenant.is_none() {
+            let plain = Self(Context {
+                keyring: None,
+                ..self.0.clone()
+            });
+            let client = plain.client(deadline)?;
+            if client.leaves_tenant_open() {
+                let chosen = client.chosen_tenant().await;
+                self.0.tenant = Some(chosen.map_err(|error| Failure::new("ask for the tenant of your key", error))?);
+            }
+        }
+        Ok(self)
+    }
+
     fn addresses(&self) -> Vec<String> {
         match self.0.address.as_slice() {
             [] => vec![DEFAULT_ADDRESS.to_owned()],

@@ -110,6 +110,17 @@ impl From<v1::Key> for KeyInfo {
 }
 
 impl Client {
+    /// Whether it names no tenant, and has a key or certificate that chooses one.
+    pub fn leaves_tenant_open(&self) -> bool {
+        self.caller().leaves_tenant_open()
+    }
+
+    /// The tenant that this client's calls are for. If it names none, its key or certificate chooses one.
+    pub async fn chosen_tenant(&self) -> Result<String> {
+        let caller = self.ask(rpc!(KeyServiceClient::get_caller), v1::GetCallerRequest::default());
+        Ok(caller.await?.tenant)
+    }
+
     /// A new key with these roles, for `ttl` or for ever. Returns the key itself, which the cluster does not keep. A repeat makes another
     /// one, so an unknown outcome leaves at most a key that nobody has.
     pub async fn create_key(&self, name: &str, grants: &[Grant], ttl: Option<Duration>) -> Result<(String, KeyInfo)> {

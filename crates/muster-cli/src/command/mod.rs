@@ -294,6 +294,7 @@ async fn call(command: Command, global: Global) -> Result<(), Failure> {
         other => other,
     };
     let access = global.access()?.renewed().await?;
+    let access = access.with_tenant(global.deadline()).await?;
     let run = Run {
         client: access.client(global.deadline())?,
         access,
