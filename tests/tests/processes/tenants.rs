@@ -49,6 +49,10 @@ async fn a_tenant_is_suspended_exported_and_purged() {
     let refused = enqueue(4).await.unwrap_err().to_string();
     assert!(refused.contains("suspended") && refused.contains("unpaid"), "{refused}");
     assert!(enqueue(2).await.unwrap(), "a repeat is answered as before");
+    cluster
+        .muster("kind set rare --max-attempts 7 --tenant shop")
+        .await
+        .good();
     let exported = cluster.muster("tenant export shop -").await.good();
     let lines: Vec<Value> = exported
         .stdout
@@ -56,6 +60,7 @@ async fn a_tenant_is_suspended_exported_and_purged() {
         .map(|line| serde_json::from_str(line).unwrap())
         .collect();
     assert_eq!(lines[0]["tenant"]["weight"], 7);
+    assert!(lines.iter().any(|line| line["kind"]["defaults"]["max_attempts"] == 7));
     let jobs: Vec<&Value> = lines
         .iter()
         .map(|line| &line["job"])

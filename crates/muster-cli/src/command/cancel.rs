@@ -212,7 +212,7 @@ async fn list(run: &Run) -> Result<(), Failure> {
     Ok(())
 }
 
-fn row(level: LimitLevel, name: &str, grace: Option<Duration>) -> Value {
+pub(super) fn row(level: LimitLevel, name: &str, grace: Option<Duration>) -> Value {
     let grace = grace.map(|grace| u64::try_from(grace.as_millis()).unwrap_or(u64::MAX));
     json!({ "level": level.to_string(), "name": name, "grace_ms": grace })
 }

@@ -7,13 +7,13 @@ use futures::{StreamExt, TryStreamExt};
 use muster_client::{Client, Error, JobInfo, JobSearch, TenantInfo};
 use serde_json::{Value, json};
 
-use super::Run;
+use super::{Run, cancel};
 use crate::args::Access;
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::json::Json;
 use crate::lines::Lines;
-use crate::{human, jobs, json, limits, queues, tenants};
+use crate::{human, jobs, json, kinds, limits, queues, tenants};
 
 /// Jobs of one page, and payloads that are asked for at once.
 const PAGE: u32 = 1_000;
@@ -90,6 +90,12 @@ pub(super) async fn export(run: &Run, name: &str, file: &Path, payloads: bool) -
     write("tenant", tenants::json(&tenant))?;
     for queue in client.queues().await.map_err(failed)? {
         write("queue", queues::json(&queue))?;
+    }
+    for kind in client.kinds().await.map_err(failed)? {
+        write("kind", kinds::json(&kind))?;
+    }
+    for set in client.cancel_graces().await.map_err(failed)? {
+        write("cancel_grace", cancel::row(set.level, &set.name, Some(set.grace)))?;
     }
     for limit in client.limits(false).await.map_err(failed)? {
         write("limit", limits::info_json(&limit))?;
