@@ -107,7 +107,7 @@ pub(crate) fn reason(error: &io::Error, host: &str) -> Option<String> {
         rustls::Error::InvalidCertificate(wrong) => format!("its certificate {}", of_certificate(wrong, host)),
         rustls::Error::InvalidMessage(_) => "this port does not speak TLS: use http://".to_owned(),
         rustls::Error::AlertReceived(AlertDescription::CertificateRequired) => {
-            "it wants a certificate of the client: ClientBuilder::client_certificate".to_owned()
+            "it wants a certificate of the client: ClientBuilder::client_certificate, or `muster context set --certificate`".to_owned()
         }
         rustls::Error::AlertReceived(alert) => format!("it ended TLS with the word {alert:?}"),
         other => format!("TLS: {other}"),
