@@ -227,16 +227,78 @@ async fn furnish(cluster: &Cluster, admin: &str) -> (String, Worker) {
     create_key(cluster, admin, MARK, vec![grant("docs", v1::Role::Viewer)])
         .await
         .unwrap();
+    furnish_sources(cluster, admin, &id).await;
     (id, worker)
 }
 
+/// What makes the other tenant's jobs, under the name and the id that requests ask for.
+async fn furnish_sources(cluster: &Cluster, admin: &str, id: &str) {
+    let made = || Some(job(MARK, MARK));
+    let schedule = v1::Schedule {
+        name: "x".to_owned(),
+        cron: "@yearly".to_owned(),
+        job: made(),
+        ..Default::default()
+    };
+    let rule = v1::EventRule {
+        name: "x".to_owned(),
+        event: "x".to_owned(),
+        job: Some(job(MARK, "")),
+        ..Default::default()
+    };
+    let batch = v1::OpenBatchRequest {
+        id: id.to_owned(),
+        name: MARK.to_owned(),
+        ..Default::default()
+    };
+    let workflow = v1::RunWorkflowRequest {
+        id: id.to_owned(),
+        name: MARK.to_owned(),
+        jobs: vec![v1::WorkflowJob {
+            name: MARK.to_owned(),
+            job: made(),
+            after: Vec::new(),
+        }],
+    };
+    let (schedule, rule) = (Some(schedule), Some(rule));
+    for (path, request) in [
+        (
+            "ScheduleService/CreateSchedule",
+            v1::CreateScheduleRequest { schedule }.encode_to_vec(),
+        ),
+        (
+            "EventService/SetEventRule",
+            v1::SetEventRuleRequest { rule }.encode_to_vec(),
+        ),
+        ("BatchService/OpenBatch", batch.encode_to_vec()),
+        ("WorkflowService/RunWorkflow", workflow.encode_to_vec()),
+    ] {
+        let path = format!("/muster.v1.{path}");
+        call(&cluster.channels[0], &path, admin, "docs", request)
+            .await
+            .expect(&path);
+    }
+}
+
 /// What an administrator sees of the other tenant.
-async fn state(cluster: &Cluster, admin: &str) -> Vec<Vec<u8>> {
-    let mut seen = Vec::new();
+async fn state(cluster: &Cluster, admin: &str, id: &str) -> Vec<Vec<u8>> {
+    // Not the list of batches: those who have a role in all tenants open some.
+    let batch = v1::GetBatchRequest { id: id.to_owned() }.encode_to_vec();
+    let batch = call(
+        &cluster.channels[0],
+        "/muster.v1.BatchService/GetBatch",
+        admin,
+        "docs",
+        batch,
+    );
+    let mut seen = vec![batch.await.unwrap()];
     for path in [
         "/muster.v1.JobService/ListJobs",
         "/muster.v1.KindService/ListKinds",
         "/muster.v1.LimitService/ListLimits",
+        "/muster.v1.ScheduleService/ListSchedules",
+        "/muster.v1.EventService/ListEventRules",
+        "/muster.v1.WorkflowService/ListWorkflows",
     ] {
         seen.push(
             call(&cluster.channels[0], path, admin, "docs", Vec::new())
@@ -333,7 +395,7 @@ async fn every_role_may_do_what_it_may_and_sees_its_own_tenants_alone() {
         .await
         .unwrap();
     let (foreign, worker) = furnish(&cluster, &admin).await;
-    let before = state(&cluster, &admin).await;
+    let before = state(&cluster, &admin, &foreign).await;
     assert!(shows(&Ok(before.concat())), "the administrator sees it");
     let mut trying = JoinSet::new();
     for (wire, role) in (1..).zip(Role::ALL) {
@@ -359,7 +421,7 @@ async fn every_role_may_do_what_it_may_and_sees_its_own_tenants_alone() {
         tried.expect("every cell is as declared");
     }
     assert!(
-        state(&cluster, &admin).await == before,
+        state(&cluster, &admin, &foreign).await == before,
         "nobody changed what is of docs"
     );
     drop(worker);
