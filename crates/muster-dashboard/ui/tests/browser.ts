@@ -170,6 +170,22 @@ const suspend = async (page: Page) => {
   await page.locator('tbody').getByText('unpaid').waitFor();
 };
 
+/** A rate is lowered, and lets no more start at once than it says now. */
+const lowerLimit = async (page: Page) => {
+  await cluster.call('LimitService/SetLimit', { limit: { level: 'LIMIT_LEVEL_KIND', names: 'lowered', rate: { count: 1000, period: '1s' } } });
+  await page.goto(`${cluster.url}/limits`);
+  const row = page.locator('tr').filter({ hasText: 'lowered' });
+  await row.getByRole('button', { name: 'Change' }).click();
+  await page.getByLabel('Most that start in a time').fill('1');
+  await press(page, 'Set the limit');
+  await page.getByText('The limit is in force.').waitFor();
+  const { limits } = await cluster.call<{ limits: { names: string; rate?: { burst: number } }[] }>('LimitService/ListLimits', {});
+  assert.equal(limits.find((limit) => limit.names === 'lowered')?.rate?.burst, 1);
+  await row.getByRole('button', { name: 'Delete' }).click();
+  await press(page, 'Delete it');
+  await row.waitFor({ state: 'detached' });
+};
+
 /** From the first page it takes one click to a job that waits, and its reason stands there before. */
 const whyStuck = async (page: Page) => {
   await cluster.call('QueueService/PauseQueue', { queue: 'slow', note: 'until noon' });
@@ -362,7 +378,7 @@ const take = async (...steps: ((page: Page, of: typeof cluster) => Promise<void>
 };
 
 try {
-  const steps = [firstPage, findExplainCancel, redrive, bring, cancelSeveral, deadGroup, schedule, suspend, whyStuck, running, runNowAndDelete, defaults, workflow, batch, events, drain];
+  const steps = [firstPage, findExplainCancel, redrive, bring, cancelSeveral, deadGroup, schedule, suspend, lowerLimit, whyStuck, running, runNowAndDelete, defaults, workflow, batch, events, drain];
   assert.deepEqual(await take(...steps, everyPage, viewer), []);
   // Chromium itself complains of each call that fails.
   assert.deepEqual((await take(leaderKilled, answerLost, majorityLost)).filter((said) => !said.startsWith('Failed to load resource')), []);

@@ -19,6 +19,9 @@ export const allows = (limit: Limit): string =>
 
 const named = (limit: Limit): string => [plain(limit.level), limit.names].filter(Boolean).join(' ');
 
+/** The cluster fills in the count where none was given. That one must follow a new count. */
+const ownBurst = (limit?: Limit): string => (limit?.rate?.burst === limit?.rate?.count ? '' : String(limit?.rate?.burst ?? ''));
+
 const edit = (limit?: Limit) =>
   ask({
     title: limit ? `The limit of ${named(limit)}` : 'A new limit',
@@ -34,9 +37,10 @@ const edit = (limit?: Limit) =>
       { name: 'concurrency', least: 1, label: 'Most that run at once', value: String(limit?.concurrency ?? ''), hint: 'Empty: any number' },
       { name: 'rate', least: 1, label: 'Most that start in a time', value: String(limit?.rate?.count ?? ''), hint: 'Empty: any number' },
       { name: 'period', least: 0.001, label: 'That time, in seconds', value: String(Number.parseFloat(limit?.rate?.period ?? '1')) },
+      { name: 'burst', least: 1, label: 'Most that start at once', value: ownBurst(limit), hint: 'Empty: all of that time' },
       { name: 'note', label: 'Why, for the next one who looks', value: limit?.note },
     ],
-    run: ({ level: chosen, names, concurrency, rate, period, note }) =>
+    run: ({ level: chosen, names, concurrency, rate, period, burst, note }) =>
       change(
         'LimitService/SetLimit',
         {
@@ -45,7 +49,7 @@ const edit = (limit?: Limit) =>
             tenants: limit?.tenants,
             names: limit?.names ?? names,
             concurrency: Number(concurrency) || 0,
-            rate: Number(rate) ? { count: Number(rate), period: `${Number(period) || 1}s`, burst: limit?.rate?.burst } : undefined,
+            rate: Number(rate) ? { count: Number(rate), period: `${Number(period) || 1}s`, burst: Number(burst) || undefined } : undefined,
             note,
           },
         },
