@@ -80,7 +80,10 @@ impl<'a> Wanted<'a> {
             let rank = match self.order {
                 TenantOrder::Unspecified => (0, 0),
                 TenantOrder::Busiest => (view.running_slots, view.live.available),
-                TenantOrder::Troubled => (view.totals.dead + view.live.available, 0),
+                TenantOrder::Troubled => (
+                    view.totals.dead + view.live.available + u64::from(view.suspended.is_some()),
+                    0,
+                ),
             };
             (Reverse(rank), &*view.name)
         };

@@ -5,7 +5,7 @@ import { findDead } from './dead';
 import { counted, number } from './format';
 import { tenant } from './route';
 import { findTenants } from './shares';
-import type { Queue, Tenant } from './types';
+import type { Kind, Queue, Tenant } from './types';
 
 export interface Trouble {
   tenant: string;
@@ -16,17 +16,21 @@ export interface Trouble {
 /** Tenants that are looked at: those with most dead and waiting jobs. */
 const MOST = 20;
 
-const weight = (one: Tenant): number => number(one.totals?.dead) + number(one.available);
+const weight = (one: Tenant): number => number(one.totals?.dead) + number(one.available) + (one.suspended === undefined ? 0 : 1);
 
 const look = async (owner: Tenant): Promise<Trouble> => {
   const { queues = [] } = await read<{ queues?: Queue[] }>('QueueService/ListQueues', {}, owner.name);
+  const { kinds = [] } = await read<{ kinds?: Kind[] }>('KindService/ListKinds', {}, owner.name);
   const dead = number(owner.totals?.dead) ? (await findDead(owner.name)).jobs : 0;
   const lost = queues.reduce((sum, queue) => sum + number(queue.unroutable), 0);
   const paused = queues.filter((queue) => queue.paused).length;
+  const pausedKinds = kinds.filter((kind) => kind.paused).length;
   const what = [
+    owner.suspended !== undefined && 'been suspended',
     dead && counted(dead, 'dead job'),
     lost && `${counted(lost, 'job')} without a worker`,
     paused && counted(paused, 'paused queue'),
+    pausedKinds && counted(pausedKinds, 'paused kind'),
   ];
   return { tenant: owner.name, what: what.filter(Boolean).join(', ') };
 };

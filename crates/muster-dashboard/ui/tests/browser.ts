@@ -162,6 +162,10 @@ const suspend = async (page: Page) => {
   await page.locator('tr').filter({ hasText: 'shop' }).getByRole('button', { name: 'Suspend' }).click();
   await page.getByLabel('Why').fill('unpaid');
   await page.getByRole('button', { name: 'Suspend shop' }).click();
+  await page.getByText('The tenant shop is suspended.').waitFor();
+  await page.goto(`${cluster.url}/`);
+  await page.locator('.attention').getByText('has been suspended').waitFor();
+  await page.goto(`${cluster.url}/tenants`);
   await page.locator('tr').filter({ hasText: 'unpaid' }).getByRole('link', { name: 'shop' }).click();
   await page.locator('.attention').getByRole('button', { name: 'Resume' }).click();
   await page.getByText('The tenant shop goes on.').waitFor();
