@@ -386,7 +386,8 @@ const like = (job: Job) => ({
   requiredLabels: job.requiredLabels,
   preferredLabels: job.preferredLabels,
   slots: job.slots,
-  metadata: job.metadata,
+  // What the cluster wrote there is about the old job.
+  metadata: Object.fromEntries(Object.entries(job.metadata ?? {}).filter(([key]) => !key.startsWith('muster-'))),
   backoff: job.backoff,
   attemptTimeout: job.attemptTimeout,
   expiresIn: job.expiresIn,
@@ -401,7 +402,7 @@ export const enqueue = (model?: Job): void => {
   const id = newId();
   ask({
     title: model ? 'Enqueue one like it' : 'Enqueue a job',
-    text: model && 'A new job with the options of this one, but for its keys.',
+    text: model && 'A new job with the options of this one, but for its keys and its deadline.',
     button: 'Enqueue',
     fields: [
       { name: 'kind', label: 'Kind', value: model?.kind },

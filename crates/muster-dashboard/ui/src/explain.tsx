@@ -148,7 +148,7 @@ const sentence = (reason: WaitReason, told: Explanation): Sentence => {
   if (!reason.noSlot) return { title: 'It waits for something that this page does not know', more: <code>muster job explain {job.id}</code> };
   return {
     title: 'All workers that accept it are busy',
-    more: `${counted(workers?.accept, 'worker')} accept it, and run ${counted(workers?.running, 'job')}.`,
+    more: `${counted(workers?.running, 'job')} at ${counted(workers?.accept, 'worker')}.`,
   };
 };
 
@@ -173,7 +173,7 @@ const words = (said: ComponentChildren): string => {
 /** When it starts, as far as that can be known. */
 export const outlook = (told: Explanation): string => {
   const said: string[] = [];
-  if (told.position && number(told.position.before)) said.push(`${counted(told.position.before, 'job')} like it come first.`);
+  if (told.position && number(told.position.before)) said.push(`It comes after ${counted(told.position.before, 'job')} like it.`);
   if (told.expectedStart) said.push(`It is expected to start ${ago(told.expectedStart)}.`);
   else if (told.backlog?.wait) said.push(`It starts in about ${span(millis(told.backlog.wait))}, by the usual run times.`);
   const share = told.share;

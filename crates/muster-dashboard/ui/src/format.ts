@@ -118,8 +118,8 @@ export const ended = (state: JobState): boolean => ENDED.includes(plain(state));
 export const early = (job: Job): boolean => job.state === 'JOB_STATE_SCHEDULED' || job.state === 'JOB_STATE_RETRYING';
 
 /** It ended without success, and no other job revives it yet. */
-export const revivable = (job: Pick<Job, 'state' | 'redrivenAs'>): boolean =>
-  ended(job.state) && job.state !== 'JOB_STATE_SUCCEEDED' && !job.redrivenAs;
+export const revivable = (job: Pick<Job, 'state' | 'redrivenAs' | 'workflow'>): boolean =>
+  !job.workflow && ended(job.state) && job.state !== 'JOB_STATE_SUCCEEDED' && !job.redrivenAs;
 
 /** The part that is done, if it is known of how many. */
 export const part = (progress: Progress): number | undefined =>

@@ -125,7 +125,7 @@ const end = (job: Job): Event => {
         {CANCELS[job.cancelOutcome ?? '']}
         {job.onCancel && job.state === 'JOB_STATE_CANCELLED' && <> The cancel enqueued <JobLink id={job.onCancel} />.</>}
         {job.redrivenAs && <> It was revived as <JobLink id={job.redrivenAs} />.</>}
-        {job.state === 'JOB_STATE_DEAD' && !job.redrivenAs && 'It stays so until somebody redrives it.'}
+        {job.state === 'JOB_STATE_DEAD' && !job.redrivenAs && `It stays so until somebody ${job.workflow ? 'retries its workflow' : 'redrives it'}.`}
       </>
     ),
   };

@@ -24,7 +24,7 @@ const edit = (tenant: Tenant) =>
     run: ({ weight, guaranteedSlots, jobsMax, bytesMax }) =>
       change(
         'TenantService/UpdateTenant',
-        { name: tenant.name, weight: Number(weight), guaranteedSlots: Number(guaranteedSlots), jobsMax, bytesMax },
+        { name: tenant.name, weight: Number(weight), guaranteedSlots: Number(guaranteedSlots), jobsMax: jobsMax || 0, bytesMax: bytesMax || 0 },
         `The settings of ${tenant.name} are in force.`,
       ),
   });
@@ -37,7 +37,7 @@ const create = () =>
     run: ({ name, weight, guaranteedSlots, jobsMax, bytesMax }) =>
       change(
         'TenantService/CreateTenant',
-        { tenant: { name, weight: Number(weight), guaranteedSlots: Number(guaranteedSlots), quota: { jobsMax, bytesMax } } },
+        { tenant: { name, weight: Number(weight), guaranteedSlots: Number(guaranteedSlots), quota: { jobsMax: jobsMax || 0, bytesMax: bytesMax || 0 } } },
         `The tenant ${name} is there.`,
       ),
   });
