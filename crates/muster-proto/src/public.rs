@@ -2734,6 +2734,8 @@ pub struct CountHistoryRequest {
     pub jobs: ::core::option::Option<EndedJobs>,
     #[prost(string, tag = "2")]
     pub page_token: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub purgeable: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CountHistoryResponse {
@@ -3069,6 +3071,10 @@ pub struct JobDefaults {
     pub unique_hold_for: ::core::option::Option<::prost_types::Duration>,
     #[prost(enumeration = "OnConflict", tag = "12")]
     pub on_conflict: i32,
+    #[prost(message, optional, tag = "13")]
+    pub heartbeat_timeout: ::core::option::Option<::prost_types::Duration>,
+    #[prost(message, optional, tag = "14")]
+    pub deadline: ::core::option::Option<::prost_types::Duration>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetQueueRequest {
@@ -5125,6 +5131,8 @@ pub struct GetBackupStatusResponse {
     pub interval: ::core::option::Option<::prost_types::Duration>,
     #[prost(message, optional, tag = "13")]
     pub archive: ::core::option::Option<ArchiveStatus>,
+    #[prost(string, tag = "14")]
+    pub encrypted_to: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ArchiveStatus {
