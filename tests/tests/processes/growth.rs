@@ -46,7 +46,8 @@ impl Load {
             callers.push(tokio::spawn(async move {
                 let mut ids = Vec::new();
                 while !over.load(Ordering::Relaxed) {
-                    let enqueued = client.enqueue_raw(job("load"), Enqueue::new()).await;
+                    // One job may run at each of the three nodes that are killed.
+                    let enqueued = client.enqueue_raw(job("load"), Enqueue::new().max_crashes(100)).await;
                     ids.push(enqueued.expect("done within 30 s").id.to_string());
                     acknowledged.fetch_add(1, Ordering::Relaxed);
                     tokio::time::sleep(Duration::from_millis(10)).await;
