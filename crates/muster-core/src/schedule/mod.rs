@@ -166,12 +166,18 @@ impl Schedules {
     /// Changes where a schedule stands, and nothing else.
     fn step<T>(&mut self, id: ScheduleId, change: impl FnOnce(&ScheduleRow, &mut TicksRow) -> T) -> Option<T> {
         let row = self.rows.get(&id)?;
-        if let Some(before) = due(row, self.ticks.get(&id)?) {
-            self.due.remove(&before);
-        }
-        let result = self.ticks.change(&id, |ticks| change(row, ticks));
-        self.due.extend(due(row, self.ticks.get(&id)?));
-        result
+        self.ticks.change(&id, |ticks| {
+            let before = due(row, ticks);
+            let result = change(row, ticks);
+            // A tick takes six steps, and one of them moves its time.
+            if before != due(row, ticks) {
+                if let Some(before) = before {
+                    self.due.remove(&before);
+                }
+                self.due.extend(due(row, ticks));
+            }
+            result
+        })
     }
 }
 
