@@ -124,7 +124,7 @@ impl Failure {
             Some(Error::Unknown(_)) => exit::UNKNOWN,
             Some(Error::NotDone(reason)) => match reason.code {
                 Code::NotFound => exit::NOT_FOUND,
-                Code::Unavailable => exit::UNAVAILABLE,
+                Code::Unavailable | Code::DeadlineExceeded => exit::UNAVAILABLE,
                 Code::InvalidArgument => exit::USAGE,
                 _ => exit::FAILED,
             },
@@ -361,6 +361,18 @@ mod tests {
     fn codes_are_named_as_in_grpc() {
         assert_eq!(code_name(Code::NotFound), "NOT_FOUND");
         assert_eq!(code_name(Code::Unavailable), "UNAVAILABLE");
+    }
+
+    #[tokio::test]
+    async fn a_read_that_nobody_answers_is_no_refusal() {
+        let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = muster_client::Client::builder()
+            .addresses([silent.local_addr().unwrap().to_string()])
+            .deadline(std::time::Duration::from_millis(200))
+            .connect_lazy()
+            .unwrap();
+        let failure = Failure::new("show the status", client.cluster_status().await.unwrap_err());
+        assert_eq!(failure.exit_code(), exit::UNAVAILABLE, "{failure:?}");
     }
 
     #[tokio::test]
