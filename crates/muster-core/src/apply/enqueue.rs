@@ -224,6 +224,7 @@ impl Core {
         self.check_costs(tenant, spec)?;
         if spec.extras.is_some() {
             let owner = self.tenants[tenant as usize].row.id;
+            self.check_deadline(spec)?;
             self.check_entrance(owner, spec)?;
             self.waits.check_room(owner, spec, 0)?;
         }

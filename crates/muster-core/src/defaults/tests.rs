@@ -50,6 +50,15 @@ fn long_jobs_get_their_times() {
     bed.enqueue(spec);
     let spec = bed.row(1).spec;
     assert_eq!((spec.heartbeat_timeout(), spec.deadline()), (5_000, 9_000));
+    let late = JobSpec {
+        start: Start::After(60_000),
+        ..silent(2)
+    };
+    let late = bed.one(Command::Enqueue(late.into()));
+    assert!(
+        matches!(late, Reply::Refused(Refusal::OutOfRange { .. })),
+        "it could never run"
+    );
 }
 
 #[test]

@@ -3,11 +3,13 @@
 use bytes::Bytes;
 
 use super::row::LeaseRow;
+use crate::apply::out_of_range;
 use crate::core::Core;
 use crate::hash::Effect;
 use crate::ids::{JobId, Millis, Timestamp};
-use crate::job::{JobError, JobState};
+use crate::job::{JobError, JobSpec, JobState};
 use crate::live::Job;
+use crate::reply::Refusal;
 
 /// How long a running job has after its deadline, and one that was cancelled before, unless its kind or queue gives another grace.
 const GRACE: Millis = 10_000;
@@ -21,6 +23,16 @@ impl Job {
 }
 
 impl Core {
+    /// Refuses a job whose deadline passes before it may start. The API does so for one that names its deadline, but knows no defaults.
+    pub(crate) fn check_deadline(&self, spec: &JobSpec) -> Result<(), Refusal> {
+        let (deadline, wait) = (spec.deadline(), self.start_of(spec) - self.meta.now);
+        if deadline == 0 || deadline > wait {
+            return Ok(());
+        }
+        let allowed = format!("more than the {wait} ms for which the job waits first");
+        Err(out_of_range("deadline", format!("{deadline} ms"), &allowed))
+    }
+
     /// A job came that may have a deadline.
     pub(crate) fn add_deadline(&mut self, number: u32) {
         let job = &self.jobs[number];
