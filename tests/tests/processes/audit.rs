@@ -98,6 +98,23 @@ async fn who_did_what_is_recorded_and_verified_on_every_node() {
     let shown = with_key(&all, &operator, &format!("job get {id} --payload {secret}")).await;
     assert_eq!(shown.good().stdout.trim(), "\"card\"");
 
+    // The second of two reads is gathered for 10 s. A node that stops before writes it.
+    let follower = cluster.follower().await;
+    let reads = async |address: &str| {
+        let listed = with_key(address, &root, "audit list --action GetJob --by tenant-admin -o json").await;
+        facts(&listed.json()).len()
+    };
+    let at = cluster.address(follower);
+    with_key(&at, &owner, &format!("job get {id} --stale")).await.good();
+    eventually("the first read is recorded", LONG, || async {
+        (reads(&all).await > 0).then_some(())
+    })
+    .await;
+    with_key(&at, &owner, &format!("job get {id} --stale")).await.good();
+    cluster.terminate(follower).await;
+    assert_eq!(reads(&all).await, 2);
+    cluster.start_node(follower);
+
     // The chain is the same everywhere, and after a restart.
     let first = cluster.muster("audit verify -o json").await.json();
     let known = format!("{}:{}", first["last"], first["hash"].as_str().unwrap_or_default());
