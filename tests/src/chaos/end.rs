@@ -11,13 +11,14 @@ use crate::chaos::observer::Observer;
 use crate::chaos::scan::jobs_and_tenants;
 use crate::chaos::world::World;
 
-/// Longest time until everything is done, machines being slow.
+/// Longest time in which live jobs do not become fewer, machines being slow. The whole may take longer: the longer a run, the more jobs
+/// wait for its rate limits.
 pub(crate) const DRAIN: Duration = Duration::from_mins(4);
 
 /// Waits until no job is live. False: some still are.
 pub(crate) async fn drain(world: &World) -> bool {
     let client = world.client(0);
-    let end = Instant::now() + DRAIN;
+    let mut end = Instant::now() + DRAIN;
     let mut process = world.recorder.process();
     let mut live = None;
     while Instant::now() < end {
@@ -41,7 +42,9 @@ pub(crate) async fn drain(world: &World) -> bool {
                 .iter()
                 .map(|tenant| tenant.scheduled + tenant.blocked + tenant.available + tenant.running + tenant.retrying);
             let count: u64 = count.sum();
-            live = Some(count);
+            if live.is_none_or(|fewest| count < fewest) {
+                (live, end) = (Some(count), Instant::now() + DRAIN);
+            }
             if count == 0 {
                 return true;
             }
@@ -49,7 +52,7 @@ pub(crate) async fn drain(world: &World) -> bool {
         tokio::time::sleep(Duration::from_millis(250)).await;
     }
     world.complaints.add(format!(
-        "not all done {DRAIN:?} after the last fault; live jobs: {live:?}"
+        "live jobs did not become fewer for {DRAIN:?} after the last fault: {live:?}"
     ));
     false
 }

@@ -293,7 +293,8 @@ fn header(options: &Options) -> Header {
             ]
             .into(),
             faults: kinds,
-            drained_within_us: Some((DRAIN + Duration::from_mins(2)).as_micros() as u64),
+            // What waits for rate limits grows with the run.
+            drained_within_us: Some((DRAIN + Duration::from_secs(120 + seconds)).as_micros() as u64),
         },
         ..Header::new(source)
     }
