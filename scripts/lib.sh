@@ -61,7 +61,7 @@ build() {
 
 # Builds binaries and tests in one invocation, so that each dependency is compiled once.
 build_all() {
-  say "building the muster binary and all tests in $CARGO_TARGET_DIR (cold: about 15 minutes on two cores)"
+  say "building the muster binary and all tests in $CARGO_TARGET_DIR (cold: about 23 minutes on two cores)"
   build --workspace --bins --tests
 }
 
