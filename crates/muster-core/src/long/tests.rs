@@ -179,11 +179,9 @@ fn past_its_deadline_a_job_ends_wherever_it_stands() {
     let mut bed = Bed::new();
     for id in 1..=4 {
         let mut spec = long(id, 0, 60);
-        spec.start = if id == 1 {
-            Start::After(90 * SECOND)
-        } else {
-            Start::Available
-        };
+        if id == 1 {
+            spec.kind = "unserved".into();
+        }
         bed.enqueue(spec);
     }
     bed.now += 10 * SECOND;
