@@ -17,11 +17,12 @@ pub(in crate::chaos) async fn inject(injector: &Injector, fault: Fault, rng: &mu
         Fault::LateReport => Order::Delay,
         Fault::WorkerDrop => Order::Die,
         _ => {
-            let at = rng.random_range(0..workers.library.len());
-            let running = workers.library[at].kill().await;
+            let killed = workers.kill_busy(rng).await;
             return Effect {
-                target: format!("worker {at} with {running} jobs"),
-                took_effect: running > 0,
+                target: killed.map_or("none ran a job".to_owned(), |(at, running)| {
+                    format!("worker {at} with {running} jobs")
+                }),
+                took_effect: killed.is_some(),
             };
         }
     };

@@ -12,15 +12,13 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::TTL;
 use super::handler::Attempt;
 use super::session::{Session, attempt, report};
+use super::{EFFECT, TTL};
 use crate::chaos::world::World;
 
 /// Attempts at once.
 const ROOM: u32 = 24;
-/// Time for an order to show its effect.
-const EFFECT: Duration = Duration::from_secs(12);
 
 /// What it can be told to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

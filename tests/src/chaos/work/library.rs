@@ -20,7 +20,7 @@ use crate::chaos::world::World;
 const CONCURRENCY: u32 = 16;
 
 /// A worker that is killed now and then, and comes back.
-pub(crate) struct Library {
+pub(super) struct Library {
     world: Arc<World>,
     number: usize,
     lives: AtomicU32,
@@ -44,14 +44,17 @@ impl Library {
         }
     }
 
-    /// Kills it, its connection included, and starts another. Returns how many attempts it was running.
-    pub(crate) async fn kill(&self) -> u64 {
+    /// Kills it, its connection included, and starts another. Returns how many attempts it was running; `None`: none, and it lives on.
+    pub(super) async fn kill_if_busy(&self) -> Option<u64> {
         let mut life = self.life.lock().await;
         let running = (life.running)();
+        if running == 0 {
+            return None;
+        }
         life.task.abort();
         let number = self.lives.fetch_add(1, Ordering::Relaxed);
         *life = live(&self.world, self.number, number);
-        running
+        Some(running)
     }
 
     /// Lets it end what it runs.

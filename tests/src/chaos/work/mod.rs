@@ -7,23 +7,27 @@ mod library;
 mod session;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use rand::Rng;
 use rand::rngs::StdRng;
+use tokio::time::Instant;
 
 pub(crate) use liar::{Liar, Order};
-pub(crate) use library::Library;
+use library::Library;
 
 use crate::chaos::load::TENANTS;
 use crate::chaos::world::World;
 
 /// Silence after which the cluster gives up a session.
-pub(crate) const TTL: std::time::Duration = std::time::Duration::from_secs(2);
+pub(crate) const TTL: Duration = Duration::from_secs(2);
+/// Time for a fault of a worker to show its effect.
+const EFFECT: Duration = Duration::from_secs(12);
 
 /// All workers.
 pub(crate) struct Workers {
-    pub(crate) library: Vec<Library>,
-    pub(crate) liars: Vec<Liar>,
+    library: Vec<Library>,
+    liars: Vec<Liar>,
 }
 
 impl Workers {
@@ -41,6 +45,20 @@ impl Workers {
     /// One of those that do as they are told.
     pub(crate) fn some_liar(&self, rng: &mut StdRng) -> &Liar {
         &self.liars[rng.random_range(0..self.liars.len())]
+    }
+
+    /// Kills a worker of the library as soon as one runs a job: under other faults all may be idle for seconds. Returns which it was and
+    /// how many attempts it ran; `None`: none ran any in time.
+    pub(crate) async fn kill_busy(&self, rng: &mut StdRng) -> Option<(usize, u64)> {
+        let end = Instant::now() + EFFECT;
+        while Instant::now() < end {
+            let at = rng.random_range(0..self.library.len());
+            if let Some(running) = self.library[at].kill_if_busy().await {
+                return Some((at, running));
+            }
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        None
     }
 
     /// Ends all, in order where possible.
