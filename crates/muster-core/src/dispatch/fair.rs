@@ -52,7 +52,7 @@ impl Core {
         let charge = share_of(cost, owner.row.settings.weight);
         let mut tag_max = u64::MAX;
         if below {
-            tag_max = self.tag_max(tenant, at);
+            tag_max = self.tag_max(tenant, at, cost);
             self.charge_guarantee(tenant, at, fleet, cost);
         }
         self.change_share(tenant, at, |share| {

@@ -8,7 +8,7 @@
 //! full when it ends, also if the tag was raised meanwhile. The usual tag is charged for such a start as for any other, since a
 //! guarantee is a floor under a share and not something on top of it. But the fleet's virtual time does not follow: it was not the tenant's turn, and
 //! those whose turn it was would lose what they are behind. So the usual tag of a tenant whose guarantee is more than its share
-//! runs ahead of the fleet. It may be ahead by twice what its running attempts there were charged and no more: others save up nothing,
+//! runs ahead of the fleet. It may be ahead by twice what its running attempts there and one more were charged: others save up nothing,
 //! and when the share becomes more than the guarantee, the tenant gets it in about the time that those attempts take.
 //!
 //! Who is below follows from settings and running jobs; tags are persisted.
@@ -18,6 +18,7 @@ use super::fair::share_of;
 use super::fleets::FleetId;
 use crate::core::Core;
 use crate::ids::Millis;
+use crate::level::SECOND_RELEASE;
 use crate::row::ShareRow;
 use crate::tenant::Share;
 
@@ -95,11 +96,14 @@ impl Core {
         }
     }
 
-    /// The usual tag after a start below the guarantee is at most this: no further ahead of the fleet than it may be.
-    pub(super) fn tag_max(&self, number: u32, at: usize) -> u64 {
+    /// The usual tag after a start below the guarantee, which costs so much, is at most this: no further ahead of the fleet than it may be.
+    pub(super) fn tag_max(&self, number: u32, at: usize, cost: Millis) -> u64 {
         let tenant = &self.tenants[number as usize];
         let share = &tenant.shares[at];
-        let ahead = share_of(share.running.charged().saturating_mul(2), tenant.row.settings.weight);
+        // A single attempt often runs twice as long as its kind's mean, and what is cut off here is never paid for.
+        let spare = if self.level() >= SECOND_RELEASE { cost } else { 0 };
+        let charged = share.running.charged().saturating_add(spare);
+        let ahead = share_of(charged.saturating_mul(2), tenant.row.settings.weight);
         self.dispatch.fleets.virtual_time(share.row.fleet).saturating_add(ahead)
     }
 }

@@ -13,10 +13,10 @@
 mod fluid;
 mod real;
 
-use muster_core::Core;
 use proptest::collection::vec;
 use proptest::prelude::*;
-use proptest::test_runner::{Config, RngSeed, TestRunner};
+use proptest::test_runner::{Config, TestRunner};
+use xxhash_rust::xxh3::xxh3_64;
 
 use self::fluid::{Arrival, Fleet};
 use self::real::error;
@@ -61,9 +61,20 @@ fn backlog(weights: &[u32], guarantees: &[u32], jobs: &[usize]) -> (Fleet, Vec<A
     (fleet, arrivals.collect())
 }
 
+/// Two slots, one of them guaranteed, and runs of anything up to twice their mean.
+fn one_slot_guaranteed() -> (Fleet, Vec<Arrival>) {
+    let (mut fleet, mut arrivals) = backlog(&[110, 100], &[1, 0], &[900, 900]);
+    fleet.workers = vec![2];
+    for (arrival, number) in arrivals.iter_mut().zip(0_u64..) {
+        arrival.run = 1 + xxh3_64(&number.to_le_bytes()) % 400;
+    }
+    (fleet, arrivals)
+}
+
 /// Cases with what each is about.
-fn cases() -> [(&'static str, (Fleet, Vec<Arrival>)); 5] {
+fn cases() -> [(&'static str, (Fleet, Vec<Arrival>)); 6] {
     [
+        ("a guarantee of one slot, and uneven runs", one_slot_guaranteed()),
         ("queues and wide jobs", busy()),
         (
             "a guarantee above the share, until another tenant has no more",
@@ -87,7 +98,7 @@ fn cases() -> [(&'static str, (Fleet, Vec<Arrival>)); 5] {
 #[test]
 fn a_busy_fleet_is_near_the_ideal() {
     for (what, (fleet, arrivals)) in cases() {
-        let (off, off_line) = error(&fleet, &arrivals, Core::new()).expect("good workers");
+        let (off, off_line) = error(&fleet, &arrivals).expect("good workers");
         println!("{what}: off by {off:.2} and {off_line:.2} rounds of all slots for the longest run");
         assert!(off <= 3.0 && off_line <= 4.0, "{what}: {off} and {off_line} rounds off");
     }
@@ -133,17 +144,12 @@ fn random_fleets_are_near_the_ideal() {
     let mut runner = TestRunner::new(Config {
         cases: crate::cases(150),
         failure_persistence: None,
-        // The bound is measured, not proved, and rare fleets with guarantees pass it. `PROPTEST_RNG_SEED` chooses other fleets.
-        rng_seed: match defaults.rng_seed {
-            RngSeed::Random => RngSeed::Fixed(1),
-            chosen @ RngSeed::Fixed(_) => chosen,
-        },
         max_shrink_iters: defaults.max_shrink_iters.min(2_000),
         ..defaults
     });
     let seen = std::cell::RefCell::new(Vec::new());
     let judged = runner.run(&fleet_and_arrivals(), |(fleet, arrivals)| {
-        let (off, off_line) = error(&fleet, &arrivals, Core::new()).map_err(TestCaseError::fail)?;
+        let (off, off_line) = error(&fleet, &arrivals).map_err(TestCaseError::fail)?;
         seen.borrow_mut().push((off, off_line));
         let tenants = fleet.weights.len() as f64;
         prop_assert!(

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use muster_core::{
-    AttemptOutcome, AttemptReport, Command, CommandBatch, Core, Event, JobId, LeaseId, SessionId, TenantSettings,
+    AttemptOutcome, AttemptReport, Command, CommandBatch, Core, Event, JobId, LEVEL_MAX, LeaseId, SessionId,
+    TenantSettings,
 };
 
 use super::fluid::{Arrival, Fleet, Ideal, Service};
@@ -24,15 +25,15 @@ struct Real {
 }
 
 impl Real {
-    fn new(fleet: &Fleet, core: Core) -> Self {
+    fn new(fleet: &Fleet) -> Self {
         let mut real = Self {
-            core,
+            core: Core::new(),
             index: 0,
             credits: fleet.workers.iter().map(|slots| u64::from(*slots)).collect(),
             running: BTreeMap::new(),
             service: Service::new(),
         };
-        let mut commands = Vec::new();
+        let mut commands = vec![Command::SetLevel { level: LEVEL_MAX }];
         for (tenant, weight) in fleet.weights.iter().enumerate() {
             let name = format!("tenant-{tenant}").as_str().into();
             commands.push(Command::SetTenant {
@@ -109,8 +110,8 @@ impl Real {
 
 /// The greatest difference between a tenant's worker time and its ideal one, and between a line's and its, in units of all slots
 /// for the longest run.
-pub(super) fn error(fleet: &Fleet, arrivals: &[Arrival], core: Core) -> Result<(f64, f64), String> {
-    let mut real = Real::new(fleet, core);
+pub(super) fn error(fleet: &Fleet, arrivals: &[Arrival]) -> Result<(f64, f64), String> {
+    let mut real = Real::new(fleet);
     let mut ideal = Ideal {
         now: START as f64,
         ..Ideal::default()
