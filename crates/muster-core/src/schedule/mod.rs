@@ -192,6 +192,11 @@ fn due(row: &ScheduleRow, ticks: &TicksRow) -> Option<(Timestamp, ScheduleId)> {
     (ticks.due != NEVER).then_some((ticks.due, row.id))
 }
 
+/// The metadata that a schedule gives the job of an instant.
+pub(crate) fn marks(schedule: Name, instant: Name) -> [(Name, Name); 2] {
+    [(SCHEDULE_KEY.into(), schedule), (SCHEDULED_FOR_KEY.into(), instant)]
+}
+
 impl JobSpec {
     /// The schedule that made the job, and the instant for which, as it is written.
     pub fn scheduled_by(&self) -> Option<(&str, &str)> {

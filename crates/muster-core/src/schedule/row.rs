@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128_with_seed};
+use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128};
 
 use crate::ids::{JobId, LogIndex, Millis, Name, TenantId, Timestamp};
 use crate::job::JobSpec;
@@ -159,10 +159,8 @@ pub struct ScheduledRun {
 
 /// The id of a job that a schedule makes. `nth`: 0 for a tick, so that the job of a tick follows from schedule and instant alone.
 pub fn scheduled_job(schedule: ScheduleId, instant: Timestamp, nth: u64) -> JobId {
-    let mut bytes = [0; 16];
-    bytes[..8].copy_from_slice(&instant.to_le_bytes());
-    bytes[8..].copy_from_slice(&nth.to_le_bytes());
-    let random = xxh3_128_with_seed(&bytes, schedule);
+    // None of them as the seed: in so short an input, a difference of seeds undoes the same difference of bytes.
+    let random = xxh3_128([schedule, instant, nth].map(u64::to_le_bytes).as_flattened());
     // UUID version 7 (RFC 9562): 48 bits of time, then 4 of version and 2 of variant among random ones.
     let (version, variant) = (0x7_u128 << 76, 0x2_u128 << 62);
     let free = (u128::MAX >> 48) & !(0xf_u128 << 76) & !(0x3_u128 << 62);

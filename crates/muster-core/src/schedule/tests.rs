@@ -432,3 +432,24 @@ fn a_tick_that_meets_the_holder_of_its_unique_key_holds_up_no_later_one() {
     assert_eq!(bed.started().len(), 1);
     assert_eq!(outcomes(&bed)[0], (met, TickOutcome::Overlapped));
 }
+
+#[test]
+fn runs_of_different_schedules_for_one_instant_have_different_ids() {
+    // Both numbers come from log indexes, so they differ in the same few bits.
+    let numbers = || (1..100_u64).map(|index| index << 20);
+    let runs: Vec<_> = numbers()
+        .flat_map(|id| numbers().map(move |occasion| scheduled_job(id, 1_000, occasion + 1)))
+        .collect();
+    assert_eq!(BTreeSet::from_iter(&runs).len(), runs.len());
+}
+
+#[test]
+fn a_tick_whose_id_a_caller_took_holds_up_no_later_one() {
+    let mut bed = bed(Overlap::Skip);
+    let taken = scheduled_job(view(&bed).row.id, 1_010_000, 0);
+    bed.one(Command::Enqueue(Box::new(JobSpec { id: taken, ..job(0) })));
+    let first = tick(&mut bed);
+    let second = tick(&mut bed);
+    let fired = TickOutcome::Fired(scheduled_job(view(&bed).row.id, second, 0));
+    assert_eq!(outcomes(&bed), [(first, TickOutcome::Overlapped), (second, fired)]);
+}

@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use super::row::{
-    CatchUp, Cause, LATE, NEVER, Overlap, SCHEDULE_KEY, SCHEDULED_FOR_KEY, ScheduleId, ScheduleRow, ScheduledRun,
-};
+use super::row::{CatchUp, Cause, LATE, NEVER, Overlap, ScheduleId, ScheduleRow, ScheduledRun};
 use super::row::{TickOutcome, TickRecord, instant_text};
-use super::{Advance, scheduled_job};
+use super::{Advance, marks, scheduled_job};
 use crate::core::Core;
 use crate::hash::{Effect, digest};
 use crate::ids::{Millis, Name, TenantId, Timestamp};
@@ -177,8 +175,8 @@ impl Core {
         };
         let (spec, overlaps) = (self.job_of(row, run), row.spec.overlap == Overlap::Allow);
         let enqueued = self.enqueue(spec)?;
-        // Else the holder of its unique key stands for it, whose end the schedule would never hear of.
-        let is_made = enqueued.job == run.job;
+        // Else another job stands for it, such as the holder of its unique key, whose end the schedule would never hear of.
+        let is_made = enqueued.job == run.job && !enqueued.existed;
         if is_made && !overlaps {
             self.schedules.step(id, |_, ticks| ticks.live.push(run));
         }
@@ -199,10 +197,7 @@ impl Core {
         spec.origin = Origin::Schedule;
         // Nobody else makes such an id, so the history need not be searched for it.
         spec.history_searched = self.entry.index;
-        spec.metadata.push((SCHEDULE_KEY.into(), row.name.clone()));
-        let instant = instant_text(run.instant);
-        spec.metadata.push((SCHEDULED_FOR_KEY.into(), instant.as_str().into()));
-        spec.metadata.sort_unstable();
+        spec.add_metadata(marks(row.name.clone(), instant_text(run.instant).as_str().into()));
         spec
     }
 

@@ -13,6 +13,7 @@ use crate::job::{JobRow, JobSpec, JobState};
 use crate::live::Kept;
 use crate::reply::{Enqueued, Event, Refusal};
 use crate::row::EndedJob;
+use crate::schedule::marks;
 
 /// What a job with a unique key is to do.
 pub(crate) enum Meeting {
@@ -119,7 +120,12 @@ impl Core {
         let own = Arc::make_mut(&mut job.spec);
         own.payload.clone_from(&spec.payload);
         own.set_blob(None);
+        // Its schedule knows it by these when it ends.
+        let marks = own
+            .scheduled_by()
+            .map(|(name, instant)| marks(name.into(), instant.into()));
         own.metadata.clone_from(&spec.metadata);
+        own.add_metadata(marks.into_iter().flatten());
         own.schema_version = spec.schema_version;
         if begins_again {
             own.start = spec.start;

@@ -12,6 +12,7 @@ mod audit;
 mod effort;
 mod fairness;
 mod ideal;
+mod mixed;
 mod model;
 mod plain;
 mod priority;

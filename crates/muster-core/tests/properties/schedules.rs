@@ -5,17 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use muster_core::{
-    Advance, CatchUp, Cause, Command, CommandBatch, Core, Event, JobId, JobOptions, JobSpec, LEVEL_MAX, NEVER, Name,
-    Origin, Overlap, Payload, Priority, ScheduleCommand, ScheduleId, ScheduleSpec, ScheduleView, TenantChanges,
-    TenantId, TickOutcome, Timestamp, Timing, scheduled_job,
+    Advance, CatchUp, Cause, Command, CommandBatch, Core, Event, JobId, LEVEL_MAX, NEVER, Name, Overlap,
+    ScheduleCommand, ScheduleId, ScheduleSpec, ScheduleView, TenantChanges, TenantId, TickOutcome, Timestamp, Timing,
+    scheduled_job,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::Config;
 
+use crate::plain::plain_job;
+
 const TENANT: TenantId = TenantId(1);
 const NAMES: [&str; 3] = ["a", "b", "c"];
-const OVERLAPS: [Overlap; 5] = [
+pub const OVERLAPS: [Overlap; 5] = [
     Overlap::Skip,
     Overlap::BufferOne,
     Overlap::BufferAll,
@@ -69,7 +71,7 @@ fn act() -> impl Strategy<Value = Act> {
     ]
 }
 
-fn spec(period: u64, overlap: usize) -> ScheduleSpec {
+pub fn spec(period: u64, overlap: Overlap) -> ScheduleSpec {
     ScheduleSpec {
         timing: Timing::Every { period },
         zone: "UTC".into(),
@@ -77,27 +79,9 @@ fn spec(period: u64, overlap: usize) -> ScheduleSpec {
         ends_at: 0,
         jitter: 0,
         except: vec![],
-        overlap: OVERLAPS[overlap],
+        overlap,
         catch_up: CatchUp::default(),
-        job: JobSpec {
-            id: JobId(0),
-            tenant: "default".into(),
-            queue: "q".into(),
-            kind: "k".into(),
-            schema_version: 1,
-            payload: Payload::default(),
-            priority: Priority::Normal,
-            available_at: 0,
-            idempotency_key: None,
-            options: JobOptions::default().into(),
-            ordering: None,
-            metadata: vec![],
-            seed: 0,
-            origin: Origin::Api,
-            history_searched: 0,
-            start: Default::default(),
-            extras: None,
-        },
+        job: plain_job(JobId(0)),
     }
 }
 
@@ -108,7 +92,7 @@ fn instants(period: u64, after: Timestamp, until: Timestamp) -> impl Iterator<It
 }
 
 /// What a leader finds: the last three instants are to run, those before are missed.
-fn look(core: &Core) -> ScheduleCommand {
+pub fn look(core: &Core) -> ScheduleCommand {
     let now = core.time_of_day();
     let found = core.due_schedules(now, 10).into_iter().map(|due| {
         let Timing::Every { period } = due.row.spec.timing else {
@@ -265,7 +249,7 @@ impl Run {
             } => ScheduleCommand::Set {
                 create: self.core.schedule(TENANT, &name(*at)).is_none(),
                 name: name(*at),
-                spec: Arc::new(spec(*period, *overlap)),
+                spec: Arc::new(spec(*period, OVERLAPS[*overlap])),
             },
             Act::Delete(at) => ScheduleCommand::Delete {
                 tenant: tenant(),

@@ -1,0 +1,131 @@
+//! What happens in a history, in terms that make sense whatever the core has answered so far.
+
+use muster_core::{Need, Occasion, OnConflict, OrderingPolicy, Overlap, Until};
+use proptest::collection::vec;
+use proptest::option::weighted;
+use proptest::prelude::*;
+use proptest::sample::{select, subsequence};
+
+/// What a job has. Keys are few, so that jobs meet.
+#[derive(Clone, Debug, Default)]
+pub struct Shape {
+    pub delay: Option<u64>,
+    pub expires_in: Option<u64>,
+    pub deadline: Option<u64>,
+    pub heartbeat_timeout: Option<u64>,
+    pub unique: Option<(Until, OnConflict)>,
+    pub ordering: Option<OrderingPolicy>,
+    pub on_cancel: bool,
+    /// Which of the batches.
+    pub batch: Option<usize>,
+    /// The timeout of its wait for an event, and whether it runs then.
+    pub wait: Option<(u64, bool)>,
+}
+
+/// How a worker ends an attempt.
+#[derive(Clone, Debug)]
+pub enum End {
+    Succeed(Vec<Shape>),
+    Fail { retryable: bool },
+    HandBack,
+    Stop,
+}
+
+/// One command. A number picks one of the things that there are by then.
+#[derive(Clone, Debug)]
+pub enum Act {
+    Enqueue(Vec<Shape>),
+    End(usize, End),
+    Cancel(usize, Option<u64>),
+    Redrive(usize),
+    RunNow(usize),
+    /// Each job with one of those before it as its parent, and with the first one too.
+    RunWorkflow(Vec<(Shape, usize, Need, bool)>),
+    CancelWorkflow(usize),
+    OpenBatch(Option<usize>, Vec<Occasion>, Shape),
+    SealBatch(usize),
+    CancelBatch(usize),
+    SetRule(bool, Shape),
+    Publish,
+    SetSchedule(bool, Overlap, Shape),
+    TriggerSchedule(bool),
+    /// A leader finds the instants that have come.
+    Look,
+    SetDefaults(Shape),
+    Quota(u64),
+    Suspend(bool),
+    /// A step of a purge.
+    Empty,
+    ReleaseOrder,
+    /// The worker vanishes, and another one comes.
+    LoseWorker,
+    Tick,
+}
+
+fn shape() -> impl Strategy<Value = Shape> {
+    let span = |probability| weighted(probability, 1_000..6_000u64);
+    let until = select(vec![Until::Finished, Until::Started, Until::For(3_000)]);
+    let unique = weighted(0.3, (until, select(OnConflict::ALL.to_vec())));
+    let ordering = weighted(0.2, select(vec![OrderingPolicy::Strict, OrderingPolicy::SkipDead]));
+    let wait = weighted(0.15, prop_oneof![Just((0, false)), (1..4_000u64, any::<bool>())]);
+    let times = (span(0.15), span(0.1), span(0.15), span(0.1));
+    let links = (prop::bool::weighted(0.2), weighted(0.3, 0..100usize), wait);
+    (times, unique, ordering, links).prop_map(
+        |((delay, expires_in, deadline, heartbeat_timeout), unique, ordering, (on_cancel, batch, wait))| Shape {
+            delay,
+            expires_in,
+            deadline,
+            heartbeat_timeout,
+            unique,
+            ordering,
+            on_cancel,
+            batch,
+            wait,
+        },
+    )
+}
+
+fn end() -> impl Strategy<Value = End> {
+    prop_oneof![
+        4 => vec(shape(), 0..3).prop_map(End::Succeed),
+        3 => any::<bool>().prop_map(|retryable| End::Fail { retryable }),
+        1 => Just(End::HandBack),
+        1 => Just(End::Stop),
+    ]
+}
+
+fn act() -> impl Strategy<Value = Act> {
+    let pick = || 0..100usize;
+    let need = select(vec![Need::Succeeded, Need::Ended, Need::Failed]);
+    let occasions = subsequence(vec![Occasion::Failure, Occasion::Complete, Occasion::Success], 0..=3);
+    let overlap = select(crate::schedules::OVERLAPS.to_vec());
+    prop_oneof![
+        12 => vec(shape(), 1..3).prop_map(Act::Enqueue),
+        20 => (pick(), end()).prop_map(|(pick, end)| Act::End(pick, end)),
+        5 => (pick(), weighted(0.5, 0..2_000u64)).prop_map(|(pick, grace)| Act::Cancel(pick, grace)),
+        5 => pick().prop_map(Act::Redrive),
+        2 => pick().prop_map(Act::RunNow),
+        5 => vec((shape(), pick(), need, any::<bool>()), 1..5).prop_map(Act::RunWorkflow),
+        1 => pick().prop_map(Act::CancelWorkflow),
+        5 => (weighted(0.4, pick()), occasions, shape()).prop_map(|(within, on, job)| Act::OpenBatch(within, on, job)),
+        3 => pick().prop_map(Act::SealBatch),
+        1 => pick().prop_map(Act::CancelBatch),
+        2 => (any::<bool>(), shape()).prop_map(|(which, job)| Act::SetRule(which, job)),
+        3 => Just(Act::Publish),
+        2 => (any::<bool>(), overlap, shape()).prop_map(|(which, overlap, job)| Act::SetSchedule(which, overlap, job)),
+        1 => any::<bool>().prop_map(Act::TriggerSchedule),
+        4 => Just(Act::Look),
+        1 => shape().prop_map(Act::SetDefaults),
+        1 => (0..12u64).prop_map(Act::Quota),
+        1 => prop::bool::weighted(0.3).prop_map(Act::Suspend),
+        1 => Just(Act::Empty),
+        1 => Just(Act::ReleaseOrder),
+        1 => Just(Act::LoseWorker),
+        8 => Just(Act::Tick),
+    ]
+}
+
+/// Log entries: the time that passes before each, and its commands.
+pub fn history() -> impl Strategy<Value = Vec<(u64, Vec<Act>)>> {
+    vec((prop_oneof![2 => 0..100u64, 1 => 0..3_000u64], vec(act(), 1..4)), 1..40)
+}
