@@ -16,5 +16,5 @@ mod zone;
 
 pub use local::{day_of as day, day_text, local_text};
 pub use plan::advance;
-pub use times::Times;
+pub use times::{Times, check_jitter};
 pub use zone::rules;

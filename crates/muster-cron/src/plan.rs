@@ -50,8 +50,9 @@ pub fn advance(due: &DueSchedule, now: Timestamp) -> Advance {
         come.truncate(first);
     }
     let last = come.last().copied().unwrap_or(first);
-    let is_late = |instant: &Timestamp| row.due(*instant).saturating_add(LATE) < now;
-    let late = come.iter().rposition(is_late).map_or(0, |last| last + 1);
+    // One that was held up is not late by that.
+    let is_late = |instant: &&Timestamp| row.due(**instant).saturating_add(LATE) < now;
+    let late = come.iter().take_while(is_late).count();
     let runs_late = match row.spec.catch_up {
         CatchUp::None => 0,
         CatchUp::Last { within } => {

@@ -14,7 +14,7 @@ use muster_core::{
 
 use crate::local::{instant, millis};
 use crate::zone::zone;
-use crate::{Times, advance};
+use crate::{Times, advance, check_jitter};
 
 const MINUTE: Timestamp = 60_000;
 const HOUR: Timestamp = 60 * MINUTE;
@@ -249,12 +249,8 @@ fn the_latest_instants_are_found_however_long_ago_the_first_is() {
     );
 }
 
-/// What is to run at `now` of an hourly schedule whose instants up to midnight are decided: missed ones, those that run, and the next.
-fn planned(catch_up: CatchUp, now: Timestamp, next: Timestamp) -> (Option<(u64, u64)>, Vec<u64>, u64) {
-    let midnight = at("2026-01-01T00:00:00Z");
-    let mut spec = cron("0 * * * *", "UTC");
-    spec.catch_up = catch_up;
-    let due = DueSchedule {
+fn due(spec: ScheduleSpec, done: Timestamp, next: Timestamp) -> DueSchedule {
+    DueSchedule {
         row: ScheduleRow {
             id: 7,
             tenant: TenantId(1),
@@ -264,10 +260,18 @@ fn planned(catch_up: CatchUp, now: Timestamp, next: Timestamp) -> (Option<(u64, 
             revision: 3,
             paused: None,
         },
-        done: midnight,
-        next: if next == 0 { 0 } else { midnight + next },
+        done,
+        next,
         except: vec![],
-    };
+    }
+}
+
+/// What is to run at `now` of an hourly schedule whose instants up to midnight are decided: missed ones, those that run, and the next.
+fn planned(catch_up: CatchUp, now: Timestamp, next: Timestamp) -> (Option<(u64, u64)>, Vec<u64>, u64) {
+    let midnight = at("2026-01-01T00:00:00Z");
+    let mut spec = cron("0 * * * *", "UTC");
+    spec.catch_up = catch_up;
+    let due = due(spec, midnight, if next == 0 { 0 } else { midnight + next });
     let found = advance(&due, midnight + now);
     assert_eq!((found.schedule, found.revision, found.done), (7, 3, midnight));
     let since = |at: Timestamp| at - midnight;
@@ -315,4 +319,32 @@ fn late_ticks_run_as_the_schedule_says() {
     let (missed, run, next) = planned(last, 30 * MINUTE, 30 * MINUTE);
     assert_eq!((missed, run, next), (None, vec![30 * MINUTE], HOUR));
     assert_ne!(next, NEVER);
+}
+
+#[test]
+fn a_tick_that_the_jitter_of_another_holds_up_is_not_missed() {
+    let mut spec = spec(Timing::Every { period: 10_000 }, "UTC");
+    (spec.jitter, spec.catch_up) = (5 * MINUTE, CatchUp::None);
+    let mut due = due(spec, DAY, 0);
+    let mut ran = 0;
+    for now in (DAY..DAY + HOUR).step_by(1_000) {
+        let found = advance(&due, now);
+        assert_eq!(found.missed, None, "at {now}");
+        ran += found.run.len();
+        (due.done, due.next) = (found.run.last().copied().unwrap_or(due.done), found.next);
+    }
+    assert!(ran >= 330, "{ran}");
+}
+
+#[test]
+fn a_jitter_is_at_most_the_time_between_two_ticks() {
+    let allowed = |pattern, jitter| {
+        check_jitter(&ScheduleSpec {
+            jitter,
+            ..cron(pattern, "Europe/Berlin")
+        })
+        .is_ok()
+    };
+    assert!(allowed("0 2 * * *", DAY) && allowed("0 9,10 * * MON", HOUR));
+    assert!(!allowed("0 9,10 * * MON", HOUR + 1));
 }

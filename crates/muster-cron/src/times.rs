@@ -175,3 +175,29 @@ fn fault(field: &str, value: &str, allowed: &str) -> OutOfRange {
         allowed: allowed.to_owned(),
     }
 }
+
+/// Refuses a jitter by which ticks would run into each other. Zone, calendars, start and end do not count, so the answer is the same all year.
+///
+/// # Errors
+/// That, or a pattern that is none.
+pub fn check_jitter(spec: &ScheduleSpec) -> Result<(), OutOfRange> {
+    const LOOKED_AT: usize = 100;
+    if spec.jitter == 0 {
+        return Ok(());
+    }
+    let times = Times {
+        zone: TimeZone::UTC,
+        starts_at: 0,
+        ends_at: 0,
+        ..Times::of(spec, Vec::new())?
+    };
+    let instants = std::iter::successors(times.after(0), |last| times.after(*last));
+    let instants: Vec<Timestamp> = instants.take(LOOKED_AT).collect();
+    match instants.windows(2).map(|pair| pair[1] - pair[0]).min() {
+        Some(gap) if spec.jitter > gap => {
+            let allowed = format!("at most {gap} ms, the shortest time between two ticks");
+            Err(fault("jitter", &format!("{} ms", spec.jitter), &allowed))
+        }
+        _ => Ok(()),
+    }
+}

@@ -84,6 +84,7 @@ impl Api {
         context.serve(&caller.tenant, owner.settings.payload_bytes_max);
         let (name, spec) = schedule_spec(given, &mut context).map_err(|violation| violation.within("schedule"))?;
         self.times(owner.id, &spec)
+            .and_then(|_| Ok(muster_cron::check_jitter(&spec)?))
             .map_err(|violation| violation.within("schedule"))?;
         Ok((name, Arc::new(spec)))
     }
