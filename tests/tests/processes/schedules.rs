@@ -77,8 +77,17 @@ async fn each_tick_runs_once_while_leaders_die_on_it() {
 
     let file = cluster.path().join("schedules.toml");
     let text = "[calendar]\nfree = [\"2026-12-25\"]\n[schedule.nightly]\ncron = \"0 2 * * *\"\nkind = \"tick\"\nexcept = [\"free\"]\n";
-    std::fs::write(&file, text).unwrap();
     let apply = format!("schedule apply {} -o json", file.display());
+    for (wrong, told) in [
+        ("except = [\"fre\"]", "\"fre\""),
+        ("jitter = \"2m\"", "between two ticks"),
+    ] {
+        let last = format!("[schedule.wrong]\nevery = \"1m\"\nkind = \"tick\"\n{wrong}");
+        std::fs::write(&file, format!("{text}{last}")).unwrap();
+        let refused = cluster.muster(&format!("schedule apply {}", file.display())).await;
+        refused.bad(&[told, "nothing was changed"]);
+    }
+    std::fs::write(&file, text).unwrap();
     let change = |told: &serde_json::Value, name: &str| {
         let all = told.as_array().unwrap();
         let found = all.iter().find(|change| change["name"] == name).unwrap();

@@ -119,6 +119,16 @@ pub(super) async fn apply(run: &Run, file: &Path, dry_run: bool, prune: bool) ->
         .calendars()
         .await
         .map_err(|error| failed("list the calendars", error))?;
+    let stays =
+        |name: &str| wanted.calendar.contains_key(name) || (!prune && known.iter().any(|(known, _)| known == name));
+    for (name, options) in &wanted.schedule {
+        let words = words(options);
+        let mut calendars = words.iter().filter_map(|word| word.strip_prefix("--except="));
+        if let Some(missing) = calendars.find(|calendar| !stays(calendar)) {
+            let why = format!("schedule {name}: calendar {missing:?} is not under [calendar]; nothing was changed");
+            return Err(unreadable(file, why));
+        }
+    }
     for (name, days) in &wanted.calendar {
         let before = known.iter().find(|(known, _)| known == name).map(|(_, days)| days);
         let mut sorted = days.clone();
