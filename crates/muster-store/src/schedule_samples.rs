@@ -64,6 +64,7 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
                     record(TickOutcome::Refused("no room".into())),
                 ]
                 .into(),
+                set_back: 61 << 20,
             }),
         ),
         (

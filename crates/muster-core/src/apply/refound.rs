@@ -35,11 +35,11 @@ impl Core {
             self.end_session(session, End::Closed);
         }
         self.found_members(members);
+        self.run_freed_schedules();
         self.follow_workflows();
         self.enqueue_followers();
         self.settle_batches();
         self.stop_history();
-        self.run_freed_schedules();
         self.unshut_for_stuck();
         self.compact_marks();
         self.end_entry();

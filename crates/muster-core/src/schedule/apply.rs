@@ -1,6 +1,6 @@
 //! What people do with schedules.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::row::{CalendarRow, Cause, Day, ScheduleId, ScheduleRow, ScheduleSpec, ScheduledRun, TickOutcome, TicksRow};
@@ -9,11 +9,14 @@ use super::{NEVER, ScheduleCommand, Timing, scheduled_job};
 use crate::apply::out_of_range;
 use crate::core::Core;
 use crate::hash::{Effect, digest, text};
-use crate::ids::{Name, TenantId, Timestamp};
+use crate::ids::{Millis, Name, TenantId, Timestamp};
 use crate::level::SECOND_RELEASE;
 use crate::quota::{Excess, QuotaBound};
 use crate::ranges::{BACKFILL_MAX, CALENDAR_DAYS_MAX, CALENDARS_MAX, SCHEDULES_DEFAULT};
 use crate::reply::{Refusal, Reply};
+
+/// A clock that is set back by more than this was wrong, as for cron. By less, schedules rest until it has caught up, so that no tick runs twice.
+const SET_BACK_MAX: Millis = 3 * 3_600_000;
 
 impl Core {
     pub(crate) fn schedule_command(&mut self, command: ScheduleCommand) -> Result<Reply, Refusal> {
@@ -98,6 +101,7 @@ impl Core {
             waiting: VecDeque::new(),
             live: Vec::new(),
             records: VecDeque::new(),
+            set_back: 0,
         };
         let schedules = &mut self.schedules;
         super::own(&mut schedules.owned, &row);
@@ -303,6 +307,19 @@ impl Core {
             self.plan_anew(|row| !matches!(row.spec.timing, Timing::Every { .. }) || !row.spec.except.is_empty());
         }
         Reply::Done
+    }
+
+    /// The time of day was set: schedules that have ticked far ahead of it go on from there.
+    pub(crate) fn follow_clock(&mut self) {
+        let (now, occasion) = (self.time_of_day(), self.occasion());
+        let all = self.schedules.ticks.iter();
+        let ahead = all.filter(|ticks| ticks.done > now.saturating_add(SET_BACK_MAX));
+        let ahead: BTreeSet<ScheduleId> = ahead.map(|ticks| ticks.id).collect();
+        for id in &ahead {
+            self.schedules
+                .step(*id, |_, ticks| (ticks.done, ticks.set_back) = (now, occasion));
+        }
+        self.plan_anew(|row| ahead.contains(&row.id));
     }
 
     /// The next instants of these are to be worked out again, from where they were decided.

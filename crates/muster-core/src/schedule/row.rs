@@ -157,7 +157,7 @@ pub struct ScheduledRun {
     pub cause: Cause,
 }
 
-/// The id of a job that a schedule makes. `nth`: 0 for a tick, so that the job of a tick follows from schedule and instant alone.
+/// The id of a job that a schedule makes. `nth` tells runs for one instant apart; for a tick it is [`TicksRow::set_back`].
 pub fn scheduled_job(schedule: ScheduleId, instant: Timestamp, nth: u64) -> JobId {
     // None of them as the seed: in so short an input, a difference of seeds undoes the same difference of bytes.
     let random = xxh3_128([schedule, instant, nth].map(u64::to_le_bytes).as_flattened());
@@ -218,6 +218,8 @@ pub struct TicksRow {
     pub live: Vec<ScheduledRun>,
     /// What became of the last ticks, oldest first.
     pub records: VecDeque<TickRecord>,
+    /// Tells its ticks from those for the same instants before the clock was last set back by hours; 0: it never was.
+    pub set_back: u64,
 }
 
 /// Days on which schedules do not tick.

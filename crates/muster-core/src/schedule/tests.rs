@@ -5,6 +5,7 @@ use crate::command::{AttemptOutcome, Command, TenantChanges};
 use crate::ids::{JobId, Millis};
 use crate::job::JobState;
 use crate::quota::{Excess, QuotaBound};
+use crate::ranges::BACKFILL_MAX;
 use crate::reply::{Refusal, Reply};
 use crate::testing::*;
 
@@ -452,4 +453,90 @@ fn a_tick_whose_id_a_caller_took_holds_up_no_later_one() {
     let second = tick(&mut bed);
     let fired = TickOutcome::Fired(scheduled_job(view(&bed).row.id, second, 0));
     assert_eq!(outcomes(&bed), [(first, TickOutcome::Overlapped), (second, fired)]);
+}
+
+#[test]
+fn so_many_ticks_wait_for_room_and_no_more() {
+    let mut bed = bed(Overlap::Allow);
+    bed.enqueue(job(5));
+    bed.jobs_max(1);
+    bed.now += 10_000 * (BACKFILL_MAX as u64 + 1);
+    let instants: Vec<_> = (1..=BACKFILL_MAX as u64 + 1)
+        .map(|number| 1_000_000 + number * 10_000)
+        .collect();
+    for part in instants.chunks(100) {
+        bed.one(found(&bed, part));
+    }
+    assert_eq!(view(&bed).ticks.waiting.len(), BACKFILL_MAX);
+    assert_eq!(outcomes(&bed), [(bed.now, TickOutcome::Overlapped)]);
+
+    let mut with_room = self::bed(Overlap::Allow);
+    with_room.now = bed.now;
+    with_room.one(found(&with_room, &instants));
+    assert_eq!(live(&with_room).len(), instants.len());
+}
+
+#[test]
+fn a_tick_of_a_suspended_tenant_cancels_nothing() {
+    let mut bed = bed(Overlap::CancelRunning);
+    let first = tick(&mut bed);
+    let running = scheduled_job(view(&bed).row.id, first, 0);
+    bed.suspend("default");
+    let second = tick(&mut bed);
+    assert!(!bed.row(running.0).cancel_asked);
+    assert!(matches!(outcomes(&bed)[1], (at, TickOutcome::Refused(_)) if at == second));
+}
+
+#[test]
+fn a_clock_that_is_set_back_by_hours_is_followed_and_one_by_less_repeats_no_tick() {
+    let set_back = |bed: &mut Bed, by: Millis| {
+        let offset = -by.cast_signed();
+        bed.one(Command::Cluster(crate::ClusterCommand::SetClock { offset }.into()));
+    };
+    let mut bed = bed(Overlap::Allow);
+    bed.now = 24 * 3_600_000;
+    let wrong = bed.now;
+    bed.one(found(&bed, &[wrong]));
+    set_back(&mut bed, 3 * 3_600_000);
+    assert_eq!(view(&bed).ticks.done, wrong);
+    set_back(&mut bed, 4 * 3_600_000);
+    assert_eq!(view(&bed).ticks.done, bed.core.time_of_day());
+    assert_eq!(bed.core.next_schedule(), Some(0), "a leader is to look at once");
+    bed.now += 4 * 3_600_000;
+    bed.one(found(&bed, &[wrong]));
+    assert_eq!(
+        live(&bed).len(),
+        2,
+        "the instant has come in earnest, and has another job"
+    );
+}
+
+#[test]
+fn runs_go_on_whose_forerunner_a_waiting_run_of_another_schedule_superseded() {
+    let mut bed = Bed::new();
+    let superseding = ScheduleSpec {
+        job: unique(0, "k", crate::Until::Finished, crate::OnConflict::Supersede),
+        ..spec(Overlap::Skip)
+    };
+    for name in ["s", "t"] {
+        let (tenant, name, note) = (Name::from("default"), Name::from(name), "".into());
+        let backfill = ScheduleCommand::Backfill {
+            tenant: tenant.clone(),
+            name: name.clone(),
+            instants: vec![1_000, 2_000, 3_000],
+        };
+        bed.one(set(&name, &superseding, true));
+        let paused = true;
+        bed.one(
+            ScheduleCommand::Pause {
+                tenant,
+                name,
+                paused,
+                note,
+            }
+            .into(),
+        );
+        bed.one(backfill.into());
+    }
+    assert_eq!(bed.core.next_schedule(), Some(0), "a leader is to look at once");
 }

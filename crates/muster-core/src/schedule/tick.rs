@@ -46,7 +46,7 @@ impl Core {
             return;
         }
         self.effects.note(Effect::ScheduleAdvanced, id, digest(&found));
-        let paused = row.paused.is_some();
+        let (paused, overlaps) = (row.paused.is_some(), row.spec.overlap == Overlap::Allow);
         self.schedules.step(id, |row, ticks| {
             if paused {
                 ticks.due = NEVER;
@@ -66,6 +66,10 @@ impl Core {
             }
             for instant in found.run {
                 self.take_tick(id, instant);
+                // Only those that find no room are to count as waiting.
+                if overlaps {
+                    self.run_waiting(id);
+                }
             }
         }
         self.run_waiting(id);
@@ -77,6 +81,11 @@ impl Core {
         let (Some(row), Some(ticks)) = (self.schedules.rows.get(&id), self.schedules.ticks.get(&id)) else {
             return;
         };
+        let owner = self.tenant_number(&row.spec.job.tenant);
+        if let Err(refusal) = owner.and_then(|owner| self.check_not_suspended(owner)) {
+            let why = TickOutcome::Refused(refusal.to_string().into());
+            return self.record_tick(id, record((instant, instant), 1, now, Cause::Tick, why));
+        }
         // Runs of the past that somebody asked for keep no tick from running.
         let of_ticks = |run: &&ScheduledRun| run.cause != Cause::Backfill;
         let waiting = ticks.waiting.iter().filter(of_ticks).count();
@@ -85,24 +94,24 @@ impl Core {
         let catches_up =
             matches!(row.spec.catch_up, CatchUp::All { .. }) && row.due(instant).saturating_add(LATE) < now;
         let skipped = match row.spec.overlap {
+            _ if waiting >= BACKFILL_MAX => true,
             Overlap::Skip | Overlap::BufferOne if catches_up => false,
             Overlap::Skip => lives || waiting > 0,
             Overlap::BufferOne => waiting > 0,
-            Overlap::BufferAll => waiting >= BACKFILL_MAX,
-            Overlap::CancelRunning | Overlap::Allow => false,
+            Overlap::BufferAll | Overlap::CancelRunning | Overlap::Allow => false,
         };
         if skipped {
             let skipped = record((instant, instant), 1, now, Cause::Tick, TickOutcome::Overlapped);
             return self.record_tick(id, skipped);
         }
+        let run = ScheduledRun {
+            instant,
+            job: scheduled_job(id, instant, ticks.set_back),
+            cause: Cause::Tick,
+        };
         if row.spec.overlap == Overlap::CancelRunning {
             self.replace_earlier(id);
         }
-        let run = ScheduledRun {
-            instant,
-            job: scheduled_job(id, instant, 0),
-            cause: Cause::Tick,
-        };
         self.schedules.step(id, |_, ticks| {
             let place = ticks.waiting.iter().position(|run| run.cause == Cause::Backfill);
             ticks.waiting.insert(place.unwrap_or(ticks.waiting.len()), run);
@@ -261,6 +270,10 @@ impl Core {
     pub(crate) fn run_freed_schedules(&mut self) {
         for id in std::mem::take(&mut self.entry.freed_schedules) {
             self.run_waiting(id);
+        }
+        // Those runs may have superseded jobs of other schedules, and so on without end: a leader is to look at these.
+        for id in std::mem::take(&mut self.entry.freed_schedules) {
+            self.schedules.step(id, |_, ticks| ticks.due = 0);
         }
     }
 }

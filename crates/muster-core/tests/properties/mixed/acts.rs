@@ -49,6 +49,7 @@ pub enum Act {
     Publish,
     SetSchedule(bool, Overlap, Shape),
     TriggerSchedule(bool),
+    Backfill(bool),
     /// A leader finds the instants that have come.
     Look,
     SetDefaults(Shape),
@@ -114,6 +115,7 @@ fn act() -> impl Strategy<Value = Act> {
         3 => Just(Act::Publish),
         2 => (any::<bool>(), overlap, shape()).prop_map(|(which, overlap, job)| Act::SetSchedule(which, overlap, job)),
         1 => any::<bool>().prop_map(Act::TriggerSchedule),
+        2 => any::<bool>().prop_map(Act::Backfill),
         4 => Just(Act::Look),
         1 => shape().prop_map(Act::SetDefaults),
         1 => (0..12u64).prop_map(Act::Quota),

@@ -255,6 +255,12 @@ impl Run {
                 name: name(*which),
             }
             .into(),
+            Act::Backfill(which) => ScheduleCommand::Backfill {
+                tenant,
+                name: name(*which),
+                instants: vec![1_000, 2_000, 3_000],
+            }
+            .into(),
             Act::Look => look(&self.core).into(),
             Act::SetDefaults(shape) => SetDefaults {
                 tenant,

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use muster_core::{
     BatchChange, Command, CommandBatch, Core, Event, EventCommand, JobId, JobRow, LEVEL_MAX, LeaseId, Name, Occasion,
-    Row, ScheduleCommand, SessionId, TenantId, Timestamp,
+    Reply, Row, ScheduleCommand, SessionId, TenantId, Timestamp,
 };
 use proptest::prelude::*;
 use proptest::test_runner::Config;
@@ -91,6 +91,14 @@ impl Run {
             || (restored.meta(), restored.next_due()) != (self.core.meta(), self.core.next_due())
         {
             return Err(format!("a restored core did otherwise: {applied:?}, but {again:?}"));
+        }
+        for reply in &applied.replies {
+            if let Reply::EnqueuedMany(items) = reply
+                && items.iter().any(Result::is_ok)
+                && items.iter().any(Result::is_err)
+            {
+                return Err(format!("neither all nor nothing: {items:?}"));
+            }
         }
         for event in &applied.events {
             self.follow(event)?;
