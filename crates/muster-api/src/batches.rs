@@ -215,8 +215,9 @@ impl Api {
 
 fn shown(core: &Core, row: &BatchRow, now: Timestamp) -> v1::Batch {
     let (time, counts) = (TimeOfDay(core.clock_offset()), row.counts);
+    let is_retried = || core.retries(row.tenant, |batch| batch == row.id).next().is_some();
     // Who waits for its end after a retry must not be told the one before.
-    let goes_on = row.ended_at == 0 || (counts.failed() > 0 && core.retries_of(row.tenant, row.id).next().is_some());
+    let goes_on = row.ended_at == 0 || (counts.failed() > 0 && is_retried());
     let state = match () {
         () if !row.sealed => v1::BatchState::Open,
         () if goes_on && row.cancelled => v1::BatchState::Cancelling,

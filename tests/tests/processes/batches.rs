@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use muster_client::{
-    Batch, BatchState, Client, Context, Enqueue, FetchJobs, FetchedJob, JobError, JobState, Need, NewJob, RawJob,
-    RawPayload, Worker, Workflow,
+    Batch, BatchState, Client, Context, Enqueue, FetchJobs, FetchedJob, JobError, JobId, JobState, Need, NewJob,
+    RawJob, RawPayload, Worker, Workflow,
 };
 use muster_tests::{Cluster, Working};
 
@@ -121,6 +121,8 @@ async fn a_batch_grows_by_its_workers_fails_and_succeeds_after_a_retry() {
         ["bad", "good", "over"]
     );
     assert_eq!(kinds(&cluster, &format!("batch jobs {id}")).await.len(), 6);
+    let unknown = cluster.muster(&format!("batch jobs {}", JobId::new())).await;
+    assert_eq!(unknown.code, Some(3));
     worker.stop().await;
 }
 

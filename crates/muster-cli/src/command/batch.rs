@@ -132,6 +132,14 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         } => {
             let mut filter = JobSearch::default();
             (filter.batch, filter.not_redriven) = (Some(id), true);
+            // An empty list would not tell a mistyped id from an empty batch. Without a leader that cannot be asked.
+            if !stale.stale {
+                let not_listed = |error| Failure::new(format!("list the jobs of batch {id}"), error);
+                let page = client.search(&filter).await.map_err(not_listed)?;
+                if page.jobs.is_empty() && page.next.is_none() {
+                    client.batch(id).await.map_err(not_listed)?;
+                }
+            }
             if failed {
                 filter.states = vec![JobState::Dead, JobState::Expired];
             }

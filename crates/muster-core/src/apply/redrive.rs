@@ -12,7 +12,7 @@ impl Core {
     /// The core can judge the old job only as long as it remembers it; the API has read it from history.
     pub(super) fn redrive(&mut self, from: JobId, mut spec: JobSpec, by: RedriveId) -> Result<Enqueued, Refusal> {
         let tenant = self.tenant_number(&spec.tenant)?;
-        self.check_redrive(by, self.tenants[tenant as usize].row.id)?;
+        self.check_redrive(by, self.tenants[tenant as usize].row.id, &spec)?;
         if let Some((owner, state, _)) = self.known(from) {
             if owner != tenant {
                 return Err(Refusal::UnknownJob(from));

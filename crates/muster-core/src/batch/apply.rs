@@ -121,11 +121,13 @@ impl Core {
 
     fn cancel_batch(&mut self, owner: &Name, id: JobId, grace: Option<Millis>) -> Result<Reply, Refusal> {
         check_cancel_grace(grace)?;
-        for retry in self.retries_of(self.owner(owner)?, id).collect::<Vec<_>>() {
+        let tenant = self.owner(owner)?;
+        let is_within = |batch| batch == id || self.batch(tenant, batch).is_some_and(|row| row.within.contains(&id));
+        for retry in self.retries(tenant, is_within).collect::<Vec<_>>() {
             self.stop_redrive(owner, retry)?;
         }
         let row = self.named_batch(owner, id)?;
-        let (tenant, count) = (row.tenant, row.counts.pending);
+        let count = row.counts.pending;
         let from = Acceptance {
             at: row.created_at,
             sequence: 0,

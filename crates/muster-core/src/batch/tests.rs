@@ -344,3 +344,43 @@ fn its_end_is_estimated_by_its_recent_pace() {
         assert_eq!(row(&bed, OUTER).expected_end(bed.now), Some(bed.now + left));
     }
 }
+
+#[test]
+fn a_retry_revives_no_job_of_a_cancelled_batch_and_a_cancel_stops_those_within() {
+    // An ended batch around another one, of whose two jobs the first has died.
+    let begun = |cancelled: bool, retried: JobId| {
+        let mut bed = Bed::new();
+        bed.open(1, 9);
+        bed.all(vec![open(OUTER, None, &[]), open(INNER, Some(OUTER), &[])]);
+        bed.all(vec![add(of(INNER, 1)), add(of(INNER, 2)), seal(INNER), seal(OUTER)]);
+        bed.end(1, failed(false, 0));
+        let dead = bed.ended(1);
+        if cancelled {
+            bed.one(cancel(INNER));
+        }
+        bed.end(2, succeeded());
+        let retry = Redrive {
+            id: 7,
+            tenant: "default".into(),
+            jobs: JobFilter {
+                batch: Some(retried),
+                ..JobFilter::default()
+            },
+            rate: None,
+            limit: 0,
+            payload: None,
+        };
+        bed.one(DeadCommand::Redrive(Box::new(retry)).into());
+        let revive = Command::Redrive {
+            from: JobId(1),
+            spec: dead.revived(JobId(1).revived(), 1, u64::MAX).into(),
+            by: 7,
+        };
+        (bed, revive)
+    };
+    let (mut bed, revive) = begun(true, OUTER);
+    assert_eq!(bed.one(revive), Reply::Refused(Refusal::BatchCancelled(INNER)));
+    let (mut bed, revive) = begun(false, INNER);
+    bed.one(cancel(OUTER));
+    assert!(matches!(bed.one(revive), Reply::Refused(_)));
+}

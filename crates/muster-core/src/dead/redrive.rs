@@ -3,10 +3,12 @@
 
 use super::{DeadCommand, Redrive, RedriveId, RedriveRow, RedriveStep, Seen};
 use crate::apply::out_of_range;
+use crate::batch::BatchJob;
 use crate::core::Core;
 use crate::gcra;
 use crate::hash::{Effect, digest};
 use crate::ids::{JobId, Name, TenantId};
+use crate::job::JobSpec;
 use crate::level::SECOND_RELEASE;
 use crate::reply::{Refusal, Reply};
 
@@ -31,11 +33,11 @@ impl Core {
         self.dead.redrives.iter()
     }
 
-    /// The redrives under way that are for the jobs of this batch.
-    pub fn retries_of(&self, tenant: TenantId, batch: JobId) -> impl Iterator<Item = RedriveId> {
+    /// The redrives under way that are for the jobs of one of these batches.
+    pub fn retries(&self, tenant: TenantId, batches: impl Fn(JobId) -> bool) -> impl Iterator<Item = RedriveId> {
         let own = self
             .redrives()
-            .filter(move |row| row.tenant == tenant && row.what.jobs.batch == Some(batch));
+            .filter(move |row| row.tenant == tenant && row.what.jobs.batch.is_some_and(&batches));
         own.filter(|row| row.ended_at == 0).map(|row| row.what.id)
     }
 
@@ -146,13 +148,21 @@ impl Core {
         })
     }
 
-    /// A job of a redrive of many may be revived only while that is under way.
-    pub(crate) fn check_redrive(&self, by: RedriveId, tenant: TenantId) -> Result<(), Refusal> {
-        let under_way = |row: &RedriveRow| row.tenant == tenant && row.ended_at == 0;
-        if by == 0 || self.dead.redrives.get(&by).is_some_and(under_way) {
+    /// A job of a redrive of many may be revived only while that is under way. The retry of a batch leaves out those within it that are cancelled.
+    pub(crate) fn check_redrive(&self, by: RedriveId, tenant: TenantId, spec: &JobSpec) -> Result<(), Refusal> {
+        if by == 0 {
             return Ok(());
         }
-        Err(out_of_range("redrive", format!("{by:016x}"), "one that is under way"))
+        let under_way = |row: &&RedriveRow| row.tenant == tenant && row.ended_at == 0;
+        let Some(row) = self.dead.redrives.get(&by).filter(under_way) else {
+            return Err(out_of_range("redrive", format!("{by:016x}"), "one that is under way"));
+        };
+        let place = spec.batch().filter(|_| row.what.jobs.batch.is_some());
+        let mut batches = place.into_iter().flat_map(BatchJob::batches);
+        match batches.find(|id| self.batch(tenant, *id).is_some_and(|batch| batch.cancelled)) {
+            Some(cancelled) => Err(Refusal::BatchCancelled(cancelled)),
+            None => Ok(()),
+        }
     }
 
     pub(crate) fn count_redriven(&mut self, by: RedriveId) {
