@@ -147,6 +147,7 @@ impl Core {
                 .insert((spec.tenant.clone(), key.clone()), (spec.id, fingerprint));
         }
         earlier.ids.insert(spec.id, (spec.tenant.clone(), fingerprint));
+        let mut takes_place = false;
         if let Some(unique) = spec.unique() {
             let key = (owner, spec.kind.clone(), unique.key.clone());
             match earlier.unique.get(&key) {
@@ -156,12 +157,14 @@ impl Core {
                 }
                 Some(_) => {}
                 None => {
+                    earlier.unique.insert(key, spec.id);
                     match self.meet_holder(owner, spec, false) {
                         Err(Refusal::UniqueConflict { holder, .. }) if Some(holder) == earlier.leaving => {}
                         Err(refusal) => return Some(refusal),
+                        Ok(Meeting::Existed(holder)) if Some(holder.job) != earlier.leaving => return None,
+                        Ok(Meeting::Change(_) | Meeting::Accept { instead_of: Some(_) }) => takes_place = true,
                         Ok(_) => {}
                     }
-                    earlier.unique.insert(key, spec.id);
                 }
             }
         }
@@ -175,7 +178,7 @@ impl Core {
             }
             *before += 1;
         }
-        self.plan_quota(owner, spec, &mut earlier.planned).err()
+        self.plan_quota(owner, spec, takes_place, &mut earlier.planned).err()
     }
 
     /// Decides without changing anything. `redriven`: a job whose idempotency key may be taken over.

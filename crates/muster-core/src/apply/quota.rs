@@ -34,14 +34,21 @@ impl Core {
         })
     }
 
-    /// The same for an item of a call of which all or none are accepted.
-    pub(super) fn plan_quota(&self, tenant: u32, spec: &JobSpec, planned: &mut Planned) -> Result<(), Refusal> {
+    /// The same for an item of a call of which all or none are accepted. `takes_place`: of a live job, whose bytes go on counting here.
+    pub(super) fn plan_quota(
+        &self,
+        tenant: u32,
+        spec: &JobSpec,
+        takes_place: bool,
+        planned: &mut Planned,
+    ) -> Result<(), Refusal> {
         let owner = &self.tenants[tenant as usize];
         let quota = &owner.row.settings.quota;
         if quota.is_unbounded() {
             return Ok(());
         }
         let (used, own) = planned.0.entry(tenant).or_insert_with(|| (owner.quota_use(), (0, 0)));
+        used.jobs -= u64::from(takes_place);
         let bytes = self.bytes_of_new(tenant, spec);
         let admitted = quota.admit(used, *own, bytes, self.meta.now);
         *own = (own.0 + 1, own.1.saturating_add(bytes));

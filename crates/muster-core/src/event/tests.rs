@@ -302,3 +302,17 @@ fn events_and_rules_belong_to_their_tenant_and_go_with_it() {
     bed.purge("shop");
     assert_eq!(bed.core.memory_of(TenantId(3)), 0);
 }
+
+#[test]
+fn a_job_that_meets_the_holder_of_its_key_needs_no_room_in_the_quota() {
+    for on_conflict in &OnConflict::ALL[1..] {
+        let mut bed = Bed::new();
+        bed.one(set("once", &[], unique(0, "k", Until::Finished, *on_conflict)));
+        bed.jobs_max(1);
+        for id in ["a", "b"] {
+            let reply = publish(&mut bed, id, "");
+            assert!(matches!(reply, Reply::Published(Some(_))), "{on_conflict:?}: {reply:?}");
+        }
+        assert_eq!(bed.core.live().total(), 1);
+    }
+}
