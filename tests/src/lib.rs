@@ -4,6 +4,7 @@
 
 pub mod chaos;
 mod cli;
+mod clock;
 mod cluster;
 pub mod damage;
 mod disk;
@@ -20,6 +21,7 @@ mod worker;
 mod working;
 
 pub use cli::{Ran, Running, muster};
+pub use clock::Clock;
 pub use cluster::{Cluster, Exit, NodePorts, RECORD_APPLIED, binary};
 pub use disk::SmallDisk;
 pub use ledger::{Ledger, Run};

@@ -7,8 +7,8 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::{Clock, Disk, Fault, clock};
-use crate::{Cluster, sync_shim};
+use super::{Disk, Fault};
+use crate::{Clock, Cluster, clock, sync_shim};
 
 /// What a system allows that was never told of more.
 const FILES_MAX: u32 = 1_024;

@@ -1,6 +1,5 @@
 //! Faults: which there are, when they come, and whether they did anything.
 
-mod clock;
 mod deck;
 mod disk;
 mod lacking;
@@ -17,7 +16,6 @@ use std::str::FromStr;
 
 use muster_sim::history::FaultKind;
 
-use clock::Clock;
 use disk::Disk;
 pub(crate) use lacking::lacking;
 pub(crate) use machines::Machines;

@@ -7,9 +7,10 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use tokio::time::Instant;
 
+use super::Fault;
 use super::places::BACK;
 use super::schedule::{Effect, Injector};
-use super::{Clock, Fault};
+use crate::Clock;
 use crate::damage;
 
 /// Longest time from room on a disk to a node that sees it.

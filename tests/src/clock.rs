@@ -14,7 +14,7 @@ const SOURCE: &str = include_str!("clock.c");
 const LIBRARY: &str = "muster-clock.so";
 
 /// The library, to be preloaded: compiled into a directory, if it is not there.
-pub(super) fn library(dir: &Path) -> io::Result<PathBuf> {
+pub(crate) fn library(dir: &Path) -> io::Result<PathBuf> {
     let library = dir.join(LIBRARY);
     if library.is_file() {
         return Ok(library);
@@ -36,14 +36,24 @@ pub(super) fn library(dir: &Path) -> io::Result<PathBuf> {
 
 /// A node's clock.
 #[derive(Clone, Debug)]
-pub(crate) struct Clock {
+pub struct Clock {
     /// Read by the library whenever the node asks for the time.
     offset: PathBuf,
 }
 
 impl Clock {
+    /// That of a node which is yet to start, and preloads nothing else.
+    ///
+    /// # Errors
+    /// The library does not compile, or a file cannot be written.
+    pub fn of(cluster: &mut Cluster, id: u64) -> io::Result<Self> {
+        let library = library(cluster.path())?.display().to_string();
+        cluster.set_environment(id, "LD_PRELOAD", &library);
+        Self::make(cluster, id)
+    }
+
     /// That of a node which gets [`library`] preloaded.
-    pub(super) fn make(cluster: &mut Cluster, id: u64) -> io::Result<Self> {
+    pub(crate) fn make(cluster: &mut Cluster, id: u64) -> io::Result<Self> {
         let clock = Self {
             offset: cluster.path().join(format!("clock-{id}")),
         };
@@ -54,7 +64,10 @@ impl Clock {
     }
 
     /// Moves it so many seconds away from the right time.
-    pub(super) fn set(&self, seconds: i64) -> io::Result<()> {
+    ///
+    /// # Errors
+    /// Its file cannot be written.
+    pub fn set(&self, seconds: i64) -> io::Result<()> {
         // In one step: the node may be reading.
         let new = self.offset.with_extension("new");
         fs::write(&new, format!("{seconds:+}"))?;
@@ -62,7 +75,7 @@ impl Clock {
     }
 
     /// Whether the node has looked at its clock since that was moved last.
-    pub(super) fn was_read(&self) -> bool {
+    pub(crate) fn was_read(&self) -> bool {
         fs::read(&self.offset).is_ok_and(|text| text.ends_with(b"\n"))
     }
 }
