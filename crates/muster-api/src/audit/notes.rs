@@ -254,7 +254,7 @@ async fn record(raft: &Raft, notes: Vec<AuditNote>) {
     for notes in notes.chunks(NOTES_MAX) {
         let (request, notes) = (RequestId(rand::random()), notes.to_vec());
         let command = AuditCommand::Note { request, notes };
-        // The same again is known by its id.
+        // Until a leader takes it or the node stops: what is gathered meanwhile is bounded. The same again is known by its id.
         while raft
             .propose(command.clone().into(), Instant::now() + TIMEOUT)
             .await
