@@ -12,11 +12,12 @@ impl JobId {
         self.follower(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835)
     }
 
-    /// The id of a job of the workflow with this id: behind it, in the bits that are random.
+    /// The id of a job of the workflow with this id. It differs in the bits that are random, and those of one workflow follow each other.
     #[must_use]
     pub fn member(self, position: u32) -> Self {
         const RANDOM: u128 = (1 << 62) - 1;
-        let own = self.0.wrapping_add(u128::from(position) + 1) & RANDOM;
+        // Not right behind it: callers may count their ids up.
+        let own = self.scattered().0.wrapping_add(position.into()) & RANDOM;
         Self((self.0 & !RANDOM) | own)
     }
 
@@ -29,7 +30,12 @@ impl JobId {
     /// The id of a job that the core makes: by what tells its log entry from others, and the job from others of that entry.
     pub(crate) fn made_in(entry: u64, seed: u64) -> Self {
         let both = u128::from(entry) << 64 | u128::from(seed);
-        Self(xxhash_rust::xxh3::xxh3_128(&both.to_le_bytes())).follower(1)
+        Self(both).scattered()
+    }
+
+    /// One that has nothing in common with it, nor with those that revive it.
+    fn scattered(self) -> Self {
+        Self(xxhash_rust::xxh3::xxh3_128(&self.0.to_le_bytes())).follower(1)
     }
 
     /// Multiplied by an odd number all ids stay apart. Version 8 is for those of one's own making (RFC 9562).
@@ -43,7 +49,7 @@ impl JobId {
 impl JobSpec {
     /// Makes this the job that a cancel of `parent` brings.
     pub fn follow_cancel_of(&mut self, parent: JobId) {
-        self.id = parent.follower(0xc2b2_ae3d_27d4_eb4f_1656_67b1_9e37_79f9);
+        self.id = parent.scattered();
         self.extras.get_or_insert_default().parent = Some(parent);
     }
 }
@@ -103,5 +109,17 @@ mod tests {
             (0..100).flat_map(|number| std::iter::successors(Some(first(number)), |id| Some(id.revived())).take(100));
         assert_eq!(lives.collect::<BTreeSet<_>>().len(), 10_000);
         assert_eq!(uuid::Uuid::from_u128(first(0).revived().0).get_version_num(), 8);
+    }
+
+    #[test]
+    fn the_revival_of_a_follower_is_not_the_follower_of_a_revival() {
+        let follower = |parent| {
+            let mut next = crate::testing::job(0);
+            next.follow_cancel_of(parent);
+            next.id
+        };
+        let ids = (0..100_000).map(|number| JobId::made_in(1, number));
+        let same = ids.filter(|id| follower(*id).revived() == follower(id.revived()));
+        assert_eq!(same.count(), 0);
     }
 }

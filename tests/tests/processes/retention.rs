@@ -4,8 +4,9 @@
 
 use std::time::Duration;
 
-use muster_client::{Client, Enqueue, JobId, JobSearch, JobState, RawJob};
-use muster_tests::{Cluster, eventually};
+use bytes::Bytes;
+use muster_client::{Client, Context, Enqueue, JobError, JobId, JobSearch, JobState, RawJob, RawPayload, Worker};
+use muster_tests::{Clock, Cluster, Working, eventually, wait_for_ends};
 
 const LONG: Duration = Duration::from_secs(20);
 
@@ -108,4 +109,58 @@ async fn ended_jobs_are_found_and_purged() {
             .unwrap();
         assert!(again.existed);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_was_revived_and_succeeded_does_not_run_again_when_the_history_has_only_its_death() {
+    let mut cluster = Cluster::prepare("");
+    let clocks = [1, 2, 3].map(|id| Clock::of(&mut cluster, id).unwrap());
+    cluster.start_all();
+    cluster.leader().await;
+    let client = cluster.client().await;
+    let failing = Worker::builder(&client).raw_handler("pay", |_: RawPayload, _: Context| async {
+        Err::<Bytes, _>(JobError::permanent("no"))
+    });
+    let worker = Working::run(failing.build().unwrap());
+    let job = client
+        .enqueue_raw(RawJob::new("pay", ""), Enqueue::new())
+        .await
+        .unwrap()
+        .id;
+    let file = cluster.path().join("flow.toml");
+    std::fs::write(&file, "[job.pay]\nkind = \"pay\"").unwrap();
+    let flow = cluster.muster(&format!("workflow run {}", file.display())).await.good();
+    let flow = flow.stdout.trim();
+    wait_for_ends(&client, 2).await;
+    worker.stop().await;
+    let paying = Worker::builder(&client).raw_handler("pay", |_: RawPayload, _: Context| async {
+        Ok::<_, JobError>(Bytes::new())
+    });
+    let worker = Working::run(paying.build().unwrap());
+    let revived = client.redrive(job).await.unwrap().id;
+    cluster.muster(&format!("workflow retry {flow}")).await.good();
+    wait_for_ends(&client, 4).await;
+    worker.stop().await;
+
+    // Succeeded jobs stay for a day, dead ones for two weeks.
+    cluster.kill_all();
+    for clock in clocks {
+        clock.set(3 * 24 * 3_600).unwrap();
+    }
+    cluster.start_all();
+    cluster.leader().await;
+    eventually("the succeeded job has left", LONG, || async {
+        let gone = cluster.muster(&format!("job get {revived}")).await;
+        (gone.code == Some(3)).then_some(())
+    })
+    .await;
+    let again = client.redrive(job).await.unwrap();
+    assert_eq!(
+        (again.id, again.existed, again.state),
+        (revived, true, JobState::Succeeded)
+    );
+    let shown = client.workflow(flow.parse().unwrap()).await.unwrap();
+    assert_eq!(shown.members[0].state, None, "its last run is forgotten");
+    let retry = cluster.muster(&format!("workflow retry {flow}")).await;
+    retry.bad(&["nothing failed"]);
 }

@@ -267,10 +267,7 @@ mod tests {
         );
         assert_eq!(graph.given, [1, 2, 3, 0]);
         let ids: Vec<JobId> = graph.jobs.iter().map(|spec| spec.id).collect();
-        assert!(
-            ids.is_sorted() && ids[0].to_string().ends_with("-000000000001"),
-            "{ids:?}"
-        );
+        assert!(ids.is_sorted_by(|a, b| a.0 + 1 == b.0), "{ids:?}");
     }
 
     #[test]

@@ -52,7 +52,8 @@ impl Api {
             let applied = self.raft().read(|core| core.meta().applied);
             if let Some(job) = self.ended_before(owner.id, id, &jobs, caller.deadline).await? {
                 // One that is not listed any more is known by its first job.
-                if job == first.0 && self.known(owner.id, job, caller.deadline).await?.is_some() {
+                let known = self.known(owner.id, job, caller.deadline).await?;
+                if job == first.0 && known.is_some_and(|known| known.fingerprint == jobs[0].fingerprint()) {
                     return Ok(answer(true));
                 }
                 return Err(Refusal::WorkflowConflict(id).into());
@@ -176,6 +177,8 @@ impl Api {
                 for _ in 0..=retries {
                     match store.history_job(job)? {
                         Some(found) if found.tenant == tenant => *member = Some(found),
+                        // A later run has left the history before this one.
+                        _ if member.as_ref().is_some_and(|found| found.redriven_as == Some(job)) => *member = None,
                         _ if member.is_some() => break,
                         _ => {}
                     }

@@ -38,6 +38,13 @@ impl Api {
             );
             return Err(Violation::new(Reason::OutOfRange, "id", given, allowed).into());
         }
+        let nothing_failed = || {
+            let (given, allowed) = ("a workflow of which nothing failed", "one with jobs that can run again");
+            Error::from(Violation::new(Reason::OutOfRange, "id", given, allowed))
+        };
+        if row.ended.dead + row.ended.expired + row.ended.cancelled == 0 {
+            return Err(nothing_failed());
+        }
         let applied = self.raft().read(|core| core.meta().applied);
         let members = self.members(&row, caller.deadline).await?;
         let missing = members.iter().zip(0..).find(|(job, _)| job.is_none());
@@ -48,8 +55,7 @@ impl Api {
         let members: Vec<Arc<JobRow>> = members.into_iter().flatten().collect();
         let again = runs_again(&members);
         if !again.contains(&true) {
-            let (given, allowed) = ("a workflow of which nothing failed", "one with jobs that can run again");
-            return Err(Violation::new(Reason::OutOfRange, "id", given, allowed).into());
+            return Err(nothing_failed());
         }
         let mut retry = WorkflowRetry {
             tenant: caller.tenant.clone(),
@@ -129,20 +135,20 @@ fn described(members: &[Arc<JobRow>], again: &[bool], applied: u64) -> WorkflowR
         let Some(member) = job.spec.member().filter(|_| needed[position]) else {
             continue;
         };
-        let left = room.checked_sub(job.result.len());
-        room = left.unwrap_or(room);
+        let mut end = ParentEnd {
+            name: member.name.clone(),
+            job: job.spec.id,
+            kind: job.spec.kind.clone(),
+            state: job.state,
+            result: job.result.clone(),
+            left_out: false,
+            error: job.error.clone().filter(|_| job.state != JobState::Succeeded),
+        };
+        end.fit(&mut room);
         retry.parents.push(ParentRow {
             workflow: member.workflow,
             position: member.position,
-            end: ParentEnd {
-                name: member.name.clone(),
-                job: job.spec.id,
-                kind: job.spec.kind.clone(),
-                state: job.state,
-                result: left.map(|_| job.result.clone()).unwrap_or_default(),
-                left_out: left.is_none(),
-                error: job.error.clone().filter(|_| job.state != JobState::Succeeded),
-            },
+            end,
         });
     }
     retry

@@ -316,7 +316,13 @@ impl Core {
                 .is_some_and(|(held_by, _)| Some(held_by) == from)
         {
             // It takes the place of the dead job, at the front.
-            sequence = self.free_order(order).unwrap_or(sequence);
+            let place = self.free_order(order).unwrap_or(sequence);
+            if awaits_parents {
+                // There it might wait for a job that stands behind it.
+                self.promote(order);
+            } else {
+                sequence = place;
+            }
         }
         let awaits_key = spec.unique().is_some() && self.finds_key_taken(tenant, &spec);
         let state = if awaits_parents {

@@ -288,11 +288,8 @@ impl Core {
         {
             return;
         }
-        if graph.kept + row.end.result.len() > KEPT_RESULTS_MAX {
-            row.end.result = Bytes::new();
-            row.end.left_out = true;
-        }
-        graph.kept += row.end.result.len();
+        row.end.fit(&mut KEPT_RESULTS_MAX.saturating_sub(graph.kept));
+        graph.kept += row.end.bytes();
         self.workflows.parents.insert(row);
     }
 
@@ -307,7 +304,7 @@ impl Core {
             if node.children == 0
                 && let Some(row) = self.workflows.parents.remove(&(member.workflow, parent.position))
             {
-                graph.kept -= row.end.result.len();
+                graph.kept -= row.end.bytes();
             }
         }
     }

@@ -61,11 +61,7 @@ impl Core {
                 same("children that have not ended", node.children, counted)?;
             }
             let of = parents.iter().filter(|row| row.workflow == *id);
-            same(
-                "bytes of kept results",
-                graph.kept,
-                of.map(|row| row.end.result.len()).sum(),
-            )?;
+            same("bytes of kept results", graph.kept, of.map(|row| row.end.bytes()).sum())?;
         }
         for row in parents.iter() {
             let needed = children.contains_key(&(row.workflow, row.position));

@@ -67,7 +67,7 @@ impl WorkflowCommand {
     /// Bytes of results that it carries.
     pub(crate) fn result_bytes(&self) -> usize {
         match self {
-            Self::Retry(retry) => retry.parents.iter().map(|parent| parent.end.result.len() + 100).sum(),
+            Self::Retry(retry) => retry.parents.iter().map(|parent| parent.end.bytes() + 100).sum(),
             Self::Run { .. } | Self::Cancel { .. } => 0,
         }
     }

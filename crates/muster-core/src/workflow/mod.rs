@@ -218,12 +218,7 @@ impl Core {
                 .get(&(member.workflow, parent.position))?
                 .end
                 .clone();
-            if let Some(left) = room.checked_sub(end.result.len()) {
-                room = left;
-            } else {
-                end.result = Bytes::new();
-                end.left_out = true;
-            }
+            end.fit(&mut room);
             Some(end)
         });
         parents.collect()
@@ -283,7 +278,7 @@ impl Core {
             let Some(graph) = flows.graphs.get_mut(&row.workflow) else {
                 return wrong(format!("a result of workflow {}, which does not go on", row.workflow));
             };
-            graph.kept += row.end.result.len();
+            graph.kept += row.end.bytes();
         }
         Ok(())
     }

@@ -122,10 +122,29 @@ pub struct ParentEnd {
     pub state: JobState,
     /// What its handler returned.
     pub result: Bytes,
-    /// `result` was too much and is left out; the history has it.
+    /// `result`, or the message of `error`, was too much and is left out; the history has it.
     pub left_out: bool,
     /// What went wrong if it did not succeed.
     pub error: Option<JobError>,
+}
+
+impl ParentEnd {
+    /// Of what its handler said.
+    pub fn bytes(&self) -> usize {
+        self.result.len() + self.error.as_ref().map_or(0, |error| error.message.len())
+    }
+
+    /// Takes its bytes from the room, or leaves them out if they are more.
+    pub fn fit(&mut self, room: &mut usize) {
+        if let Some(left) = room.checked_sub(self.bytes()) {
+            *room = left;
+            return;
+        }
+        (self.result, self.left_out) = (Bytes::new(), true);
+        if let Some(error) = &mut self.error {
+            error.message = "".into();
+        }
+    }
 }
 
 /// An ended job, kept until the last of its children has ended.

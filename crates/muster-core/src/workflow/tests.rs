@@ -474,3 +474,76 @@ fn a_list_may_go_on_from_any_id() {
     bed.one(run(graph(&[&[]])));
     assert_eq!(bed.core.workflows(TenantId(1), Some(JobId(0))).count(), 0);
 }
+
+#[test]
+fn a_retried_job_that_waits_for_parents_does_not_stand_before_them_in_its_order() {
+    let ordered = |id: fn(JobId) -> JobId| {
+        let strict = |job: JobSpec| JobSpec {
+            id: id(job.id),
+            ordering: Some(Box::new(OrderingKey {
+                key: "k".into(),
+                policy: OrderingPolicy::Strict,
+            })),
+            ..job
+        };
+        graph(&[&[], &[(0, Need::Ended)]]).into_iter().map(strict).collect()
+    };
+    let mut bed = Bed::new();
+    bed.open(1, 9);
+    bed.one(run(ordered(|id| id)));
+    let tenant = Name::from("default");
+    bed.one(Command::Cancel {
+        tenant: tenant.clone(),
+        job: JobId(at(0)),
+    });
+    bed.end(at(0), AttemptOutcome::Cancelled);
+    bed.end(at(1), dead());
+    let retry = WorkflowRetry {
+        tenant,
+        id: FLOW,
+        retries: 0,
+        jobs: ordered(JobId::retried),
+        revives: vec![Some(JobId(at(0))), Some(JobId(at(1)))],
+        ended: EndCounts::default(),
+        parents: vec![],
+    };
+    bed.one(WorkflowCommand::Retry(Box::new(retry)).into());
+    let again = |position| JobId(at(position)).retried().0;
+    assert_eq!(bed.started(), [again(0)]);
+    bed.end(again(0), succeeded());
+    assert_eq!(bed.started(), [again(1)]);
+}
+
+#[test]
+fn errors_of_parents_count_like_their_results() {
+    const PARENTS: u32 = 300;
+    let mut bed = Bed::new();
+    bed.open(1, 999);
+    let edges: Vec<_> = (0..PARENTS).map(|position| (position, Need::Ended)).collect();
+    let parents = (0..PARENTS).map(|position| member(position, &[]));
+    let join = member(PARENTS, &edges);
+    bed.one(run(parents.chain([join.clone()]).collect()));
+    let error = JobError {
+        class: "Down".into(),
+        message: "x".repeat(4_096).as_str().into(),
+    };
+    let died = AttemptOutcome::Failed {
+        error,
+        retryable: false,
+        retry_after: 0,
+    };
+    for position in 0..PARENTS {
+        bed.end(at(position), died.clone());
+    }
+    let ends = bed.core.parents_of(&join);
+    let errors: Vec<_> = ends.iter().filter_map(|end| end.error.as_ref()).collect();
+    let bytes: usize = errors.iter().map(|error| error.message.len()).sum();
+    assert_eq!((errors.len(), bytes), (PARENTS as usize, PARENT_RESULTS_MAX));
+    assert!(ends[PARENTS as usize - 1].left_out);
+}
+
+#[test]
+fn workflows_whose_ids_are_counted_up_share_no_job() {
+    let ids = (0..100).flat_map(|number| (0..100).map(move |position| JobId(FLOW.0 + number).member(position)));
+    assert_eq!(ids.collect::<std::collections::BTreeSet<_>>().len(), 10_000);
+}
