@@ -98,19 +98,19 @@ pub(super) fn has_left(leaves_at: Timestamp, time: Timestamp) -> bool {
     leaves_at != 0 && leaves_at <= time
 }
 
-/// Looks for an id in all buckets.
+/// Looks for an id in all buckets. One that became free and was used again may still have an earlier job: the last one counts.
 pub(super) fn find(state: &Generation, id: JobId, time: Timestamp) -> Result<Option<KnownJob>> {
     let keys: Vec<_> = state.buckets().iter().map(|bucket| known_key(*bucket, id)).collect();
     let found = state.db.batched_multi_get_cf(state.history()?, &keys, true);
+    let mut last: Option<KnownJob> = None;
     for found in found {
         let Some(bytes) = found.map_err(Error::database("reading history"))? else {
             continue;
         };
         let known = decode_known(&bytes)?;
-        // Of one that is free it may hold an earlier job.
-        if !has_left(known.known_until, time) {
-            return Ok(Some(known));
+        if !has_left(known.known_until, time) && last.as_ref().is_none_or(|last| last.ended_index < known.ended_index) {
+            last = Some(known);
         }
     }
-    Ok(None)
+    Ok(last)
 }

@@ -105,8 +105,10 @@ pub(super) fn job(state: &Generation, id: JobId, time: Timestamp) -> Result<Opti
     match row(state, known.bucket(), known.place())? {
         Some(row) if row.spec.id == id => Ok(Some(row)),
         Some(_) => Err(Error::damaged(BY_ID, "it leads to another job")),
-        None if !removals::was_cut(state, &known)? => Err(Error::damaged(BY_ID, "it leads to no job")),
-        None => Ok(None),
+        None if known.bucket().is_over(state.flushed_time()) || removals::was_cut(state, &known)? => Ok(None),
+        // A purge or a release came between the two reads. Each does so once for a job.
+        None if known::find(state, id, time)?.as_ref() != Some(&known) => job(state, id, time),
+        None => Err(Error::damaged(BY_ID, "it leads to no job")),
     }
 }
 

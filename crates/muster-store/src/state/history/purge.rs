@@ -1,8 +1,6 @@
 //! Carrying out purges: job by job, some at a time, while readers hide what is still there.
 
-use std::sync::Arc;
-
-use muster_core::{JobRow, KEPT_IDS, Removal, Removed, Timestamp};
+use muster_core::{JobRow, KEPT_IDS, Purge, Removal, Removed, Timestamp};
 use rocksdb::WriteBatch;
 
 use super::super::generation::Generation;
@@ -35,7 +33,7 @@ pub(in crate::state) fn step(
         for id in &purge.only {
             let row = super::job(state, *id, 0)?.filter(|row| row.changed_index < removal.index && purge.takes(row));
             if let Some(row) = row {
-                remove(state, &mut batch, &mut counts, &Arc::new(row), time)?;
+                remove(state, &mut batch, &mut counts, purge, &row, time)?;
             }
         }
     } else if let Removed::Matching(purge) = &removal.jobs {
@@ -50,7 +48,7 @@ pub(in crate::state) fn step(
         let first = Place::at(removal.index.saturating_sub(1), u64::MAX);
         next = page.fill(state, Vec::new(), from.map_or(first, HistoryCursor::after))?;
         for row in page.rows.into_iter().filter(|row| purge.takes(row)) {
-            remove(state, &mut batch, &mut counts, &row, time)?;
+            remove(state, &mut batch, &mut counts, purge, &row, time)?;
         }
     }
     counts.write(state, &mut batch)?;
@@ -67,7 +65,8 @@ fn remove(
     state: &Generation,
     batch: &mut WriteBatch,
     counts: &mut Counts,
-    row: &Arc<JobRow>,
+    purge: &Purge,
+    row: &JobRow,
     time: Timestamp,
 ) -> Result<()> {
     let (history, id) = (state.history()?, row.spec.id);
@@ -82,10 +81,12 @@ fn remove(
         _ => {
             batch.delete_cf(history, legacy::key(row.tenant, place));
             batch.delete_cf(state.ids()?, id.0.to_be_bytes());
-            KnownJob::from(&**row)
+            KnownJob::from(row)
         }
     };
-    let stays = known.leaves_at != 0 || known.redriven_from.is_some();
+    // By this id it is known that the job which it revives was revived.
+    let revived = known.redriven_from.map(|dead| super::job(state, dead, time));
+    let stays = revived.transpose()?.flatten().is_some_and(|dead| !purge.takes(&dead));
     let known = KnownJob {
         known_until: if stays {
             known.known_until

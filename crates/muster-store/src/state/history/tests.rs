@@ -554,3 +554,83 @@ fn a_search_finds_what_a_look_at_all_finds() {
         }
     }
 }
+
+fn deletion(only: Vec<JobId>) -> Removed {
+    Removed::Matching(Box::new(Purge {
+        tenant: TENANT,
+        filter: JobFilter::default(),
+        except: vec![],
+        only,
+    }))
+}
+
+#[test]
+fn a_deletion_that_comes_after_the_sweep_of_its_job_finds_no_damage() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let row = Arc::new(ended(1, 2_000));
+    store.write(with_ended(1, vec![row.clone()])).unwrap();
+    remove(&store, 2, deletion(vec![row.spec.id]));
+    go_to(&store, 3, row.ended_at + HOUR);
+    assert_eq!(super::sweep(&store.state(), 0).unwrap(), 1);
+    while store.purge(&store.state(), 3).unwrap() {}
+    assert!(store.known_job(row.spec.id).unwrap().is_some());
+}
+
+#[test]
+fn a_job_that_is_read_while_it_is_purged_is_no_damage() {
+    const JOBS: u64 = 100;
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    for round in 0..200 {
+        let (first, index) = (round * (JOBS + 1) + 1, (round + 1) * (JOBS + 1));
+        let rows: Vec<_> = (first..index).map(|number| Arc::new(ended(number, 0))).collect();
+        let ids: Vec<_> = rows.iter().map(|row| row.spec.id).collect();
+        store.write(with_ended(index - 1, rows)).unwrap();
+        remove(&store, index, deletion(ids.clone()));
+        std::thread::scope(|scope| {
+            let purge = scope.spawn(|| store.purge(&store.state(), index).unwrap());
+            for id in ids.iter().cycle().take_while(|_| !purge.is_finished()) {
+                assert_eq!(store.history_job(*id).unwrap(), None);
+            }
+        });
+    }
+}
+
+#[test]
+fn an_id_that_is_used_again_is_that_of_its_last_job() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let first = ended(1, 24 * HOUR);
+    let mut second = ended(24 * 3_600 + 120, 24 * HOUR);
+    second.spec = first.spec.clone();
+    let (id, index, now) = (first.spec.id, second.changed_index, second.ended_at);
+    store.write(with_ended(1, vec![Arc::new(first)])).unwrap();
+    store.write(with_ended(index, vec![Arc::new(second)])).unwrap();
+    go_to(&store, index + 1, now);
+    store.verify().unwrap();
+    remove(&store, index + 2, deletion(vec![id]));
+    while store.purge(&store.state(), index + 2).unwrap() {}
+    assert_eq!(store.history_job(id).unwrap(), None);
+}
+
+#[test]
+fn the_id_of_a_purged_job_is_free_after_a_day_unless_it_revives_one_that_stays() {
+    for all in [true, false] {
+        let dir = tempfile::tempdir().unwrap();
+        let store = open(dir.path());
+        let (dead, mut revived) = (ended(1, 400 * HOUR), ended(2, 400 * HOUR));
+        revived.redriven_from = Some(dead.spec.id);
+        let id = revived.spec.id;
+        let until = if all {
+            revived.ended_at + KEPT_IDS
+        } else {
+            revived.leaves_at
+        };
+        store.write(with_ended(1, vec![Arc::new(dead)])).unwrap();
+        store.write(with_ended(2, vec![Arc::new(revived)])).unwrap();
+        remove(&store, 3, deletion(if all { vec![] } else { vec![id] }));
+        while store.purge(&store.state(), 3).unwrap() {}
+        assert_eq!(store.known_job(id).unwrap().unwrap().known_until, until, "all: {all}");
+    }
+}
