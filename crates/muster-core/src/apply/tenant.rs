@@ -41,10 +41,6 @@ impl Core {
         // What was used of the old rate counts for the new one.
         let old = &row.settings.quota;
         row.enqueue_arrival = converted(old, &settings.quota, row.enqueue_arrival, self.meta.now);
-        let rules = row.settings.retention != settings.retention;
         self.set_tenant_settings(number, settings.clone());
-        if rules {
-            self.resume_history();
-        }
     }
 }

@@ -83,13 +83,6 @@ impl Core {
         self.history.change(|row| row.stopped_at = now);
     }
 
-    /// An operator says how long jobs are kept: they leave again.
-    pub(crate) fn resume_history(&mut self) {
-        if self.history.row.stopped_at != 0 {
-            self.history.change(|row| row.stopped_at = 0);
-        }
-    }
-
     /// When a job of this tenant that ends now in this state leaves the history; 0: never.
     pub(crate) fn leaves_at(&self, tenant: u32, job: &JobSpec, state: JobState) -> Timestamp {
         let own = &self.tenants[tenant as usize].row.settings.retention;
@@ -379,8 +372,16 @@ mod tests {
         let restored_at = bed.now;
         bed.core.refound(1_000_000, 8, &[]);
         (bed.index, bed.now) = (1_000_000, bed.now + 999_999);
-        bed.one(Command::Tick);
-        assert_eq!(bed.core.history_time(), restored_at);
+        let settings = TenantSettings {
+            retention: vec![rule("", None, 1_000)],
+            ..TenantSettings::default()
+        };
+        bed.set_tenant("default", settings);
+        assert_eq!(
+            bed.core.history_time(),
+            restored_at,
+            "one tenant does not speak for all"
+        );
         bed.one(HistoryCommand::Set(SetHistory::default()).into());
         assert_eq!(bed.core.history_time(), bed.now);
     }
