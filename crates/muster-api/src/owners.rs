@@ -86,6 +86,10 @@ impl Api {
         }
         let room = self.job_bytes().enter_with_jobs(&name, bytes)?;
         let view = self.tenant(&name, deadline).await?;
+        // A stream may outlast its tenant, whose name is another one's then.
+        if !access.has_role(view.id) {
+            return Err(Error::TenantNotFound(name));
+        }
         Ok(Owner {
             id: view.id,
             name,

@@ -817,6 +817,7 @@ pub(crate) fn batch() -> CommandBatch {
                 call: audited_call(),
                 failed: "NOT_PERMITTED".into(),
                 count: 3,
+                tenant: Some(TenantId(3)),
             }],
         }
         .into(),

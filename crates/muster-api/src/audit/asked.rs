@@ -11,6 +11,7 @@ use prost::Message;
 use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, Value};
 
 use crate::api::Caller;
+use crate::identity::Access;
 
 /// Longest text of a request, and of what it is about, in bytes.
 pub(super) const TEXT_MAX: usize = 1_024;
@@ -57,6 +58,7 @@ pub(crate) struct Asked(Option<Arc<Inner>>);
 
 struct Inner {
     call: Mutex<AuditedCall>,
+    access: Access,
     /// The log has it, or will never have it.
     proposed: AtomicBool,
 }
@@ -68,6 +70,7 @@ impl Asked {
         Self(call.map(|call| {
             Arc::new(Inner {
                 call: Mutex::new(call),
+                access: caller.access.clone(),
                 proposed,
             })
         }))
@@ -106,10 +109,10 @@ impl Asked {
         }
     }
 
-    /// The call, unless it was proposed.
-    pub(super) fn unproposed(&self) -> Option<AuditedCall> {
+    /// The call and its caller, unless it was proposed.
+    pub(super) fn unproposed(&self) -> Option<(AuditedCall, &Access)> {
         let asked = self.0.as_ref()?;
-        (!asked.proposed.load(Ordering::Relaxed)).then(|| asked.call.lock().clone())
+        (!asked.proposed.load(Ordering::Relaxed)).then(|| (asked.call.lock().clone(), &asked.access))
     }
 }
 

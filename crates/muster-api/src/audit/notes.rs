@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_core::{
-    AuditCommand, AuditNote, AuditedCall, Core, JobRow, JobSpec, KeyId, Name, RequestId, SECOND_RELEASE,
+    AuditCommand, AuditNote, AuditedCall, Core, JobRow, JobSpec, KeyId, Name, RequestId, SECOND_RELEASE, TenantId,
 };
 use muster_raft::Raft;
 use parking_lot::Mutex;
@@ -41,8 +41,8 @@ const NOTES_MAX: usize = 200;
 /// For what is gathered when the node stops.
 const LAST_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What tells calls apart: the key, its name and address, the call, the tenant, and why it was not done.
-type Sort = (KeyId, Name, Name, Name, Name, Name);
+/// What tells calls apart: the key, its name and address, the call, the tenant by name and id, and why it was not done.
+type Sort = (KeyId, Name, Name, Name, Name, Option<TenantId>, Name);
 
 /// Calls of one sort.
 struct Gathered {
@@ -91,14 +91,19 @@ impl Notes {
         (notes, writer)
     }
 
-    /// `failed`: why it was not done; empty: it was.
-    pub(crate) fn add(&self, call: AuditedCall, failed: &str) {
-        self.add_at(call, failed, Instant::now());
+    /// `tenant`: see [`AuditNote::tenant`]. `failed`: why it was not done; empty: it was.
+    pub(crate) fn add(&self, call: AuditedCall, tenant: Option<TenantId>, failed: &str) {
+        self.add_at(call, tenant, failed, Instant::now());
     }
 
-    fn add_at(&self, call: AuditedCall, failed: &str, now: Instant) {
+    fn add_of(&self, access: &Access, call: AuditedCall, failed: &str) {
+        let tenant = access.owner(&call.tenant);
+        self.add(call, tenant, failed);
+    }
+
+    fn add_at(&self, call: AuditedCall, tenant: Option<TenantId>, failed: &str, now: Instant) {
         let mut sorts = self.0.lock();
-        let sort = |call: &AuditedCall| {
+        let sort = |call: &AuditedCall, tenant| {
             let (caller, action) = (call.caller.clone(), call.action.clone());
             // Denied calls are kept for long: those of many addresses must not fill the table.
             let from = if failed.is_empty() {
@@ -106,12 +111,20 @@ impl Notes {
             } else {
                 "".into()
             };
-            (call.key, caller, from, action, call.tenant.clone(), failed.into())
+            (
+                call.key,
+                caller,
+                from,
+                action,
+                call.tenant.clone(),
+                tenant,
+                failed.into(),
+            )
         };
-        let call = if sorts.len() < SORTS_MAX || sorts.contains_key(&sort(&call)) {
-            call
+        let (call, tenant) = if sorts.len() < SORTS_MAX || sorts.contains_key(&sort(&call, tenant)) {
+            (call, tenant)
         } else {
-            AuditedCall {
+            let others = AuditedCall {
                 key: 0,
                 caller: "others".into(),
                 from: "".into(),
@@ -120,9 +133,10 @@ impl Notes {
                 object: "".into(),
                 detail: "".into(),
                 request: "".into(),
-            }
+            };
+            (others, None)
         };
-        let gathered = sorts.entry(sort(&call)).or_insert_with(|| Gathered {
+        let gathered = sorts.entry(sort(&call, tenant)).or_insert_with(|| Gathered {
             note: AuditNote {
                 call: AuditedCall {
                     object: "".into(),
@@ -130,6 +144,7 @@ impl Notes {
                 },
                 failed: failed.into(),
                 count: 0,
+                tenant,
             },
             full: Vec::new(),
             due: now,
@@ -192,10 +207,12 @@ impl Notes {
 
     /// An ordinary call was answered. What it proposed is recorded; a call that is malformed or finds nothing is not worth it.
     pub(crate) fn ended<A>(&self, asked: Asked, result: &Result<A, Error>) {
-        let Some(call) = asked.unproposed() else { return };
+        let Some((call, access)) = asked.unproposed() else {
+            return;
+        };
         match result.as_ref().map_err(Error::reason) {
-            Ok(_) => self.add(call, ""),
-            Err(reason @ (Reason::NotPermitted | Reason::OutcomeUnknown)) => self.add(call, reason.as_str()),
+            Ok(_) => self.add_of(access, call, ""),
+            Err(reason @ (Reason::NotPermitted | Reason::OutcomeUnknown)) => self.add_of(access, call, reason.as_str()),
             Err(_) => {}
         }
     }
@@ -206,9 +223,9 @@ impl Notes {
             return;
         };
         match answer {
-            Ok(_) => self.add(access.audited(), ""),
+            Ok(_) => self.add_of(&access, access.audited(), ""),
             Err(status) if status.code() == Code::PermissionDenied => {
-                self.add(access.audited(), Reason::NotPermitted.as_str());
+                self.add_of(&access, access.audited(), Reason::NotPermitted.as_str());
             }
             Err(_) => {}
         }
@@ -243,7 +260,7 @@ impl Notes {
             object: object.into(),
             ..access.audited()
         };
-        self.add(call, "");
+        self.add_of(access, call, "");
     }
 }
 
@@ -286,11 +303,11 @@ mod tests {
     fn the_first_call_is_written_at_once_and_further_ones_together() {
         let (notes, begun) = (Notes::default(), Instant::now());
         let after = |seconds| begun + Duration::from_secs(seconds);
-        notes.add_at(call(1, "a"), "", begun);
-        notes.add_at(call(2, "a"), "", begun);
+        notes.add_at(call(1, "a"), None, "", begun);
+        notes.add_at(call(2, "a"), None, "", begun);
         assert_eq!(notes.take(begun).len(), 2);
         for object in ["b", "c", "d"] {
-            notes.add_at(call(1, object), "", after(1));
+            notes.add_at(call(1, object), None, "", after(1));
         }
         assert_eq!(notes.take(after(9)), []);
         let [note] = &notes.take(after(10))[..] else {
@@ -307,7 +324,7 @@ mod tests {
         let (notes, begun) = (Notes::default(), Instant::now());
         let ids: Vec<String> = (0..500).map(|number| format!("{number:036}")).collect();
         for id in &ids {
-            notes.add_at(call(1, id), "", begun);
+            notes.add_at(call(1, id), None, "", begun);
         }
         let taken = notes.take(begun);
         let named: Vec<&str> = taken.iter().flat_map(|note| note.call.object.split(' ')).collect();
@@ -316,7 +333,7 @@ mod tests {
             from: "192.0.2.7".into(),
             ..call(1, "a")
         };
-        notes.add_at(elsewhere.clone(), "", begun);
+        notes.add_at(elsewhere.clone(), None, "", begun);
         assert_eq!(notes.take(begun)[0].call, elsewhere);
     }
 
@@ -327,14 +344,14 @@ mod tests {
         for second in 0..24 * 3_600 {
             let now = begun + Duration::from_secs(second);
             for _ in 0..3 {
-                notes.add_at(call(1, "a"), "NOT_PERMITTED", now);
+                notes.add_at(call(1, "a"), None, "NOT_PERMITTED", now);
             }
             written += notes.take(now).len();
         }
         assert!(written < 40, "{written}");
         let notes = Notes::default();
         for key in 0..5_000 {
-            notes.add_at(call(key, "a"), "NOT_PERMITTED", begun);
+            notes.add_at(call(key, "a"), None, "NOT_PERMITTED", begun);
         }
         let taken = notes.take(begun);
         assert_eq!(taken.len(), SORTS_MAX + 1);

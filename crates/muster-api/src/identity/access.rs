@@ -22,6 +22,8 @@ pub(crate) struct Access {
     pub(crate) tenant: Name,
     /// `None`: nobody asked who it is, so it may do everything.
     holder: Option<Principal>,
+    /// Who had the tenant's name when a holder was let in. After a purge that may be another one's.
+    owner: Option<TenantId>,
     origin: Origin,
 }
 
@@ -84,9 +86,29 @@ pub(super) enum Proof {
 }
 
 impl Access {
-    /// `holder`: unless nobody asked who it is.
-    pub(super) fn new(tenant: Name, holder: Option<Principal>, origin: Origin) -> Self {
-        Self { tenant, holder, origin }
+    /// Of a caller whom nobody asked who it is.
+    pub(super) fn open(tenant: Name, origin: Origin) -> Self {
+        Self {
+            tenant,
+            holder: None,
+            owner: None,
+            origin,
+        }
+    }
+
+    /// Of somebody who is known.
+    pub(super) fn of_holder(core: &Core, tenant: Name, holder: Principal, origin: Origin) -> Self {
+        Self {
+            owner: core.tenant_id(&tenant),
+            tenant,
+            holder: Some(holder),
+            origin,
+        }
+    }
+
+    /// Who had this name when the call began, if that is known.
+    pub(crate) fn owner(&self, tenant: &Name) -> Option<TenantId> {
+        self.owner.filter(|_| *tenant == self.tenant)
     }
 
     /// What the audit log says of the call, without its request.
@@ -172,6 +194,12 @@ impl Access {
                 tenant: "*".into(),
             }),
         }
+    }
+
+    /// Whether it has any role in the tenant with this id.
+    pub(crate) fn has_role(&self, tenant: TenantId) -> bool {
+        let holder = self.holder.as_ref();
+        holder.is_none_or(|holder| role_in(&holder.grants, Some(tenant)).is_some())
     }
 
     /// Whether it may do this in the tenant with this id.

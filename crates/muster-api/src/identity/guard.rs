@@ -111,7 +111,7 @@ impl Guard {
                 }),
                 None => {
                     let tenant = wanted.unwrap_or_else(|| DEFAULT_TENANT.into());
-                    Ok(Access::new(tenant, None, origin))
+                    Ok(Access::open(tenant, origin))
                 }
             };
         }
@@ -176,10 +176,10 @@ impl Guard {
         let tenant = choose(core, &holder.grants, wanted, right).inspect_err(|error| {
             if let Error::NotPermitted { tenant, .. } = error {
                 let call = origin.audited(tenant, Some(&holder));
-                self.notes.add(call, error.reason().as_str());
+                self.notes.add(call, core.tenant_id(tenant), error.reason().as_str());
             }
         })?;
-        Ok(Access::new(tenant, Some(holder), origin))
+        Ok(Access::of_holder(core, tenant, holder, origin))
     }
 
     /// What is unknown here may be new: a key that was made on another node just now, or one with which the identity provider signs. Waits for

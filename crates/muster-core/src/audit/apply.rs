@@ -47,12 +47,18 @@ impl Core {
                 if self.audit.row.knows(print) {
                     return Ok(Reply::Done);
                 }
-                for AuditNote { call, failed, count } in notes {
+                for AuditNote {
+                    call,
+                    failed,
+                    count,
+                    tenant,
+                } in notes
+                {
                     let outcome = match &*failed {
                         "" => AuditOutcome::Done,
                         _ => AuditOutcome::Failed(failed),
                     };
-                    self.record(call, None, outcome, count, print);
+                    self.record(call, tenant, outcome, count, print);
                 }
             }
             AuditCommand::Set(set) => self.set_audit(&set)?,
@@ -142,6 +148,7 @@ mod tests {
             call: call("GetJob"),
             failed: "".into(),
             count,
+            tenant: None,
         };
         let request = RequestId(request);
         AuditCommand::Note {
@@ -245,6 +252,7 @@ mod tests {
                     },
                     failed: "NOT_PERMITTED".into(),
                     count: 1,
+                    tenant: None,
                 };
                 20
             ];

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::row::AuditedCall;
 use crate::command::Command;
-use crate::ids::{Millis, Name, RequestId};
+use crate::ids::{Millis, Name, RequestId, TenantId};
 use crate::ranges::{AUDIT_BYTES, AUDIT_KEPT, OutOfRange};
 
 /// What is done to the audit log.
@@ -31,6 +31,8 @@ pub struct AuditNote {
     pub failed: Name,
     /// How many there were.
     pub count: u32,
+    /// Who had the name of the call's tenant then; `None`: who has it now.
+    pub tenant: Option<TenantId>,
 }
 
 /// Changes of what is kept; `None`: it stays as it is.

@@ -11,7 +11,7 @@ pub use command::OperateCommand;
 use crate::apply::out_of_range;
 use crate::core::Core;
 use crate::hash::Effect;
-use crate::ids::{JobId, SessionId};
+use crate::ids::{JobId, Name, SessionId};
 use crate::job::JobState;
 use crate::level::SECOND_RELEASE;
 use crate::reply::{Event, Refusal, Reply};
@@ -60,6 +60,16 @@ impl Core {
             }
         });
         self.unless_expired(number, state);
+    }
+
+    /// Drains the workers that name a tenant: their right to its jobs was not one to those of the next tenant of that name.
+    pub(crate) fn drain_workers_of(&mut self, tenant: &Name) {
+        let names = |number: &u32| self.sessions[*number].row.spec.class.tenants.contains(tenant);
+        let named = self.session_of.iter().filter(|(_, number)| names(number));
+        for id in named.map(|(id, _)| *id).collect::<Vec<_>>() {
+            // It is open, so this cannot be refused.
+            let _ = self.drain_worker(id);
+        }
     }
 
     fn drain_worker(&mut self, id: SessionId) -> Result<Reply, Refusal> {

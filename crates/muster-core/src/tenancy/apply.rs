@@ -168,6 +168,7 @@ impl Core {
             only: Vec::new(),
         })));
         receipt.limits = self.forget_rules_of(&name);
+        self.drain_workers_of(&name);
         receipt.keys = self.forget_keys_of(receipt.id());
         self.forget_settings_of(tenant, &name)?;
         self.forget_workflows_of(receipt.id());
@@ -523,5 +524,20 @@ mod tests {
         let mut old = Bed::at_level(1);
         let resume = TenancyCommand::Resume { name: "default".into() };
         assert!(matches!(old.one(resume.into()), Reply::Refused(_)));
+    }
+
+    #[test]
+    fn a_worker_that_named_a_purged_tenant_gets_no_jobs_of_the_next_one() {
+        let mut bed = Bed::new();
+        bed.set_tenant("shop", TenantSettings::default());
+        let mut worker = hello(1, 0);
+        worker.class.tenants = vec!["shop".into()];
+        bed.one(Command::OpenSession(Box::new(worker)));
+        bed.report(1, vec![], 9);
+        suspend(&mut bed, "shop");
+        bed.purge("shop");
+        bed.set_tenant("shop", TenantSettings::default());
+        bed.one(enqueue("shop", 1));
+        assert_eq!(bed.state(1), Some(JobState::Available));
     }
 }

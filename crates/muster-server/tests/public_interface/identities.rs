@@ -290,3 +290,76 @@ async fn a_viewer_sees_no_payloads_and_changes_of_schedules_are_recorded() {
     drop(worker);
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_tenant_of_an_old_name_gets_nothing_from_callers_of_the_old_one() {
+    use v1::audit_service_client::AuditServiceClient;
+
+    let cluster = Cluster::start().await;
+    let name = || "shop".to_owned();
+    create_tenant(&cluster, "", "shop").await;
+    let grants = ["shop", "default"].map(|tenant| grant(tenant, v1::Role::TenantAdmin));
+    let old = create_key(&cluster, "", "old", grants.into()).await.unwrap();
+    let mut jobs = cluster.jobs(0);
+    let (frames, stream) = tokio::sync::mpsc::channel(1);
+    let stream = as_tenant("shop", &old, tokio_stream::wrappers::ReceiverStream::new(stream));
+    let mut answers = jobs.enqueue_stream(stream).await.unwrap().into_inner();
+    let job = Some(job("mail", "private"));
+    let made = jobs
+        .enqueue(as_tenant("shop", &old, v1::EnqueueRequest { job: job.clone() }))
+        .await;
+    let get = v1::GetJobRequest {
+        id: made.unwrap().into_inner().job.unwrap().id,
+        ..Default::default()
+    };
+    let reads = async |key: &str| {
+        let request = v1::ListAuditRequest {
+            action: "GetJob".to_owned(),
+            tenant: if key.is_empty() { String::new() } else { name() },
+            ..Default::default()
+        };
+        let mut audit = AuditServiceClient::new(cluster.channels[0].clone());
+        let listed = audit.list_audit(as_tenant("", key, request)).await;
+        listed.unwrap().into_inner().records.len()
+    };
+    // The second read is gathered for ten seconds after the first one is recorded.
+    let recorded = async |count| {
+        let (end, mut looks) = (Instant::now() + LONG, tokio::time::interval(LONG / 200));
+        while reads("").await < count {
+            assert!(looks.tick().await < end, "{count} reads are not recorded");
+        }
+    };
+    jobs.get_job(as_tenant("shop", &old, get.clone())).await.unwrap();
+    recorded(1).await;
+    jobs.get_job(as_tenant("shop", &old, get)).await.unwrap();
+
+    let suspend = v1::SuspendTenantRequest {
+        name: name(),
+        ..Default::default()
+    };
+    cluster.tenants().suspend_tenant(suspend).await.unwrap();
+    let purge = async || {
+        cluster
+            .tenants()
+            .purge_tenant(v1::PurgeTenantRequest { name: name() })
+            .await
+    };
+    while purge().await.unwrap().into_inner().receipt.is_none() {}
+    create_tenant(&cluster, "", "shop").await;
+
+    let frame = v1::EnqueueStreamRequest {
+        jobs: job.into_iter().collect(),
+        ..Default::default()
+    };
+    frames.send(frame).await.unwrap();
+    let answer = format!("{:?}", answers.message().await);
+    let new = create_key(&cluster, "", "new", vec![grant("shop", v1::Role::TenantAdmin)]).await;
+    recorded(2).await;
+    assert_eq!(
+        (answer.contains("does not exist"), reads(&new.unwrap()).await),
+        (true, 0),
+        "{answer}"
+    );
+    drop((frames, answers));
+    cluster.stop().await;
+}
