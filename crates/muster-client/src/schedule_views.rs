@@ -8,7 +8,7 @@ use serde::{Serialize, Serializer};
 
 use crate::schedules::payload;
 use crate::states::JobState;
-use crate::views::{rfc3339, time};
+use crate::views::{NextJob, rfc3339, time};
 
 /// A schedule, and where it stands. Times serialise as RFC 3339 text and lengths in milliseconds; the payload is left out.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -47,6 +47,8 @@ pub struct ScheduleInfo {
     pub payload: Bytes,
     /// Its media type.
     pub content_type: String,
+    /// Its jobs, with all their options.
+    pub job: NextJob,
     /// It does not tick.
     pub paused: bool,
     /// Why.
@@ -139,8 +141,9 @@ impl From<v1::Schedule> for ScheduleInfo {
             except: schedule.except,
             overlap: overlap.to_owned(),
             catch_up: catch_up(schedule.catch_up.unwrap_or_default()),
-            kind: job.kind,
-            queue: job.queue,
+            kind: job.kind.clone(),
+            queue: job.queue.clone(),
+            job: job.into(),
             payload,
             content_type,
             paused: schedule.paused,

@@ -194,7 +194,7 @@ pub struct JobInfo {
     pub lease_until: Option<SystemTime>,
 }
 
-/// A job that is enqueued when another one ends, as it was described.
+/// A job that the cluster is to enqueue later, as it was described.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct NextJob {
@@ -217,10 +217,48 @@ pub struct NextJob {
     pub max_attempts: u32,
     /// Free pairs.
     pub metadata: BTreeMap<String, String>,
+    /// Attempts that may end with a vanished worker.
+    pub max_crashes: u32,
+    /// Wait between attempts.
+    pub backoff: Option<Backoff>,
+    /// Longest run of one attempt.
+    pub attempt_timeout: Option<Duration>,
+    /// It expires if it has not started so long after it could.
+    pub expires_in: Option<Duration>,
+    /// An attempt loses its lease after so long without a sign of life.
+    pub heartbeat_timeout: Option<Duration>,
+    /// So long after it is enqueued it ends, whatever becomes of it.
+    pub deadline: Option<Duration>,
+    /// Labels that its worker must have.
+    pub required_labels: BTreeMap<String, String>,
+    /// Labels that its worker should have.
+    pub preferred_labels: BTreeMap<String, String>,
+    /// Slots of its worker that an attempt takes.
+    pub slots: u32,
+    /// What a start takes of the rates of its tenant, queue and kind.
+    pub cost: u32,
+    /// Its limit keys, with what a start takes of each.
+    pub limit_keys: BTreeMap<String, u32>,
+    /// Jobs with this key run one after the other.
+    pub ordering_key: Option<String>,
+    /// What becomes of those behind it if it dies.
+    pub ordering_policy: Option<OrderingPolicy>,
+    /// Its unique key.
+    pub unique: Option<Unique>,
+}
+
+fn ordering_policy(policy: v1::OrderingPolicy) -> Option<OrderingPolicy> {
+    match policy {
+        v1::OrderingPolicy::Unspecified => None,
+        v1::OrderingPolicy::SkipDead => Some(OrderingPolicy::SkipDead),
+        v1::OrderingPolicy::Strict => Some(OrderingPolicy::Strict),
+    }
 }
 
 impl From<v1::JobSpec> for NextJob {
     fn from(spec: v1::JobSpec) -> Self {
+        let span = |span: Option<prost_types::Duration>| span?.try_into().ok();
+        let ordering_policy = ordering_policy(spec.ordering_policy());
         let priority = Priority::from_proto(spec.priority);
         let payload = spec.payload.unwrap_or_default();
         Self {
@@ -230,9 +268,23 @@ impl From<v1::JobSpec> for NextJob {
             payload: payload.data,
             content_type: payload.content_type,
             priority,
-            delay: spec.delay.and_then(|delay| delay.try_into().ok()),
+            delay: span(spec.delay),
             max_attempts: spec.max_attempts,
             metadata: spec.metadata.into_iter().collect(),
+            max_crashes: spec.max_crashes,
+            backoff: spec.backoff.as_ref().and_then(Backoff::from_proto),
+            attempt_timeout: span(spec.attempt_timeout),
+            expires_in: span(spec.expires_in),
+            heartbeat_timeout: span(spec.heartbeat_timeout),
+            deadline: span(spec.deadline),
+            required_labels: spec.required_labels.into_iter().collect(),
+            preferred_labels: spec.preferred_labels.into_iter().collect(),
+            slots: spec.slots,
+            cost: spec.cost,
+            limit_keys: spec.limit_keys.into_iter().map(|key| (key.key, key.cost)).collect(),
+            ordering_key: (!spec.ordering_key.is_empty()).then_some(spec.ordering_key),
+            ordering_policy,
+            unique: spec.unique.map(Unique::from_proto),
         }
     }
 }
@@ -300,11 +352,7 @@ impl JobInfo {
 
 impl From<v1::Job> for JobInfo {
     fn from(job: v1::Job) -> Self {
-        let ordering_policy = match job.ordering_policy() {
-            v1::OrderingPolicy::Unspecified => None,
-            v1::OrderingPolicy::SkipDead => Some(OrderingPolicy::SkipDead),
-            v1::OrderingPolicy::Strict => Some(OrderingPolicy::Strict),
-        };
+        let ordering_policy = ordering_policy(job.ordering_policy());
         let payload = job.payload.unwrap_or_default();
         Self {
             id: job.id,

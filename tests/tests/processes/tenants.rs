@@ -44,6 +44,16 @@ async fn a_tenant_is_suspended_exported_and_purged() {
         .await
         .good();
 
+    let yearly = "schedule create yearly --cron @yearly report --require gpu=a100 --tenant shop";
+    cluster.muster(yearly).await.good();
+    let viewer = cluster.muster("key create --tenant shop --role viewer").await.good();
+    let key_file = cluster.path().join("viewer.key");
+    std::fs::write(&key_file, viewer.stdout).unwrap();
+    std::fs::set_permissions(&key_file, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
+    let export = format!("tenant export shop - --key-file {}", key_file.display());
+    cluster.muster(&export).await.bad(&["--without-payloads"]);
+    cluster.muster(&format!("{export} --without-payloads")).await.good();
+
     cluster.muster("tenant purge shop --yes").await.bad(&["not suspended"]);
     cluster.muster("tenant suspend shop --note unpaid").await.good();
     let refused = enqueue(4).await.unwrap_err().to_string();
@@ -61,6 +71,11 @@ async fn a_tenant_is_suspended_exported_and_purged() {
         .collect();
     assert_eq!(lines[0]["tenant"]["weight"], 7);
     assert!(lines.iter().any(|line| line["kind"]["defaults"]["max_attempts"] == 7));
+    assert!(
+        lines
+            .iter()
+            .any(|line| line["schedule"]["job"]["required_labels"]["gpu"] == "a100")
+    );
     let jobs: Vec<&Value> = lines
         .iter()
         .map(|line| &line["job"])
@@ -75,7 +90,7 @@ async fn a_tenant_is_suspended_exported_and_purged() {
 
     let receipt = cluster.muster("tenant purge shop --yes -o json").await.json();
     let counts = ["live_jobs", "ended_jobs", "keys", "limits"].map(|count| receipt[count].as_u64());
-    assert_eq!(counts, [2, 1, 0, 1].map(Some), "{receipt}");
+    assert_eq!(counts, [2, 1, 1, 1].map(Some), "{receipt}");
     let record = &receipt["record"];
     assert_eq!(
         (&record["action"], &record["object"]),

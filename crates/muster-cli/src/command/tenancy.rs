@@ -139,6 +139,13 @@ pub(super) async fn export(run: &Run, name: &str, file: &Path, payloads: bool) -
         let found = futures::stream::iter(page.jobs).map(|job| whole(&client, job, payloads));
         let found: Vec<Option<JobInfo>> = found.buffered(AT_ONCE).try_collect().await.map_err(failed)?;
         for job in found.into_iter().flatten() {
+            if payloads && (job.data_withheld || (job.payload_stored > 0 && job.payload.is_empty())) {
+                let why = format!(
+                    "the payload of job {} is withheld, or its object store does not answer; --without-payloads leaves all out",
+                    job.id
+                );
+                return Err(Failure::undone(format!("export tenant {name:?}"), why));
+            }
             lines.write(&line("job", jobs::json(&job, payloads)))?;
             jobs += 1;
         }
