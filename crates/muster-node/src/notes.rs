@@ -1,4 +1,4 @@
-//! What running jobs say, on its way to the log: one command a second carries it for all jobs of this node.
+//! What running jobs say, on its way to the log: one round a second carries it for all jobs of this node, mostly in one command.
 //!
 //! What an attempt says is merged until then. The first to say something after a quiet second starts the task that carries it, which ends when
 //! nobody has anything more to say.
@@ -16,9 +16,9 @@ use crate::consensus::read;
 use crate::context::Context;
 use crate::propose::{Answer, insist};
 
-/// Time between two commands.
+/// Time between two rounds.
 const EVERY: Duration = Duration::from_secs(1);
-/// Bytes of one command; what is left goes with the next.
+/// Bytes of one command; what is left of the round follows at once.
 const COMMAND_BYTES_MAX: usize = 4 << 20;
 /// Bytes that may wait. Streams are not read further until there is room again.
 const WAITING_BYTES_MAX: usize = 64 << 20;
@@ -56,6 +56,8 @@ pub(crate) struct Notes {
 struct State {
     waiting: BTreeMap<Attempt, Said>,
     bytes: usize,
+    /// Where a round goes on that one command could not carry. Else those in front might say so much that the last ones are never heard.
+    rest: Option<Attempt>,
     /// On their way.
     flying: BTreeSet<Attempt>,
     /// There is a task that carries them.
@@ -126,13 +128,19 @@ impl State {
     /// What goes with the next command. `None`: there is nothing, and the task may end.
     fn take(&mut self) -> Option<Vec<Said>> {
         let (mut taken, mut bytes) = (Vec::new(), 0);
+        let mut round = match self.rest {
+            Some(from) => self.waiting.split_off(&from),
+            None => std::mem::take(&mut self.waiting),
+        };
         while bytes < COMMAND_BYTES_MAX
-            && let Some((attempt, said)) = self.waiting.pop_first()
+            && let Some((attempt, said)) = round.pop_first()
         {
             bytes += said.note.bytes();
             self.flying.insert(attempt);
             taken.push(said);
         }
+        self.rest = round.keys().next().copied();
+        self.waiting.append(&mut round);
         if self.waiting.is_empty() {
             self.bytes = 0;
         } else {
@@ -197,6 +205,9 @@ async fn carry(context: Arc<Context>) {
             other => tracing::error!(?other, "what jobs say got an answer that is none"),
         }
         land(context);
+        if context.notes.state.lock().rest.is_some() {
+            continue;
+        }
         tokio::select! {
             () = tokio::time::sleep_until(begun + EVERY) => {}
             () = context.notes.hurry.notified() => {}
@@ -247,5 +258,25 @@ fn tell(context: &Context, said: Said, reply: NoteReply) {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn attempts_that_say_much_keep_no_later_one_from_being_heard() {
+        const ATTEMPTS: u32 = 100;
+        let (mut state, mut heard) = (State::default(), BTreeSet::new());
+        for _ in 0..2 {
+            for position in 0..ATTEMPTS {
+                let mut note = Note::heartbeat(JobId(1), LeaseId { index: 1, position });
+                note.checkpoint = Some(vec![0; 64 << 10].into());
+                state.put(note, Hearer::Session(SessionId(1)));
+            }
+            heard.extend(state.take().unwrap().iter().map(|said| said.note.lease));
+        }
+        assert_eq!(heard.len(), ATTEMPTS as usize);
     }
 }

@@ -33,7 +33,10 @@ pub(super) struct Notes {
 struct Said {
     /// By fence: all that an attempt said since it was last sent.
     notes: BTreeMap<u64, v1::JobNote>,
+    /// When the last round was through; `None`: the next frame need not wait.
     sent_at: Option<Instant>,
+    /// Where a round goes on that one frame could not carry. Else those in front might say so much that the last ones are never heard.
+    rest: Option<u64>,
 }
 
 fn bytes(note: &v1::JobNote) -> usize {
@@ -97,14 +100,17 @@ impl Notes {
             for fence in ended {
                 taken.extend(said.notes.remove(&fence).map(|note| (fence, note)));
             }
-            let mut sent = 0;
+            let (from, mut sent) = (said.rest.unwrap_or(0), 0);
+            let mut round = said.notes.split_off(&from);
             while sent < BYTES_MAX
-                && let Some((fence, note)) = said.notes.pop_first()
+                && let Some((fence, note)) = round.pop_first()
             {
                 sent += bytes(&note);
                 taken.push((fence, note));
             }
-            said.sent_at = Some(Instant::now());
+            said.rest = round.keys().next().copied();
+            said.sent_at = said.rest.is_none().then(Instant::now);
+            said.notes.append(&mut round);
         }
         let notes = taken.into_iter().filter_map(|(fence, note)| {
             let context = lease(fence)?;
@@ -119,5 +125,37 @@ impl Notes {
             Some(secret::seal_note(codec, context, note))
         });
         notes.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn attempts_that_say_much_keep_no_later_one_from_being_heard() {
+        const ATTEMPTS: u64 = 100;
+        let (notes, heard) = (Notes::default(), RefCell::new(BTreeSet::new()));
+        let lease = |fence| {
+            heard.borrow_mut().insert(fence);
+            None
+        };
+        for is_through in [false, true] {
+            for fence in 0..ATTEMPTS {
+                notes.say(fence, |note| {
+                    note.checkpoint = Some(vec![0; CHECKPOINT_BYTES_MAX].into());
+                });
+            }
+            notes.take(std::iter::empty(), lease, &Codec::default());
+            assert_eq!(
+                notes.said.lock().sent_at.is_some(),
+                is_through,
+                "the rest does not wait"
+            );
+        }
+        assert_eq!(heard.borrow().len() as u64, ATTEMPTS);
     }
 }
