@@ -1,12 +1,13 @@
 //! A local worker: takes jobs from its session, runs each in a task, reports.
 
 use std::collections::HashMap;
+use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use futures::FutureExt;
-use muster_core::{Assignment, AttemptOutcome, AttemptReport, JobId, LeaseId};
+use muster_core::{Assignment, AttemptOutcome, AttemptReport, JobId, LeaseId, Millis, Note};
 use muster_text::duration;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio_util::sync::CancellationToken;
@@ -40,6 +41,8 @@ pub(crate) enum WorkerMsg {
     Output(SessionOutput),
     /// Time for a sign of life.
     Beat,
+    /// Time for one of an attempt.
+    Lives(Note),
     /// An attempt ended.
     Done { lease: LeaseId, outcome: AttemptOutcome },
     /// The session is over.
@@ -144,6 +147,7 @@ impl Actor for LocalWorker {
             WorkerMsg::Opened(handle) => state.opened(*handle, &myself).await,
             WorkerMsg::Output(output) => state.output(output, &myself).await,
             WorkerMsg::Beat => state.say(SessionInput::default()).await,
+            WorkerMsg::Lives(note) => state.lives(note).await,
             WorkerMsg::Done { lease, outcome } => state.done(lease, outcome, &myself).await,
             WorkerMsg::Over => {
                 // The leases are gone; the attempts end here.
@@ -246,6 +250,14 @@ impl WorkerState {
         if let Some(session) = &self.session {
             let _ = session.sender.send(input).await;
         }
+    }
+
+    async fn lives(&self, note: Note) {
+        self.say(SessionInput {
+            notes: vec![note],
+            ..SessionInput::default()
+        })
+        .await;
     }
 
     async fn output(&mut self, output: SessionOutput, myself: &ActorRef<WorkerMsg>) {
@@ -361,8 +373,12 @@ fn start(handler: &Arc<dyn Handler>, job: &Assignment, worker: ActorRef<WorkerMs
     };
     let lease = job.lease;
     let handler = Arc::clone(handler);
+    let (alive, timeout) = (Note::heartbeat(job.spec.id, lease), job.spec.heartbeat_timeout());
     let task = OwnedTask::spawn(async move {
-        let outcome = run(handler.as_ref(), context).await;
+        let outcome = tokio::select! {
+            outcome = run(handler.as_ref(), context) => outcome,
+            never = heartbeats(&worker, alive, timeout), if timeout != 0 => match never {},
+        };
         let _ = worker.cast(WorkerMsg::Done { lease, outcome });
     });
     Running {
@@ -370,6 +386,14 @@ fn start(handler: &Arc<dyn Handler>, job: &Assignment, worker: ActorRef<WorkerMs
         slots: job.spec.options.slots,
         cancel,
         _task: task,
+    }
+}
+
+/// Signs of life for a handler, which has no way to give them. Its attempt's timeout bounds it.
+async fn heartbeats(worker: &ActorRef<WorkerMsg>, alive: Note, timeout: Millis) -> Infallible {
+    loop {
+        tokio::time::sleep(Duration::from_millis(timeout) / 3).await;
+        let _ = worker.cast(WorkerMsg::Lives(alive.clone()));
     }
 }
 

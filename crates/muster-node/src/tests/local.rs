@@ -157,3 +157,14 @@ async fn a_crashed_local_worker_comes_back_and_its_jobs_run_again() {
     assert_ne!(worker(&node).await.unwrap().get_id(), actor.get_id());
     node.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_node_gives_signs_of_life_for_what_it_runs_itself() {
+    let (node, stand) = start_with(options(), registry()).await;
+    let mut hang = spec(1, "hang");
+    hang.extras.get_or_insert_default().heartbeat_timeout = 5_000;
+    (hang.options.attempt_timeout, hang.options.max_attempts) = (6_000, 1);
+    let row = run(&node, &stand, hang).await;
+    assert_eq!((row.failures, row.crashes), (1, 0), "it ran until its timeout");
+    node.shutdown().await;
+}
