@@ -163,3 +163,21 @@ async fn a_step_that_was_kept_is_not_done_again_by_a_retry_or_a_revived_job() {
     assert_eq!(charged.load(Ordering::Relaxed), 1);
     worker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_step_that_can_never_be_kept_is_not_done_again() {
+    let cluster = Cluster::start().await;
+    let client = cluster.client().await;
+    let worker = Worker::builder(&client).raw_handler("pay", |_: RawPayload, context: Context| async move {
+        let too_much = async || Ok::<_, JobError>("x".repeat(100_000));
+        context.step("charge", too_much).await.map(Bytes::from)
+    });
+    let worker = Working::run(worker.build().unwrap());
+    let job = client.enqueue_raw(RawJob::new("pay", ""), Enqueue::new().max_attempts(2));
+    let dead = client.wait(job.await.unwrap().id, LONG).await.unwrap();
+    assert_eq!(
+        (dead.attempts, dead.failure.unwrap().class.as_str()),
+        (1, "StepNotKept")
+    );
+    worker.stop().await;
+}

@@ -9,6 +9,7 @@ use muster_proto::v1::worker_service_client::WorkerServiceClient;
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tonic::Code;
 
 use super::context::Context;
 use super::failure::JobError;
@@ -46,7 +47,7 @@ impl Context {
     /// a job that revives this one, get the result and do not run it again. A failure is not kept.
     ///
     /// The step itself runs at least once: if the worker dies between its end and the acknowledgement, the next attempt runs it again. Names are
-    /// unique in the job, up to 128 bytes; a job has up to 100 steps, with results of 64 KiB together as JSON.
+    /// unique in the job, up to 128 bytes; a job has up to 100 steps, with results of 64 KiB together as JSON. A step beyond that fails the job for good.
     ///
     /// ```
     /// # use muster_client::{Context, JobError};
@@ -91,7 +92,15 @@ impl Context {
         };
         let failed = |error: crate::Error| {
             let message = format!("step {name:?} could not be kept: {error}");
-            JobError::retry(message).with_class("StepNotKept")
+            // Its name or its size would be refused again, each time after the step has run.
+            let refusal = error.reason().filter(|reason| reason.code == Code::InvalidArgument);
+            let is_wrong = refusal.is_some_and(|reason| reason.field.as_deref() != Some("level"));
+            let failure = if is_wrong {
+                JobError::permanent(message)
+            } else {
+                JobError::retry(message)
+            };
+            failure.with_class("StepNotKept")
         };
         let client = steps.client.with_tenant(self.tenant()).map_err(failed)?;
         let sent = client.call(rpc!(WorkerServiceClient::keep_step), message);
