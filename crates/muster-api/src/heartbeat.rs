@@ -21,6 +21,8 @@ impl Api {
         let Some(note) = notes.pop() else {
             return Err(Error::LeaseLost { job, lease });
         };
+        // A bare sign of life may be answered from this node's state alone.
+        self.linearize(caller.deadline).await?;
         let answer = tokio::time::timeout_at(caller.deadline, self.node().hear(note)).await;
         match answer.map_err(|_| Error::Unknown("the log did not answer in time".to_owned()))? {
             Some(NoteReply::Taken { cancel_asked, until }) => Ok(v1::HeartbeatResponse {

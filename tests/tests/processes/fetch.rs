@@ -205,3 +205,24 @@ async fn the_workers_of_the_manual_run() {
         assert!(worker.try_wait().unwrap().is_none(), "the {language} worker goes on");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_without_a_majority_vouches_for_no_lease() {
+    let mut cluster = Cluster::start().await;
+    let client = cluster.client().await;
+    client
+        .enqueue_raw(RawJob::new("print", ""), Enqueue::new())
+        .await
+        .unwrap();
+    let wanted = muster_client::FetchJobs {
+        kinds: vec!["print".to_owned()],
+        ..Default::default()
+    };
+    let job = client.fetch_jobs(&wanted).await.unwrap().remove(0);
+    cluster.agree().await;
+    cluster.kill(2);
+    cluster.kill(3);
+    let note = json!({ "jobId": job.id, "fence": job.fence.to_string() });
+    let answer = call(&cluster.address(1), "Heartbeat", json!({ "note": note })).await;
+    assert!(answer["timeLeft"].is_null(), "{answer}");
+}
