@@ -9,14 +9,15 @@ use muster_failpoint::failpoint;
 
 use super::outbox::Delivery;
 use super::shared::SharedSession;
+use super::types::{Stop, StopReason};
 use crate::consensus::read;
 use crate::context::Context;
 
 /// Jobs looked at under one lock of the state.
 const SCAN: usize = 2_000;
 
-/// Closes sessions that the state does not have, hands out leases that their workers do not know, stops attempts whose
-/// lease is gone. Entries applied meanwhile deliver as usual; each lease is handed out once all the same.
+/// Closes sessions that the state does not have, hands out leases that their workers do not know, stops attempts that
+/// were cancelled or whose lease is gone. Entries applied meanwhile deliver as usual; each lease is handed out once all the same.
 pub(crate) async fn reconcile(context: &Context) {
     failpoint!("session.reconcile.before");
     let links = context.hub.links();
@@ -41,6 +42,7 @@ pub(crate) async fn reconcile(context: &Context) {
         }
     }
     let mut leased: HashMap<SessionId, Vec<Assignment>> = HashMap::new();
+    let mut cancelled = HashSet::new();
     let tenants = read(consensus, muster_core::Core::tenants).unwrap_or_default();
     for tenant in tenants.iter().filter(|tenant| tenant.live.running > 0) {
         let filter = JobFilter {
@@ -54,6 +56,7 @@ pub(crate) async fn reconcile(context: &Context) {
             for row in rows {
                 let assignment = assignment(&row, context.options.node);
                 if let Some(assignment) = assignment.filter(|job| links.contains_key(&job.session)) {
+                    cancelled.extend(row.cancel_asked.then_some(assignment.lease));
                     leased.entry(assignment.session).or_default().push(assignment);
                 }
             }
@@ -75,7 +78,16 @@ pub(crate) async fn reconcile(context: &Context) {
         let in_force: HashSet<_> = jobs.iter().map(|job| job.lease).collect();
         let mut gone = held.remove(&id).unwrap_or_default();
         gone.retain(|(lease, _)| !in_force.contains(lease));
+        let stops = jobs
+            .iter()
+            .filter(|job| cancelled.contains(&job.lease))
+            .map(|job| Stop {
+                job: job.spec.id,
+                lease: job.lease,
+                reason: StopReason::Cancel,
+            });
         link.deliver(Delivery {
+            stops: stops.collect(),
             jobs,
             drained: open.get(&id).is_some_and(|drained| *drained),
             ..Delivery::default()

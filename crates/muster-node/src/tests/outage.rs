@@ -152,3 +152,19 @@ async fn reports_are_let_in_as_far_as_there_is_room() {
     assert_eq!(receiver.end(), Some(SessionEnd::Lost));
     node.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cancel_that_comes_within_a_snapshot_reaches_the_worker() {
+    let (node, stand) = start().await;
+    let mut session = open(&node, 60_000, 1).await;
+    let job = stand.enqueue(spec(1, "work"));
+    output(&mut session).await;
+    stand.deaf.store(true, Ordering::SeqCst);
+    let tenant = muster_core::DEFAULT_TENANT.into();
+    stand.apply(Command::Cancel { tenant, job });
+    stand.deaf.store(false, Ordering::SeqCst);
+    node.context().hub.restored();
+    let stop = output(&mut session).await.stops.remove(0);
+    assert_eq!((stop.job, stop.reason), (job, StopReason::Cancel));
+    node.shutdown().await;
+}
