@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use muster_core::{Assignment, AttemptReport, Command, Detachment, Millis, Refusal, Reply, ReportReply, SessionId};
 use muster_failpoint::failpoint;
 use muster_raft::ProposeError;
@@ -44,6 +45,8 @@ pub(crate) async fn fetch(
 ) -> Result<Vec<Assignment>, Error> {
     let (slots, life) = (worker.class.slots, Duration::from_millis(worker.ttl) / 3);
     let mut fetch = Fetch(open_session(context, worker, false).await?);
+    // Only its first jobs reach the caller: one that others overtook would be taken back each time.
+    fetch.0.keep_order(true);
     let session = fetch.0.id;
     let credits = SessionInput {
         credits: slots,
@@ -57,8 +60,16 @@ pub(crate) async fn fetch(
     let latest = until.max(Instant::now() + DISPATCH_TIMEOUT);
     let jobs = loop {
         let now = Instant::now();
-        if now >= latest || (now >= until && stays_empty()) {
+        if now >= until && stays_empty() {
             return Ok(Vec::new());
+        }
+        if now >= latest {
+            // A payload that does not come in time holds up no others any longer.
+            fetch.0.keep_order(false);
+            match fetch.0.next().now_or_never().flatten() {
+                Some(output) if !output.jobs.is_empty() => break output.jobs,
+                _ => return Ok(Vec::new()),
+            }
         }
         let look_at = if now < until { until.min(now + life) } else { now + LOOK };
         match tokio::time::timeout_at(look_at, fetch.0.next()).await {

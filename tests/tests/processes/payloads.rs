@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use muster_client::{Context, JobError, RawPayload, Worker};
+use muster_client::{Context, Enqueue, FetchJobs, JobError, RawJob, RawPayload, Worker};
 use muster_tests::{Cluster, Working, eventually};
 
 const LONG: Duration = Duration::from_secs(40);
@@ -82,4 +82,45 @@ async fn a_large_payload_comes_to_its_worker_as_it_was_sent() {
         .bad(&["object store"]);
     cluster.muster("job enqueue other").await.good();
     worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn small_jobs_do_not_starve_a_large_one_and_a_redrive_that_waits_copies_it_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start_with(&format!("[payloads]\nurl = {:?}", dir.path().display().to_string())).await;
+    let client = cluster.client().await;
+    let enqueue = |bytes| client.enqueue_raw(RawJob::new("scan", vec![b'1'; bytes]), Enqueue::new());
+    let large = eventually("the cluster takes large payloads", LONG, || async {
+        enqueue(2 << 20).await.ok()
+    });
+    let large = large.await.id;
+    enqueue(1).await.unwrap();
+    let wanted = FetchJobs {
+        kinds: vec!["scan".to_owned()],
+        slots: 2,
+        ..FetchJobs::default()
+    };
+    let first = client.fetch_jobs(&wanted).await.unwrap().remove(0);
+    assert_eq!(first.id, large.to_string());
+
+    let report = format!("worker report {large} --fence {} --error no --dead", first.fence);
+    cluster.muster(&report).await.good();
+    cluster.muster("tenant set default --jobs-max 1").await.good();
+    let group = &client.dead_groups().await.unwrap().groups[0].id;
+    let stored = objects(dir.path()).len();
+    cluster
+        .muster(&format!("dead redrive --group {group} --no-wait"))
+        .await
+        .good();
+    eventually("the redrive waits", LONG, || async {
+        let redrives = client.redrives().await.ok()?;
+        (!redrives[0].waits.is_empty()).then_some(())
+    })
+    .await;
+    cluster.muster("tenant set default --jobs-max 9").await.good();
+    eventually("it is revived", LONG, || async {
+        client.get(large).await.ok()?.redriven_as
+    })
+    .await;
+    assert_eq!(objects(dir.path()).len(), stored + 1);
 }

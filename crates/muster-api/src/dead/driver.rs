@@ -1,11 +1,12 @@
 //! Goes on with the redrives of many jobs, on the leader. What is replicated of each says where the next leader goes on.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use muster_core::{
-    Command, Core, DeadCommand, Encoding, JobId, JobRow, JobSpec, Name, NewPayload, Payload, RedriveRow, RedriveStep,
-    Refusal, Reply, Seen,
+    BLOB_WAIT_MAX, Blob, Command, Core, DeadCommand, Encoding, JobId, JobRow, JobSpec, Name, NewPayload, Payload,
+    RedriveRow, RedriveStep, Refusal, Reply, Seen,
 };
 use muster_raft::{ProposeError, Role, blocking};
 use muster_store::HistoryCursor;
@@ -39,10 +40,14 @@ enum Part {
     Waits,
 }
 
+/// Payloads that were copied for jobs which have not been accepted yet, by those jobs: a redrive that waits tries again and again.
+type Copies = HashMap<JobId, Blob>;
+
 /// Goes on with all redrives until the node is gone.
 pub(crate) async fn drive(api: WeakApi) {
+    let mut copies = Copies::new();
     while let Some(api) = api.upgrade() {
-        let pause = api.redrive_parts().await;
+        let pause = api.redrive_parts(&mut copies).await;
         drop(api);
         tokio::time::sleep(pause).await;
     }
@@ -50,27 +55,30 @@ pub(crate) async fn drive(api: WeakApi) {
 
 impl Api {
     /// Goes on with each redrive, so that none waits for the end of another. Returns how long there is nothing to do.
-    async fn redrive_parts(&self) -> Duration {
-        let mut pause = LOOK;
+    async fn redrive_parts(&self, copies: &mut Copies) -> Duration {
+        let (mut pause, now) = (LOOK, self.raft().clock());
+        copies.retain(|_, blob| now < blob.stored_at + BLOB_WAIT_MAX / 2);
         if !matches!(*self.raft().role().borrow(), Role::Leader { .. }) {
             return pause;
         }
         let under_way = |row: &&RedriveRow| row.ended_at == 0;
         let rows = |core: &Core| core.redrives().filter(under_way).cloned().collect::<Vec<_>>();
         for row in self.raft().read(rows) {
-            match self.redrive_part(&row).await {
+            match self.redrive_part(&row, copies).await {
                 Ok(Part::Done) => pause = Duration::ZERO,
                 Ok(Part::Waits) => {}
                 Err(error) => {
                     tracing::warn!(redrive = row.what.id, %error, "a redrive of many jobs does not go on; it is tried again");
-                    return PATIENCE;
+                    if !pause.is_zero() {
+                        pause = PATIENCE;
+                    }
                 }
             }
         }
         pause
     }
 
-    async fn redrive_part(&self, row: &RedriveRow) -> Result<Part, Error> {
+    async fn redrive_part(&self, row: &RedriveRow, copies: &mut Copies) -> Result<Part, Error> {
         let deadline = Instant::now() + TIMEOUT;
         let what = &row.what;
         // What was in the way is tried with one job.
@@ -140,7 +148,7 @@ impl Api {
                     if what.payload.is_some() {
                         spec.set_blob(None);
                     }
-                    if self.copy_payload(&mut spec, deadline).await? {
+                    if self.copy_once(&mut spec, copies, deadline).await? {
                         part.push((job, spec));
                     } else {
                         tried.left += 1;
@@ -148,8 +156,19 @@ impl Api {
                 }
             }
         }
-        self.revive_part(row, part, if cut { last } else { next }, tried, deadline)
+        self.revive_part(row, part, if cut { last } else { next }, tried, copies, deadline)
             .await
+    }
+
+    /// As [`Self::copy_payload`], unless an earlier try has done it.
+    async fn copy_once(&self, spec: &mut JobSpec, copies: &mut Copies, deadline: Instant) -> Result<bool, Error> {
+        if let Some(copy) = spec.blob().and(copies.get(&spec.id)) {
+            spec.set_blob(Some(copy.clone()));
+            return Ok(true);
+        }
+        let is_there = self.copy_payload(spec, deadline).await?;
+        copies.extend(spec.blob().filter(|_| is_there).map(|blob| (spec.id, blob.clone())));
+        Ok(is_there)
     }
 
     async fn revive_part(
@@ -158,6 +177,7 @@ impl Api {
         part: Vec<(Arc<JobRow>, JobSpec)>,
         to: Option<Seen>,
         mut tried: Tried,
+        copies: &mut Copies,
         deadline: Instant,
     ) -> Result<Part, Error> {
         let (jobs, commands): (Vec<_>, Vec<_>) = part
@@ -166,7 +186,7 @@ impl Api {
             .unzip();
         let answers = self.raft().propose_each(commands, deadline).await;
         let mut before = row.seen;
-        for ((_, place), answer) in jobs.into_iter().zip(answers) {
+        for ((dead, place), answer) in jobs.into_iter().zip(answers) {
             let waits = match answer {
                 Ok(Reply::Refused(Refusal::SearchHistoryAgain { .. })) => return Ok(Part::Done),
                 Ok(Reply::Refused(refusal @ (Refusal::QuotaExceeded { .. } | Refusal::TenantSuspended { .. }))) => {
@@ -185,6 +205,7 @@ impl Api {
                 tried.waits = waits[..waits.floor_char_boundary(REASON_MAX)].into();
                 return self.advance(row, Some(before), &tried, deadline).await;
             }
+            copies.remove(&dead.revived());
             tried.jobs += 1;
             before = place;
         }

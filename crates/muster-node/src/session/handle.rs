@@ -64,6 +64,11 @@ impl SessionHandle {
         self.receiver.end()
     }
 
+    /// Whether jobs wait for an earlier one whose payload is being fetched.
+    pub(crate) fn keep_order(&self, in_order: bool) {
+        self.sender.link.keep_order(in_order);
+    }
+
     /// Asks for its end in order, whatever becomes of the handle.
     pub(crate) fn leave(&self) {
         self.sender.link.ask_close(SessionEnd::Bye);

@@ -57,6 +57,8 @@ pub(crate) struct Outbox {
     coming: HashSet<LeaseId>,
     /// The one that is being fetched, or waits to be taken: there is one at a time, so that a slow worker does not fill the memory.
     fetched: Option<LeaseId>,
+    /// No job overtakes one whose payload is being fetched.
+    in_order: bool,
     leave: bool,
     /// The worker is drained, and whether it has yet to hear of that.
     drained: Option<bool>,
@@ -77,6 +79,7 @@ impl Outbox {
             away: VecDeque::new(),
             coming: HashSet::new(),
             fetched: None,
+            in_order: false,
             leave: false,
             drained: None,
             closed: false,
@@ -144,7 +147,7 @@ impl Outbox {
             ..SessionOutput::default()
         };
         let mut bytes = 0;
-        while output.jobs.len() < JOBS_MAX {
+        while output.jobs.len() < JOBS_MAX && (!self.in_order || self.coming.is_empty()) {
             let Some(next) = self.jobs.pop_front() else { break };
             let size = message_bytes(&next);
             if size > self.bytes_max {
@@ -218,7 +221,7 @@ impl Outbox {
     pub(crate) fn arrive(&mut self, job: Assignment) {
         if self.held.contains_key(&job.lease) {
             self.coming.remove(&job.lease);
-            self.jobs.push_back(job);
+            self.jobs.push_front(job);
         } else {
             self.forget(job.lease);
         }
@@ -237,6 +240,10 @@ impl Outbox {
     /// Jobs met by [`Self::take`] that the worker cannot take. Their attempts have to be ended.
     pub(crate) fn take_too_large(&mut self) -> Vec<Assignment> {
         std::mem::take(&mut self.too_large)
+    }
+
+    pub(crate) fn keep_order(&mut self, in_order: bool) {
+        self.in_order = in_order;
     }
 
     /// Tells the worker to go elsewhere.

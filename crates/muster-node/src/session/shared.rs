@@ -356,6 +356,11 @@ impl SharedSession {
         held
     }
 
+    /// Whether jobs wait for an earlier one whose payload is being fetched.
+    pub(crate) fn keep_order(&self, in_order: bool) {
+        self.outbox.lock().keep_order(in_order);
+    }
+
     /// An attempt said something under a lease that is lost. The worker may have got it through another session.
     pub(crate) fn lease_lost(&self, job: JobId, lease: LeaseId) {
         self.outbox.lock().tell_lost(job, lease);
