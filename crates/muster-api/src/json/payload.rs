@@ -218,6 +218,10 @@ impl Walk<'_> {
                 }
                 Ok(true)
             }
+            Way::In if field.name() == shown.bytes && value.get().starts_with('"') => {
+                self.moved.payloads += value.get().len();
+                Ok(false)
+            }
             Way::Out if field.name() == shown.bytes => {
                 let other = given("content_type").is_some_and(|kind| !kind.get().contains("json"));
                 let text = (!other && given("encoding").is_none()).then(|| json(value)).flatten();

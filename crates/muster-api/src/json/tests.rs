@@ -264,6 +264,13 @@ async fn refusals_say_why() {
     let long = format!("{{\"jobs\": [{}]}}", vec![r#"{"kind":"a"}"#; 100_000].join(","));
     let (_, _, reason, message) = refused(post("EnqueueMany", &long)).await;
     assert_eq!(reason, "REQUEST_TOO_LARGE", "{message}");
+    let large = format!(
+        r#"{{"jobs": [{{"payload": {{"data": "{}"}}}}]}}"#,
+        "aGkh".repeat(400_000)
+    );
+    let mut request = post("EnqueueMany", &large);
+    request.headers_mut().insert("content-length", large.len().into());
+    assert_eq!(ask(request).await.0, 200, "base64 is a payload too");
 }
 
 #[tokio::test]
