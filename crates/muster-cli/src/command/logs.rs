@@ -34,7 +34,7 @@ impl Seen {
             let lines = attempt.log.get(known..).unwrap_or_default();
             let left_out = attempt.log_left_out.saturating_sub(*seen);
             if !lines.is_empty() || left_out > 0 {
-                *seen = attempt.log_left_out + attempt.log.len() as u64;
+                *seen = attempt.log_left_out.saturating_add(attempt.log.len() as u64);
                 news.push(News {
                     attempt,
                     left_out,
