@@ -22,6 +22,8 @@ pub(crate) async fn refuse(stream: TcpStream, why: &str) {
 pub(crate) async fn refuse_plain(stream: &mut TcpStream, begun: &[u8]) {
     const WHY: &str = "This port speaks TLS: use https://";
     if begun.starts_with(b"PRI") {
+        // Who hears it before he has begun a call knows only that the connection is closed.
+        let _silent = tokio::time::timeout(HEAR, first_call(stream, begun.len())).await;
         return say(stream, &farewell(NOT_SECURE, WHY)).await;
     }
     let answer = format!(
@@ -29,6 +31,22 @@ pub(crate) async fn refuse_plain(stream: &mut TcpStream, begun: &[u8]) {
         WHY.len() + 1
     );
     say(stream, answer.as_bytes()).await;
+}
+
+/// Reads HTTP/2 up to the frame with which a call begins. `read`: bytes of it that were read before.
+async fn first_call(stream: &mut TcpStream, read: usize) -> std::io::Result<()> {
+    const PREFACE: usize = 24;
+    const HEADERS: u8 = 1;
+    let mut skip = PREFACE.saturating_sub(read) as u64;
+    loop {
+        tokio::io::copy(&mut (&mut *stream).take(skip), &mut tokio::io::sink()).await?;
+        let mut head = [0; 9];
+        stream.read_exact(&mut head).await?;
+        if head[3] == HEADERS {
+            return Ok(());
+        }
+        skip = u32::from_be_bytes([0, head[0], head[1], head[2]]).into();
+    }
 }
 
 async fn say(mut stream: impl AsyncRead + AsyncWrite + Unpin, text: &[u8]) {
