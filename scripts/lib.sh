@@ -1,8 +1,9 @@
-# Shared by every script here; source it, do not run it.
-# Sets ROOT and CACHE, and the variables that make cargo link the cached RocksDB archive.
+# Functions and variables shared by all scripts. Source this file; do not run it.
+# It sets ROOT, CACHE, and the variables that make cargo link the native libraries that scripts/setup prepares.
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 CACHE=${MUSTER_CACHE:-$HOME/.cache/muster}
+JEMALLOC_ARCHIVE=$CACHE/jemalloc/libjemalloc.a
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$ROOT/target}
 
 # A wrapper that was set before, such as sccache, is called by ours.
@@ -39,6 +40,11 @@ rocksdb_dir() {
   echo "$CACHE/rocksdb-$(locked_version librocksdb-sys | tr '+' '-')-$key"
 }
 
+# The version of RocksDB inside the librocksdb-sys crate, such as 11.8.1.
+rocksdb_version() { locked_version librocksdb-sys | cut -d+ -f2; }
+conda_rocksdb_dir() { echo "$CACHE/rocksdb-conda-$(rocksdb_version)"; }
+prebuilt_allowed() { [ "${MUSTER_NATIVE:-prebuilt}" != source ]; }
+
 # cargo build with these options. At a terminal one line says how far it is, and warnings and errors stand above it.
 build() {
   local options=(--release --locked --manifest-path "$ROOT/Cargo.toml" "$@")
@@ -65,20 +71,42 @@ build_all() {
   build --workspace --bins --tests
 }
 
-# Installs a program that some tests need, if that can be done here. Without it they are skipped, and say so.
-install_for_tests() { # program package
-  if ! command -v "$1" >/dev/null && [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
-    say "installing $2, which some tests need"
-    { apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq "$2"; } >/dev/null || say "that failed; what needs it will be skipped"
+# Installs Debian packages that the project can do without. Does nothing unless it runs as root.
+install_optional() {
+  if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
+    say "installing $*"
+    { apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "$@"; } >/dev/null ||
+      say "could not install $*; continuing without it"
   fi
 }
 
-# Points cargo at the cached archive when there is one; else the crate builds RocksDB itself (slow, but right).
-use_rocksdb_archive() {
-  local dir
-  dir=$(rocksdb_dir)
-  if [ -s "$dir/librocksdb.a" ]; then
-    export ROCKSDB_LIB_DIR=$dir ROCKSDB_STATIC=1
+# install_for_tests PROGRAM PACKAGE: installs a program that some tests need. Without it, those tests report that they were skipped.
+install_for_tests() {
+  command -v "$1" >/dev/null || install_optional "$2"
+}
+
+# Points cargo at the native libraries that scripts/setup prepared. Without them, the crates compile their own copies.
+#
+# Prebuilt libraries save about half of the first build, but they are a few percent slower and tie the binary to this machine.
+# Releases and benchmarks therefore set MUSTER_NATIVE=source.
+use_native_libraries() {
+  unset ROCKSDB_LIB_DIR ROCKSDB_STATIC JEMALLOC_OVERRIDE
+  if prebuilt_allowed && [ -e "$(conda_rocksdb_dir)/complete" ]; then
+    ROCKSDB_LIB_DIR=$(conda_rocksdb_dir)/lib
+    export ROCKSDB_LIB_DIR
+  elif [ -s "$(rocksdb_dir)/librocksdb.a" ]; then
+    ROCKSDB_LIB_DIR=$(rocksdb_dir)
+    export ROCKSDB_LIB_DIR ROCKSDB_STATIC=1
+  fi
+  if prebuilt_allowed && [ -s "$JEMALLOC_ARCHIVE" ]; then
+    export JEMALLOC_OVERRIDE=$JEMALLOC_ARCHIVE
   fi
 }
-use_rocksdb_archive
+
+# Installs what the build needs and selects the native libraries.
+setup() {
+  "$ROOT/scripts/setup"
+  use_native_libraries
+}
+
+use_native_libraries
