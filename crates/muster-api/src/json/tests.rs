@@ -340,7 +340,8 @@ async fn the_description_is_complete() {
     assert_eq!(enqueue["x-muster-right"], "RIGHT_ENQUEUE");
     assert_eq!(enqueue["parameters"][0]["name"], "muster-tenant");
     let text = &schemas["JobSpec"]["properties"]["maxAttempts"]["description"];
-    assert_eq!(*text, json!("Failures and timeouts allowed, 1–1,000; 0 means 20."));
+    let expected = "Maximum number of attempts that may fail or time out, from 1 to 1,000. 0 means 20.";
+    assert_eq!(*text, json!(expected));
 }
 
 #[tokio::test]
