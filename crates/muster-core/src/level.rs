@@ -7,7 +7,7 @@
 /// The level of a log that never set one.
 pub const LEVEL_MIN: u32 = 1;
 /// The highest level that this program understands.
-pub const LEVEL_MAX: u32 = SECOND_RELEASE;
+pub const LEVEL_MAX: u32 = THIRD_RELEASE;
 
 /// From this level on the state hash covers what callers are told, too: replicas that answer differently differ.
 pub(crate) const ANSWERS_IN_HASH: u32 = 2;
@@ -17,12 +17,17 @@ pub(crate) const ANSWERS_IN_HASH: u32 = 2;
 /// take reports for those of other attempts. State hashes are compared from here on: before, each program had its own.
 pub const SECOND_RELEASE: u32 = 3;
 
-/// What a level brought, for people.
+/// The rules of release 0.3. Entries that were logged at a lower level replay under the rules of that level, and nothing that
+/// release 0.2 cannot read is written before this level is active.
+pub const THIRD_RELEASE: u32 = 4;
+
+/// Describes what a level introduced.
 pub fn level_means(level: u32) -> &'static str {
     match level {
         0 | LEVEL_MIN => "the first release",
         ANSWERS_IN_HASH => "the state hash covers the answers to callers",
         SECOND_RELEASE => "the rules of the second release",
+        THIRD_RELEASE => "the rules of release 0.3",
         _ => "not known to this program",
     }
 }

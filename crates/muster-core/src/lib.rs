@@ -103,7 +103,7 @@ pub use crate::history::{
 pub use crate::identity::{Grant, IdentityCommand, KeyId, KeyRow, Right, Role};
 pub use crate::ids::*;
 pub use crate::job::*;
-pub use crate::level::{LEVEL_MAX, LEVEL_MIN, SECOND_RELEASE, level_means};
+pub use crate::level::{LEVEL_MAX, LEVEL_MIN, SECOND_RELEASE, THIRD_RELEASE, level_means};
 pub use crate::limit::*;
 pub use crate::long::{Detachment, LeaseRow};
 pub use crate::notes::{
