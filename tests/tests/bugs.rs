@@ -1,7 +1,7 @@
-//! The bugs of `mutants/bugs.toml` still fit the core: each text that one of them replaces is there, once.
+//! The bugs of `tests/mutants/bugs.toml` still fit the core: each text that one of them replaces is there, once.
 
 #[allow(dead_code, reason = "what scripts/mutants needs besides")]
-#[path = "../../mutants/src/bugs.rs"]
+#[path = "../mutants/src/bugs.rs"]
 mod bugs;
 
 #[test]

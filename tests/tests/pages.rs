@@ -6,17 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 
 /// Folders whose text may name a page.
-const SOURCES: &[&str] = &[
-    ".ci",
-    "bench-peers",
-    "crates",
-    "demo",
-    "fuzz",
-    "mutants",
-    "proto",
-    "scripts",
-    "tests",
-];
+const SOURCES: &[&str] = &[".ci", "crates", "packaging", "proto", "scripts", "tests"];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")

@@ -138,7 +138,7 @@ fn named(violation: &Violation) {
 mod tests {
     use super::*;
 
-    include!("../../../fuzz/replay.rs");
+    include!("../../../tests/fuzz/replay.rs");
 
     fn seeds() -> Vec<(&'static str, Vec<u8>)> {
         let span = |seconds| Some(prost_types::Duration { seconds, nanos: 0 });

@@ -62,7 +62,7 @@ mod tests {
     use crate::segment::ArchiveEnd;
     use muster_store::{EntryKind, LogEntry, LogPosition};
 
-    include!("../../../fuzz/replay.rs");
+    include!("../../../tests/fuzz/replay.rs");
 
     fn manifest() -> Manifest {
         Manifest {

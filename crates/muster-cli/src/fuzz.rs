@@ -29,7 +29,7 @@ fn values(bytes: &[u8]) {
 mod tests {
     use super::*;
 
-    include!("../../../fuzz/replay.rs");
+    include!("../../../tests/fuzz/replay.rs");
 
     fn seeds() -> Vec<(&'static str, Vec<u8>)> {
         let texts = [

@@ -75,7 +75,7 @@ fn token(bytes: &[u8]) {
 mod tests {
     use super::*;
 
-    include!("../../../fuzz/replay.rs");
+    include!("../../../tests/fuzz/replay.rs");
 
     fn seeds() -> Vec<(&'static str, Vec<u8>)> {
         let id = |index| wire::LogId {

@@ -24,7 +24,7 @@ fn config(bytes: &[u8]) {
 mod tests {
     use super::*;
 
-    include!("../../../fuzz/replay.rs");
+    include!("../../../tests/fuzz/replay.rs");
 
     fn seeds() -> Vec<(&'static str, Vec<u8>)> {
         let own = include_str!("../../../cluster.toml").as_bytes().to_vec();

@@ -57,7 +57,7 @@ mod tests {
     use crate::codec::Meta;
     use crate::samples;
 
-    include!("../../../fuzz/replay.rs");
+    include!("../../../tests/fuzz/replay.rs");
 
     fn seeds() -> Vec<(&'static str, Vec<u8>)> {
         let batch = samples::batch();

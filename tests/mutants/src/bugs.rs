@@ -31,8 +31,8 @@ struct Change<'a> {
 
 /// Reads the table.
 pub fn read(repository: &Path) -> Result<Bugs, String> {
-    let text = read_file(&repository.join("mutants/bugs.toml"))?;
-    toml::from_str(&text).map_err(|fault| format!("mutants/bugs.toml: {fault}"))
+    let text = read_file(&repository.join("tests/mutants/bugs.toml"))?;
+    toml::from_str(&text).map_err(|fault| format!("tests/mutants/bugs.toml: {fault}"))
 }
 
 /// The files of the core that bugs change, with all bugs in them. An error if a text is not there exactly once.

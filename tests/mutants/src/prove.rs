@@ -17,7 +17,7 @@ const SEEDS: &str = "0..300";
 /// Looks for the bugs of these names, or for all. Returns how many were not found.
 pub fn prove(args: &Args, bugs: &Bugs, names: &[String], built: &Built) -> anyhow::Result<usize> {
     if let Some(unknown) = names.iter().find(|name| !bugs.contains_key(*name)) {
-        bail!("there is no bug {unknown:?} in mutants/bugs.toml");
+        bail!("there is no bug {unknown:?} in tests/mutants/bugs.toml");
     }
     let wanted = (1..).zip(bugs);
     let wanted = wanted.filter(|(_, (name, _))| names.is_empty() || names.contains(name));

@@ -11,7 +11,7 @@ fn the_corpora_do_no_harm() {
     let write = std::env::var_os("MUSTER_WRITE_SEEDS").is_some_and(|set| set == "1");
     for (name, target) in TARGETS {
         let file = Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join("../../fuzz/corpus")
+            .join("../../tests/fuzz/corpus")
             .join(format!("{name}.hex"));
         let mut corpus = std::fs::read_to_string(&file).unwrap_or_default();
         for (_, seed) in seeds().into_iter().filter(|(of, _)| write && of == name) {
