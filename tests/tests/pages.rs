@@ -134,8 +134,8 @@ fn every_page_that_the_source_names_is_there() {
             let page = rest[..end].trim_end_matches('.');
             // A decision may be named by its number.
             let there = root().join("docs").join(page).exists()
-                || page.strip_prefix("adr/").is_some_and(|number| {
-                    let mut decisions = std::fs::read_dir(root().join("docs/adr")).unwrap();
+                || page.strip_prefix("internals/adr/").is_some_and(|number| {
+                    let mut decisions = std::fs::read_dir(root().join("docs/internals/adr")).unwrap();
                     number.len() == 3
                         && decisions.any(|entry| entry.unwrap().file_name().to_string_lossy().starts_with(number))
                 });

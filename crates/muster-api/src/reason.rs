@@ -7,14 +7,14 @@ pub const DOMAIN: &str = "muster";
 
 macro_rules! reasons {
     ($($(#[$doc:meta])* $variant:ident $text:literal $code:ident;)*) => {
-        /// Why a call failed, for programs. Stable: a reason is added, never renamed. `docs/errors.md` explains each.
+        /// Why a call failed, for programs. Stable: a reason is added, never renamed. `docs/reference/errors.md` explains each.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum Reason {
             $($(#[$doc])* $variant,)*
         }
 
         impl Reason {
-            /// All reasons, in the order of `docs/errors.md`.
+            /// All reasons, in the order of `docs/reference/errors.md`.
             pub const ALL: &[Self] = &[$(Self::$variant,)*];
 
             /// As it stands in `ErrorInfo.reason`.
@@ -217,13 +217,13 @@ mod tests {
 
     #[test]
     fn every_reason_is_explained_with_its_status() {
-        let page = include_str!("../../../docs/errors.md");
+        let page = include_str!("../../../docs/reference/errors.md");
         for reason in Reason::ALL {
             let status = format!("{:?}", reason.code());
             let row = page
                 .lines()
                 .find(|line| line.starts_with(&format!("| `{}` |", reason.as_str())));
-            let row = row.unwrap_or_else(|| panic!("docs/errors.md lacks {}", reason.as_str()));
+            let row = row.unwrap_or_else(|| panic!("docs/reference/errors.md lacks {}", reason.as_str()));
             let documented: String = row
                 .split('`')
                 .nth(3)
@@ -233,7 +233,7 @@ mod tests {
             assert_eq!(
                 documented,
                 status.to_lowercase(),
-                "status of {} in docs/errors.md",
+                "status of {} in docs/reference/errors.md",
                 reason.as_str()
             );
         }

@@ -11,7 +11,7 @@
 //! | `cluster-ID/running/…` | who is at work here |
 //! | `payloads-ID/TENANT/HASH-TIME-JOB` | a payload that is too large for the log; no part of a backup |
 //!
-//! Nothing is ever changed in place. `docs/backup.md` tells the whole to operators, `docs/adr/012` why it is so.
+//! Nothing is ever changed in place. `docs/operations/backup.md` tells the whole to operators, `docs/internals/adr/012` why it is so.
 
 mod age;
 mod archive;

@@ -231,7 +231,7 @@ impl ClientBuilder {
     }
 
     /// Encrypts payloads, results and texts of errors, and decrypts them again, so that the cluster and whoever operates it never see them:
-    /// `docs/secret-payloads.md`. Producers, workers and readers need the same keyring.
+    /// `docs/guides/encrypted-payloads.md`. Producers, workers and readers need the same keyring.
     #[cfg(feature = "secrets")]
     pub fn keyring(mut self, keyring: Keyring) -> Self {
         self.keyring = Some(keyring);

@@ -20,7 +20,7 @@ use crate::step::Step;
 use crate::unique::Unique;
 use crate::workflow::WorkflowJob;
 
-/// Where a job stands. `docs/job-lifecycle.md` draws the edges.
+/// Where a job stands. `docs/guides/job-lifecycle.md` draws the edges.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum JobState {

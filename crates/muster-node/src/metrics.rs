@@ -1,4 +1,4 @@
-//! Metrics of the node; `docs/metrics.md` says what they mean.
+//! Metrics of the node; `docs/reference/metrics.md` says what they mean.
 //!
 //! Every node applies every entry, so a figure is counted on one node only and the sum over all nodes is right:
 //!

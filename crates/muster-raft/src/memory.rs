@@ -2,7 +2,7 @@
 //!
 //! Every node holds all live jobs, so what is bounded is the same everywhere, and the smallest node decides: the least bound of
 //! the members is that of the cluster. Above it the leader takes no new jobs; the nodes that serve clients refuse the
-//! greediest tenants before. Nothing is ever dropped that was accepted. `docs/adr/027-overload.md`.
+//! greediest tenants before. Nothing is ever dropped that was accepted. `docs/internals/adr/027-overload.md`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -3,7 +3,7 @@
 //! A node with less room than its reserve hands the lead to one that has more. When those with room are no majority, the
 //! leader takes no new jobs: what runs may end, and reads go on. Below the floor of the reserve a node writes nothing that can
 //! wait: it accepts no entries and does not stand for election; a leader then takes no commands at all. All of it ends by
-//! itself when room is there again. `docs/adr/021-full-disks.md`.
+//! itself when room is there again. `docs/internals/adr/021-full-disks.md`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! `cluster.toml`: one file for all nodes of a cluster. `docs/configuration.md` is its reference.
+//! `cluster.toml`: one file for all nodes of a cluster. `docs/reference/configuration.md` is its reference.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -333,7 +333,7 @@ impl ServerConfig {
         Err(format!(
             "{key} is {address}, which other machines reach, and there is no [tls]: connections would be neither encrypted nor authenticated. \
              Make an authority (muster tls init) and a certificate for each node (muster tls issue {node} --host {host}), copy them to the \
-             nodes, and add the line [tls] to this file: docs/tls.md"
+             nodes, and add the line [tls] to this file: docs/security/tls.md"
         ))
     }
 

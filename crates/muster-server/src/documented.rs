@@ -1,10 +1,10 @@
-//! The tables of `docs/configuration.md`: whoever types a value from there gets what they say.
+//! The tables of `docs/reference/configuration.md`: whoever types a value from there gets what they say.
 
 use std::fmt::Write;
 
 use crate::ServerConfig;
 
-const PAGE: &str = include_str!("../../../docs/configuration.md");
+const PAGE: &str = include_str!("../../../docs/reference/configuration.md");
 
 /// What a file needs besides the keys in question.
 const REQUIRED: &str = r#"

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-/// The end of a server process. `docs/operations/exit-codes.md` lists the exit codes.
+/// The end of a server process. `docs/reference/exit-codes.md` lists the exit codes.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The configuration cannot be used.

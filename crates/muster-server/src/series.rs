@@ -169,7 +169,7 @@ mod tests {
 
     /// Name and type of each metric in the manual, with its labels.
     fn documented() -> BTreeMap<&'static str, (&'static str, Labels)> {
-        let page = include_str!("../../../docs/metrics.md");
+        let page = include_str!("../../../docs/reference/metrics.md");
         let mut metrics = BTreeMap::new();
         for row in page.lines().filter(|line| line.starts_with("| `muster_")) {
             let mut cells = row.split('|').skip(1).map(str::trim);

@@ -2,7 +2,7 @@
 //! snapshots and the identity of a node.
 //!
 //! The only crate that knows RocksDB. `log` is the only write-ahead log; `state` is written without one and
-//! recovered by replaying the log after its applied position. See `docs/adr` for the reasons.
+//! recovered by replaying the log after its applied position. See `docs/internals/adr` for the reasons.
 //!
 //! Layout of a data directory:
 //!

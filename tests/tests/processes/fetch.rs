@@ -170,7 +170,7 @@ async fn a_lease_belongs_to_no_node_and_ends_without_heartbeats() {
 async fn the_workers_of_the_manual_run() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
-    let page = include_str!("../../../docs/http-workers.md");
+    let page = include_str!("../../../docs/guides/http-workers.md");
     let (_, page) = page.split_once("## Fetch jobs yourself").unwrap();
     for language in ["ruby", "php", "bash"] {
         let (_, rest) = page.split_once(&format!("```{language}\n")).unwrap();

@@ -43,7 +43,7 @@ fn table() -> String {
 #[test]
 fn the_manual_shows_who_may_call_what() {
     const BEGIN: &str = "MUSTER_WRITE_FIXTURES=1 -->\n";
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/identities.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/security/authentication.md");
     let page = std::fs::read_to_string(&path).unwrap();
     let (before, rest) = page.split_once(BEGIN).expect("the beginning of the table");
     let (_, after) = rest.split_once("<!-- end -->").expect("its end");

@@ -2,7 +2,7 @@
 //!
 //! Start-time fair queueing (Goyal, Vin, Cheng, 1996) over the bytes of calls: first between those that bring new jobs and all others,
 //! then between the lines of new jobs, one for each tenant. So a tenant with a thousand callers holds up itself, and neither
-//! its neighbours nor the reports and cancels that make room again. `docs/adr/027-overload.md`.
+//! its neighbours nor the reports and cancels that make room again. `docs/internals/adr/027-overload.md`.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
