@@ -3,7 +3,6 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures::Stream;
 use muster_backup::{Backups, Payloads};
 use muster_core::{Command, Core, Name, Reply, RequestId, SECOND_RELEASE, TenantId, TenantView};
 use muster_node::Node;
@@ -14,12 +13,15 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Request;
 
-use crate::admit::{Permit, Permits};
-use crate::audit::{Asked, Notes};
+use crate::caller::Caller;
+use crate::caller::access::Access;
+use crate::caller::audit_context::Asked;
+use crate::caller::audit_notes::Notes;
+use crate::caller::deadline;
+use crate::caller::request_id;
 use crate::errors::Error;
-use crate::identity::Access;
 use crate::options::ApiOptions;
-use crate::{deadline, request};
+use crate::permits::{Permit, Permits};
 
 /// Longest wait for the feature level of a new cluster, and the time between two looks.
 const LEVEL_WAIT: Duration = Duration::from_secs(3);
@@ -27,9 +29,6 @@ const LEVEL_LOOK: Duration = Duration::from_millis(50);
 
 /// Streams that tell of many jobs. Each costs the node something for every change.
 const FOLLOWS_MAX: usize = 100;
-
-/// A stream of answers.
-pub(crate) type Answers<T> = std::pin::Pin<Box<dyn Stream<Item = Result<T, tonic::Status>> + Send>>;
 
 /// The services. Cheap to clone.
 #[derive(Clone)]
@@ -55,15 +54,6 @@ impl WeakApi {
     pub(crate) fn upgrade(&self) -> Option<Api> {
         self.0.upgrade().map(Api)
     }
-}
-
-/// What a call says beside its message.
-pub(crate) struct Caller {
-    pub(crate) tenant: Name,
-    pub(crate) access: Access,
-    pub(crate) deadline: Instant,
-    /// Names the call if it changes something; a repeat may carry the same.
-    pub(crate) request: RequestId,
 }
 
 impl Api {
@@ -152,7 +142,7 @@ impl Api {
             tenant: access.tenant.clone(),
             access,
             deadline: deadline::of_call(metadata, self.call_timeout()),
-            request: request::of_call(metadata)?,
+            request: request_id::of_call(metadata)?,
         })
     }
 

@@ -11,8 +11,10 @@ use prost::Message;
 use tokio::time::Instant;
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 
+use crate::caller::deadline;
 use crate::errors::Violation;
-use crate::{deadline, list, validate};
+use crate::services::jobs::list;
+use crate::validate;
 
 /// A name, and what is to do no harm with any bytes.
 pub type Target = (&'static str, fn(&[u8]));

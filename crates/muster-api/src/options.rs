@@ -6,7 +6,7 @@ use std::time::Duration;
 use muster_backup::Payloads;
 use serde::Deserialize;
 
-use crate::identity::IdentityOptions;
+use crate::caller::options::IdentityOptions;
 
 /// Options of the public interface.
 #[derive(Clone, Debug, Deserialize)]

@@ -3,8 +3,8 @@
 use muster_client::{Code, Error, JobId, JobState};
 use serde_json::{Value, json};
 
-use crate::args::Format;
 use crate::exit;
+use crate::input::global::Format;
 
 /// A command that did not do what was asked.
 #[derive(Debug)]

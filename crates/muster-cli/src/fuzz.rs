@@ -1,6 +1,6 @@
 //! Targets for the fuzzer: values as people type them.
 
-use crate::parse;
+use crate::input::parse;
 
 /// A name, and what is to do no harm with any bytes.
 pub type Target = (&'static str, fn(&[u8]));

@@ -6,52 +6,29 @@
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
-mod args;
-mod backoff;
-mod batches;
-mod cluster;
-mod command;
-mod context;
-mod defaults;
-mod events;
+mod commands;
 pub mod exit;
-mod explain;
 mod failure;
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub mod fuzz;
-mod human;
-mod jobs;
-mod json;
-mod kinds;
-mod limits;
-mod lines;
+mod input;
 mod output;
-mod parse;
-mod queues;
-mod retention;
-mod schedules;
-mod stats;
-mod story;
-mod table;
-mod tenants;
 mod top;
-mod unique;
-mod workers;
-mod workflows;
+mod views;
 
 use futures::future::BoxFuture;
 
-pub use args::{Global, refuse_empty};
-pub use command::{
+pub use crate::commands::{
     BackupArgs, ClusterArgs, Command, ContextArgs, HistoryArgs, JobArgs, KeyringArgs, KindArgs, LoginArgs, LogoutArgs,
     QueueArgs, TenantArgs, TlsArgs, WorkerArgs,
 };
+pub use crate::input::global::{Global, refuse_empty};
 
 /// Runs a command and returns the process's exit code ([`exit`]).
 ///
 /// `root` is the program's whole command line, from which `completion` makes its scripts.
 pub fn run(command: Command, root: clap::Command) -> BoxFuture<'static, u8> {
     // Boxed here, so that the commands are compiled with this crate: an `async fn` is compiled with its callers.
-    Box::pin(command::run(command, root))
+    Box::pin(commands::run(command, root))
 }

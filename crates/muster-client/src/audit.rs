@@ -7,10 +7,10 @@ use muster_proto::v1::audit_service_client::AuditServiceClient;
 use serde::Serialize;
 
 use crate::client::Client;
+use crate::connection::rpc::rpc;
+use crate::duration::optional;
 use crate::error::Result;
-use crate::rpc::rpc;
-use crate::span::optional;
-use crate::views::{rfc3339, time};
+use crate::jobs::views::{rfc3339, time};
 
 /// A call, or several alike of one caller.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]

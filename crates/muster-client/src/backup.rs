@@ -6,9 +6,9 @@ use muster_proto::v1;
 use muster_proto::v1::backup_service_client::BackupServiceClient;
 
 use crate::client::Client;
+use crate::connection::rpc::rpc;
 use crate::error::{Attempt, Result, settle};
-use crate::rpc::rpc;
-use crate::views::time;
+use crate::jobs::views::time;
 
 /// How far a backup is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -8,12 +8,12 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use crate::client::Client;
+use crate::connection::rpc::rpc;
+use crate::duration::{after, optional};
 use crate::error::Result;
-use crate::id::{JobId, id_text};
-use crate::new_job::NewJob;
-use crate::rpc::rpc;
-use crate::span::{after, optional};
-use crate::views::{rfc3339, time};
+use crate::jobs::id::{JobId, id_text};
+use crate::jobs::new_job::NewJob;
+use crate::jobs::views::{rfc3339, time};
 
 /// Batches of one page.
 const PAGE: usize = 500;

@@ -11,16 +11,16 @@ use tokio::time::Instant;
 use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::address;
-use crate::caller::{Caller, Key};
-use crate::codec::Codec;
-use crate::connector::Connector;
+use crate::connection::address;
+use crate::connection::connector::Connector;
+use crate::connection::members::{Members, Timing};
+use crate::connection::metadata::{Caller, Key};
+use crate::connection::tls::Tls;
+use crate::duration::{EVER, after};
+use crate::encryption::codec::Codec;
+use crate::encryption::keyring::Keyring;
 use crate::error::{Error, Result, local};
-use crate::keyring::Keyring;
-use crate::members::{Members, Timing};
 use crate::producer::{Producer, Producers};
-use crate::span::{EVER, after};
-use crate::tls::Tls;
 
 /// Time for a call with all its retries, unless the builder says otherwise.
 pub const DEFAULT_DEADLINE: Duration = Duration::from_secs(30);

@@ -7,13 +7,13 @@ use muster_proto::v1;
 use muster_proto::v1::dead_job_service_client::DeadJobServiceClient;
 
 use crate::client::Client;
+use crate::connection::rpc::rpc;
 use crate::error::{Error, Result};
 use crate::history::JobSearch;
-use crate::job::text;
+use crate::jobs::definition::text;
+use crate::jobs::stale_reads::Consistency;
+use crate::jobs::views::{JobFailure, time};
 use crate::limits::RateLimit;
-use crate::rpc::rpc;
-use crate::stale::Consistency;
-use crate::views::{JobFailure, time};
 
 /// Dead jobs of one kind that died of the same and that none has revived.
 #[derive(Clone, Debug, PartialEq, Eq)]

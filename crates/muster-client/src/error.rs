@@ -9,8 +9,8 @@ use muster_proto::v1;
 use tonic::{Code, ConnectError, Status, TimeoutExpired};
 use tonic_types::StatusExt;
 
-use crate::states::JobState;
-use crate::views::JobFailure;
+use crate::jobs::states::JobState;
+use crate::jobs::views::JobFailure;
 
 /// The `domain` of Muster's `google.rpc.ErrorInfo`: only the servers of the cluster write it.
 const DOMAIN: &str = "muster";

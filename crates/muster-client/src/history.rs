@@ -8,17 +8,17 @@ use muster_proto::v1::tenant_service_client::TenantServiceClient;
 use serde::Serialize;
 
 use crate::client::Client;
+use crate::connection::rpc::rpc;
+use crate::duration;
 use crate::error::{Error, Result};
-use crate::id::{JobId, id_text};
-use crate::job::text;
 use crate::jobs::ListJobs;
-use crate::origin::Origin;
-use crate::rpc::rpc;
-use crate::span;
-use crate::stale::Consistency;
-use crate::states::JobState;
+use crate::jobs::definition::text;
+use crate::jobs::id::{JobId, id_text};
+use crate::jobs::origin::Origin;
+use crate::jobs::stale_reads::Consistency;
+use crate::jobs::states::JobState;
+use crate::jobs::views::{JobPage, time};
 use crate::tenants::TenantInfo;
-use crate::views::{JobPage, time};
 
 /// How long some ended jobs are kept. Of the rules that fit a job the most specific one counts: one that names its kind comes before one that
 /// names its queue, and that before one that names its end.
@@ -41,7 +41,7 @@ impl Retention {
                 queue: rule.queue.clone(),
                 kind: rule.kind.clone(),
                 state: rule.state.map_or(0, JobState::to_proto),
-                time: span::optional("retention", rule.time)?,
+                time: duration::optional("retention", rule.time)?,
             })
         };
         Ok(v1::Retention {

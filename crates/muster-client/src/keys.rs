@@ -9,10 +9,10 @@ use serde::Serialize;
 use tonic::transport::Endpoint;
 
 use crate::client::{Client, ClientBuilder};
+use crate::connection::rpc::rpc;
+use crate::duration::optional;
 use crate::error::Result;
-use crate::rpc::rpc;
-use crate::span::optional;
-use crate::views::{rfc3339, time};
+use crate::jobs::views::{rfc3339, time};
 
 /// What somebody is to a tenant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]

@@ -9,10 +9,10 @@ use muster_proto::v1::kind_service_client::KindServiceClient;
 use serde::Serialize;
 
 use crate::client::Client;
-use crate::defaults::JobDefaults;
+use crate::connection::rpc::rpc;
 use crate::error::Result;
-use crate::explain::WorkerMatch;
-use crate::rpc::rpc;
+use crate::jobs::explain::WorkerMatch;
+use crate::queues::defaults::JobDefaults;
 
 /// Kinds asked for in one call.
 const PAGE: u32 = 1_000;

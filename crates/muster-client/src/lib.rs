@@ -45,107 +45,76 @@
 //! `secrets` (on by default): `Keyring`, with which payloads are encrypted.
 //! `tls` (on by default): `https://` addresses. Producers that only speak to their own machine do without.
 
-mod address;
-mod attempts;
 mod audit;
 mod backup;
 mod batches;
-mod call;
-mod caller;
-mod cancel;
 mod client;
-mod clock;
 mod cluster;
-mod codec;
-mod connector;
+mod connection;
 mod dead;
-mod defaults;
+mod duration;
+mod encryption;
 mod error;
-mod event_rules;
 mod events;
-mod explain;
 mod history;
-mod id;
-mod job;
 mod jobs;
-#[cfg_attr(not(feature = "secrets"), path = "no_keyring.rs")]
-mod keyring;
 mod keys;
 mod kinds;
 mod limits;
-mod members;
-mod new_job;
-mod operate;
-mod origin;
-mod outage;
-mod priority;
-mod private;
 mod producer;
 mod queues;
-mod refusal;
-mod rpc;
-mod schedule_views;
 mod schedules;
-mod sealed;
-mod span;
-mod stale;
-mod states;
+mod secret_file;
 mod stats;
-mod tenancy;
 mod tenants;
-#[cfg_attr(not(feature = "tls"), path = "no_tls.rs")]
-mod tls;
-mod unique;
-mod upgrade;
-mod views;
 #[cfg(feature = "worker")]
 mod worker;
 mod workers;
 mod workflows;
 
-pub use attempts::{AttemptEnd, AttemptInfo, LogLine};
+pub use crate::cluster::upgrade::{MemberLevel, UpgradeInfo};
+#[cfg(feature = "secrets")]
+pub use crate::encryption::keyring::Keyring;
+pub use crate::events::rules::{EventRule, EventRuleInfo};
+pub use crate::jobs::attempts::{AttemptEnd, AttemptInfo, LogLine};
+pub use crate::jobs::cancel::{CancelGrace, CancelOutcome, Cancelled};
+pub use crate::jobs::definition::{Backoff, Enqueue, Job, OrderingPolicy, RawJob};
+pub use crate::jobs::explain::{
+    AttemptHolder, Backlog, JobExplanation, LanePosition, LimitCause, LimitWait, OrderingWait, TenantShare,
+    UniqueKeyWait, WaitReason, WorkerMatch,
+};
+pub use crate::jobs::id::JobId;
+pub use crate::jobs::new_job::NewJob;
+pub use crate::jobs::operate::{ChangedJobs, JobEvent, RefusedJob};
+pub use crate::jobs::origin::Origin;
+pub use crate::jobs::priority::{PriorityChange, PriorityOrder};
+pub use crate::jobs::stale_reads::{Stale, StaleReads};
+pub use crate::jobs::states::{JobState, Priority};
+pub use crate::jobs::unique::{OnConflict, Unique, UniqueUntil};
+pub use crate::jobs::views::{JobFailure, JobInfo, JobPage, NextJob, Progress};
+pub use crate::queues::defaults::{JobDefaults, JobOption};
+pub use crate::schedules::views::{PreviewedInstant, ScheduleChange, ScheduleInfo, TickInfo};
+pub use crate::tenants::lifecycle::PurgeReceipt;
 pub use audit::{AuditChecked, AuditInfo, AuditPage, AuditRecord, AuditSearch};
 pub use backup::{ArchiveInfo, BackupInfo, BackupProgress, BackupStatus};
 pub use batches::{Batch, BatchCallback, BatchInfo, BatchState};
-pub use cancel::{CancelGrace, CancelOutcome, Cancelled};
 pub use client::{Client, ClientBuilder, DEFAULT_ATTEMPT_TIMEOUT, DEFAULT_DEADLINE};
 pub use cluster::{
     ClusterStatus, JobsMemory, JoinToken, JoinTokenInfo, MemberInfo, MembershipChange, NewNode, StorageInfo,
 };
 pub use dead::{DeadGroup, DeadGroups, NewRedrive, RedriveInfo};
-pub use defaults::{JobDefaults, JobOption};
 pub use error::{Error, Reason, Result};
-pub use event_rules::{EventRule, EventRuleInfo};
 pub use events::{Event, Published, ReceivedEvent, WaitFor};
-pub use explain::{
-    AttemptHolder, Backlog, JobExplanation, LanePosition, LimitCause, LimitWait, OrderingWait, TenantShare,
-    UniqueKeyWait, WaitReason, WorkerMatch,
-};
 pub use history::{HistoryChange, HistoryInfo, JobSearch, Retention};
-pub use id::JobId;
-pub use job::{Backoff, Enqueue, Job, OrderingPolicy, RawJob};
 pub use jobs::{Enqueued, JobHandle, ListJobs};
-#[cfg(feature = "secrets")]
-pub use keyring::Keyring;
 pub use keys::{Grant, KeyInfo, Role};
 pub use kinds::{KindInfo, UnroutableJobs};
 pub use limits::{HeldOrder, Limit, LimitInfo, LimitLevel, LimitSelector, LimiterInfo, LimiterState, RateLimit};
-pub use new_job::NewJob;
-pub use operate::{ChangedJobs, JobEvent, RefusedJob};
-pub use origin::Origin;
-pub use priority::{PriorityChange, PriorityOrder};
 pub use queues::QueueInfo;
-pub use schedule_views::{PreviewedInstant, ScheduleChange, ScheduleInfo, TickInfo};
 pub use schedules::{CatchUp, Overlap, Schedule};
-pub use stale::{Stale, StaleReads};
-pub use states::{JobState, Priority};
 pub use stats::{Stats, StatsPoint};
-pub use tenancy::PurgeReceipt;
 pub use tenants::{NewTenant, Quota, TenantChange, TenantInfo, TenantTotals};
 pub use tonic::Code;
-pub use unique::{OnConflict, Unique, UniqueUntil};
-pub use upgrade::{MemberLevel, UpgradeInfo};
-pub use views::{JobFailure, JobInfo, JobPage, NextJob, Progress};
 #[cfg(feature = "log-layer")]
 pub use worker::LogLayer;
 #[cfg(feature = "worker")]

@@ -10,10 +10,10 @@ use muster_proto::v1::queue_service_client::QueueServiceClient;
 use serde::{Deserialize, Serialize};
 
 use crate::client::Client;
+use crate::connection::rpc::rpc;
+use crate::duration::length;
 use crate::error::{Error, Result};
-use crate::rpc::rpc;
-use crate::span::length;
-use crate::views::time;
+use crate::jobs::views::time;
 
 /// At most `count` tokens per `period`, `burst` at once after a quiet time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,11 +6,11 @@ use muster_proto::v1;
 use muster_proto::v1::stats_service_client::StatsServiceClient;
 
 use crate::client::Client;
+use crate::connection::rpc::rpc;
+use crate::duration;
 use crate::error::Result;
-use crate::rpc::rpc;
-use crate::span;
-use crate::stale::{Answer, Consistency, Stale, StaleReads};
-use crate::views::time;
+use crate::jobs::stale_reads::{Answer, Consistency, Stale, StaleReads};
+use crate::jobs::views::time;
 
 /// What happened lately, step by step.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -77,7 +77,7 @@ impl Client {
 
     async fn read_stats(&self, since: Duration, all_tenants: bool, consistency: Consistency) -> Result<Answer<Stats>> {
         let message = v1::GetStatsRequest {
-            since: span::optional("since", Some(since))?,
+            since: duration::optional("since", Some(since))?,
             all_tenants,
             consistency: consistency.to_proto(),
         };

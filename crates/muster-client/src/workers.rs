@@ -8,10 +8,10 @@ use muster_proto::v1::worker_service_client::WorkerServiceClient;
 use serde::Serialize;
 
 use crate::client::Client;
+use crate::connection::rpc::rpc;
 use crate::error::Result;
-use crate::rpc::rpc;
-use crate::stale::{Answer, Consistency};
-use crate::views::{rfc3339, time};
+use crate::jobs::stale_reads::{Answer, Consistency};
+use crate::jobs::views::{rfc3339, time};
 
 /// A connected worker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

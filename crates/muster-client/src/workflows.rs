@@ -8,14 +8,14 @@ use muster_proto::v1::workflow_service_client::WorkflowServiceClient;
 use serde::Serialize;
 
 use crate::client::Client;
-use crate::codec::Codec;
+use crate::connection::rpc::rpc;
+use crate::duration::optional;
+use crate::encryption::codec::Codec;
 use crate::error::{Error, Result};
-use crate::id::JobId;
-use crate::job::{Enqueue, Job, RawJob, decode_output};
-use crate::rpc::rpc;
-use crate::span::optional;
-use crate::states::JobState;
-use crate::views::{JobFailure, rfc3339, time};
+use crate::jobs::definition::{Enqueue, Job, RawJob, decode_output};
+use crate::jobs::id::JobId;
+use crate::jobs::states::JobState;
+use crate::jobs::views::{JobFailure, rfc3339, time};
 
 /// Workflows of one page.
 const PAGE: u32 = 200;

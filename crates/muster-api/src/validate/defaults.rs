@@ -4,9 +4,9 @@ use muster_core::{JobDefaults, OptionSet};
 use muster_proto::v1;
 
 use super::{field, job, unique};
+use crate::bounds::{FAR_MAX, SPAN_MAX};
 use crate::errors::Violation;
-use crate::limits::{FAR_MAX, SPAN_MAX};
-use crate::reason::Reason;
+use crate::errors::reason::Reason;
 
 /// Defaults of a queue or kind.
 pub(crate) fn defaults(given: v1::JobDefaults) -> Result<JobDefaults, Violation> {
@@ -102,7 +102,7 @@ mod tests {
             ..JobDefaults::default()
         };
         assert_eq!(defaults(given.clone()), Ok(expected.clone()));
-        assert_eq!(crate::given::defaults(&expected), Some(given));
+        assert_eq!(crate::convert::options::defaults(&expected), Some(given));
     }
 
     #[test]

@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 
 use muster_core::{JobId, Millis, Name, NodeId, Timestamp, is_name};
 
+use crate::bounds::{LABEL_BYTES_MAX, LABELS_MAX};
 use crate::errors::Violation;
-use crate::limits::{LABEL_BYTES_MAX, LABELS_MAX};
-use crate::reason::Reason;
+use crate::errors::reason::Reason;
 
 /// What names are made of, for people.
 const NAME_RULE: &str = "1 to 128 of A-Z a-z 0-9 . _ -";

@@ -9,14 +9,14 @@ use muster_core::{
 use muster_proto::v1;
 
 use super::{defaults, field, limit, unique, value};
-use crate::errors::Violation;
-use crate::limits::{
+use crate::bounds::{
     CONTENT_TYPE_BYTES_MAX, EVENT_KEY_BYTES_MAX, FAR_MAX, IDEMPOTENCY_KEY_BYTES_MAX, METADATA_BYTES_MAX,
     METADATA_PAIRS_MAX, ORDERING_KEY_BYTES_MAX, SPAN_MAX,
 };
-use crate::mint::Mint;
-use crate::payloads::Large;
-use crate::reason::Reason;
+use crate::errors::Violation;
+use crate::errors::reason::Reason;
+use crate::ids::Mint;
+use crate::validate::large_payload::Large;
 
 /// What the jobs of one call have in common. It remembers the last queue and kind, since the jobs of a call are mostly
 /// alike, so that their names are allocated once.

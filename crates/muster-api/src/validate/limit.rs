@@ -5,9 +5,9 @@ use muster_core::{LimitLevel, LimitRule, LimitSelector, Name, RateLimit, is_name
 use muster_proto::v1;
 
 use super::field;
+use crate::bounds::{LIMIT_KEY_BYTES_MAX, NOTE_BYTES_MAX, RATE_PERIOD_DEFAULT};
 use crate::errors::Violation;
-use crate::limits::{LIMIT_KEY_BYTES_MAX, NOTE_BYTES_MAX, RATE_PERIOD_DEFAULT};
-use crate::reason::Reason;
+use crate::errors::reason::Reason;
 
 /// What limit keys are made of, for people.
 const KEY_RULE: &str = "1 to 128 visible ASCII characters other than *";

@@ -6,8 +6,8 @@ use muster_core::{LOG_BYTES_MAX, Log, LogLine, Name, NewLines, Timestamp};
 use muster_proto::v1;
 
 use super::field;
+use crate::bounds::LOG_LINE_BYTES_MAX;
 use crate::errors::Violation;
-use crate::limits::LOG_LINE_BYTES_MAX;
 
 /// What a note adds to the log of its attempt; `None`: nothing. Of very many lines only the latest are looked at.
 pub(super) fn new_lines(log: v1::JobLog) -> Result<Option<Box<NewLines>>, Violation> {
@@ -45,7 +45,7 @@ fn new_line(line: &v1::LogLine, now: Timestamp) -> Result<LogLine, Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::reason::Reason;
+    use crate::errors::reason::Reason;
 
     fn line(text: String) -> v1::LogLine {
         v1::LogLine { at: None, text }

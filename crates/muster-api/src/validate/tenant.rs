@@ -5,10 +5,10 @@ use muster_proto::v1;
 
 use super::field;
 use super::limit::rate_limit;
+use crate::bounds::SPAN_MAX;
 use crate::errors::Violation;
-use crate::limits::SPAN_MAX;
-use crate::reason::Reason;
-use crate::retention::keeps;
+use crate::errors::reason::Reason;
+use crate::validate::retention::keeps;
 
 /// A new tenant.
 pub(crate) fn create_tenant(tenant: Option<v1::Tenant>) -> Result<(Name, TenantSettings), Violation> {

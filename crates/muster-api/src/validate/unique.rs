@@ -6,7 +6,7 @@ use muster_proto::v1;
 
 use super::field;
 use crate::errors::Violation;
-use crate::reason::Reason;
+use crate::errors::reason::Reason;
 
 /// How a job is to be unique, if it is.
 pub(super) fn unique(unique: Option<v1::Unique>) -> Result<Option<Unique>, Violation> {

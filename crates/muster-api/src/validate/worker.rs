@@ -11,14 +11,14 @@ use muster_proto::v1;
 use super::field;
 use super::limit::limit_key;
 use super::log::new_lines;
-use crate::errors::Violation;
-use crate::limits::{
+use crate::bounds::{
     CHECKPOINT_BYTES_MAX, CREDITS_MAX, ERROR_CLASS_BYTES_MAX, ERROR_MESSAGE_BYTES_MAX, FETCH_SLOTS_MAX,
     MESSAGE_BYTES_MAX, PROGRESS_MESSAGE_BYTES_MAX, PROGRESS_UNIT_BYTES_MAX, RESULT_BYTES_MAX, SESSION_TTL_DEFAULT,
     SESSION_TTL_MAX, SESSION_TTL_MIN, SPAN_MAX, WORKER_KINDS_MAX, WORKER_MESSAGE_BYTES_DEFAULT,
     WORKER_MESSAGE_BYTES_MIN, WORKER_NAME_BYTES_MAX, WORKER_NAMES_MAX,
 };
-use crate::reason::Reason;
+use crate::errors::Violation;
+use crate::errors::reason::Reason;
 
 /// The first frame. `tenant` is that of the call.
 pub(crate) fn hello(hello: v1::WorkerHello, tenant: &Name) -> Result<SessionHello, Violation> {

@@ -2,7 +2,8 @@
 
 use muster_client::{ClusterStatus, DeadGroup, KindInfo, QueueInfo, TenantInfo, UnroutableJobs};
 
-use crate::{explain, human};
+use crate::output::human;
+use crate::views::jobs::explain;
 
 /// Entries by which a node may be behind under load.
 const BEHIND_MAX: u64 = 50_000;

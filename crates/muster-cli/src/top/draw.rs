@@ -9,7 +9,9 @@ use ratatui::widgets::{Paragraph, Row, Table, TableState, Wrap};
 
 use super::rows::Tab;
 use super::screen::{Page, Screen};
-use crate::{human, json, stats};
+use crate::output::human;
+use crate::output::json;
+use crate::views::stats;
 
 /// Below this nothing useful fits.
 const LEAST: (u16, u16) = (30, 8);

@@ -21,9 +21,9 @@ use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event};
 use tokio::sync::{mpsc, watch};
 
-use crate::args::{Access, Format, Global};
 use crate::exit;
 use crate::failure::Failure;
+use crate::input::global::{Access, Format, Global};
 use feed::{Update, Wanted};
 use screen::{Act, Screen};
 

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use muster_client::{JobInfo, QueueInfo, TenantInfo, WorkerInfo};
 
-use crate::human;
+use crate::output::human;
 
 /// What a table is of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,7 +10,8 @@ use tokio::time::Instant;
 use super::attention::{self, Trouble};
 use super::feed::{Got, Live, Troubles, Update};
 use super::rows::{self, Item, Tab};
-use crate::{human, jobs};
+use crate::output::human;
+use crate::views::jobs;
 
 /// What is to be done after a key.
 #[derive(Clone, Debug, PartialEq, Eq)]

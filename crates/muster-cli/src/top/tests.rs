@@ -151,7 +151,7 @@ fn job(id: JobId) -> JobInfo {
         id: id.to_string(),
         kind: "encode".to_owned(),
         schema_version: 1,
-        ..crate::jobs::tests::dead_job()
+        ..crate::views::jobs::tests::dead_job()
     }
 }
 

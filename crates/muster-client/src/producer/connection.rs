@@ -13,9 +13,9 @@ use tonic::{Status, Streaming};
 
 use super::ticket::Ticket;
 use super::{FRAME_BYTES_MAX, FRAME_JOBS_MAX};
-use crate::caller::Caller;
+use crate::connection::members::{Members, Timing};
+use crate::connection::metadata::Caller;
 use crate::error::{Attempt, local, silent};
-use crate::members::{Members, Timing};
 
 /// The server's bound.
 const UNANSWERED_MAX: usize = 64;

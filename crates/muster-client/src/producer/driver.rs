@@ -12,9 +12,9 @@ use tokio::time::{Instant, MissedTickBehavior};
 use super::connection::{Connection, OpenFailure, open, stream_ended};
 use super::ticket::{Next, Ticket};
 use super::{FRAME_BYTES_MAX, FRAME_JOBS_MAX};
-use crate::caller::Caller;
+use crate::connection::members::{DOUBT, Members};
+use crate::connection::metadata::Caller;
 use crate::error::{Attempt, Reason, local, silent};
-use crate::members::{DOUBT, Members};
 
 /// How often deadlines are looked at while something waits.
 const SWEEP: Duration = Duration::from_millis(20);

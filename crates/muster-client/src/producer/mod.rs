@@ -15,10 +15,10 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 use tonic::Code;
 
-use crate::caller::Caller;
+use crate::connection::members::{Members, runtime};
+use crate::connection::metadata::Caller;
 use crate::error::{Error, Result, local};
 use crate::jobs::Enqueued;
-use crate::members::{Members, runtime};
 
 pub(crate) use ticket::Entry;
 use ticket::Ticket;

@@ -7,11 +7,11 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 use tonic::Code;
 
+use crate::connection::members::jittered;
+use crate::duration::after;
 use crate::error::{Attempt, Error, Reason, Result, local, settle};
-use crate::id::JobId;
 use crate::jobs::Enqueued;
-use crate::members::jittered;
-use crate::span::after;
+use crate::jobs::id::JobId;
 
 /// What a job weighs besides its payload: ids, names, framing.
 const OVERHEAD: usize = 256;

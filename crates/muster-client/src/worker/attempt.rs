@@ -14,7 +14,7 @@ use super::context::Context;
 use super::failure::JobError;
 use super::handler::{RawPayload, Registered};
 use super::stats::{Counters, add};
-use crate::codec::{Codec, Encrypted};
+use crate::encryption::codec::{Codec, Encrypted};
 
 /// An attempt that ended. `None`: it was dropped.
 pub(super) struct Ended {

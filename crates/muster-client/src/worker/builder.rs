@@ -17,12 +17,12 @@ use super::group::GroupedJob;
 use super::handler::{Hook, RawPayload, Registered, Run};
 use super::state::State;
 use super::stats::{Counters, WorkerStats};
-use crate::caller::{NAME_RULE, is_name};
 use crate::client::Client;
+use crate::connection::metadata::{NAME_RULE, is_name};
+use crate::connection::rpc::MESSAGE_MAX;
+use crate::duration::length;
 use crate::error::{Error, Result};
-use crate::job::Job;
-use crate::rpc::MESSAGE_MAX;
-use crate::span::length;
+use crate::jobs::definition::Job;
 
 /// The protocol's bounds.
 const NAME_BYTES_MAX: usize = 128;

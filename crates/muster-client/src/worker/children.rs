@@ -5,11 +5,11 @@ use muster_proto::v1::batch_service_client::BatchServiceClient;
 
 use super::context::Context;
 use super::failure::JobError;
-use crate::codec::Codec;
+use crate::connection::rpc::rpc;
+use crate::encryption::codec::Codec;
 use crate::error::{Error, Result};
-use crate::job::{Enqueue, Job};
-use crate::new_job::NewJob;
-use crate::rpc::rpc;
+use crate::jobs::definition::{Enqueue, Job};
+use crate::jobs::new_job::NewJob;
 
 /// Children of one job, and their bytes. A report with more would not fit into a message.
 const CHILDREN_MAX: usize = 10_000;

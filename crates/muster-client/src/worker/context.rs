@@ -19,10 +19,10 @@ use super::notes::{self, Notes};
 use super::state::State;
 use super::step::Steps;
 use crate::client::Client;
+use crate::duration::after;
 use crate::events::ReceivedEvent;
-use crate::id::JobId;
-use crate::span::after;
-use crate::views::time;
+use crate::jobs::id::JobId;
+use crate::jobs::views::time;
 use crate::workflows::ParentResult;
 
 /// Why an attempt should stop.

@@ -13,12 +13,12 @@ use super::children::Children;
 use super::failure::JobError;
 use super::secret;
 use crate::client::Client;
+use crate::connection::rpc::rpc;
+use crate::duration::{after, optional};
 use crate::error::Result;
 use crate::events::ReceivedEvent;
-use crate::new_job::NewJob;
-use crate::rpc::rpc;
-use crate::span::{after, optional};
-use crate::states::JobState;
+use crate::jobs::new_job::NewJob;
+use crate::jobs::states::JobState;
 use crate::workflows::ParentResult;
 
 /// Wait of the cluster when not said.

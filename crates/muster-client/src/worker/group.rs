@@ -19,8 +19,8 @@ use tracing::Instrument;
 use super::context::Context;
 use super::failure::JobError;
 use super::handler::encode;
-use crate::id::JobId;
-use crate::job::Job;
+use crate::jobs::definition::Job;
+use crate::jobs::id::JobId;
 
 /// A job in a group.
 #[derive(Debug)]

@@ -16,7 +16,7 @@ use super::context::Context;
 use super::failure::JobError;
 use super::group::{GroupedJob, Groups};
 use super::stats::Counters;
-use crate::job::{Job, encode_output};
+use crate::jobs::definition::{Job, encode_output};
 
 /// Results are kept with the job in the cluster.
 const RESULT_BYTES_MAX: usize = 64 << 10;

@@ -12,7 +12,7 @@ use super::context::Context;
 use super::failure::JobError;
 use super::log;
 use super::secret;
-use crate::codec::Codec;
+use crate::encryption::codec::Codec;
 
 /// The cluster takes what jobs say to its log that often, so nobody hears more.
 const EVERY: Duration = Duration::from_secs(1);

@@ -21,8 +21,8 @@ use super::state::State;
 use super::stats::{Counters, add};
 use super::{journal, secret};
 use crate::client::Client;
-use crate::codec::Codec;
-use crate::id::JobId;
+use crate::encryption::codec::Codec;
+use crate::jobs::id::JobId;
 
 /// Reports in one frame at most.
 const REPORTS_MAX: usize = 10_000;

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use super::super::handler::Registered;
 use super::*;
-use crate::job::Job;
+use crate::jobs::definition::Job;
 
 const TTL: Duration = Duration::from_secs(10);
 

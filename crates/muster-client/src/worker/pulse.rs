@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
-use crate::members::Members;
+use crate::connection::members::Members;
 
 pub(super) struct Pulse {
     members: Arc<Members>,

@@ -15,8 +15,8 @@ use super::pool::Pool;
 use super::session::{self, Heard, Session, work};
 use super::signal;
 use super::stats::{WorkerStats, add};
+use crate::duration::after;
 use crate::error::{Attempt, Result, settle};
-use crate::span::after;
 
 /// Between asking attempts to stop and handing them back.
 const STOP_GRACE: Duration = Duration::from_millis(500);

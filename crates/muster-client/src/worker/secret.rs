@@ -6,7 +6,7 @@ use muster_proto::v1::attempt_report::Outcome;
 
 use super::context::Context;
 use super::handler::check_size;
-use crate::codec::Codec;
+use crate::encryption::codec::Codec;
 
 /// Longest line that comes with progress. Encrypted it has to fit into the 512 bytes that the cluster keeps.
 const PROGRESS_BYTES_MAX: usize = 256;

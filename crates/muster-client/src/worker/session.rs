@@ -13,8 +13,8 @@ use tonic::{Status, Streaming};
 
 use super::pulse::Pulse;
 use crate::client::Client;
+use crate::connection::rpc::MESSAGE_MAX;
 use crate::error::{Attempt, is_of_cluster, local, silent};
-use crate::rpc::MESSAGE_MAX;
 
 /// An open session.
 pub(super) struct Session {

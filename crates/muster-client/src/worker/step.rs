@@ -14,8 +14,8 @@ use tonic::Code;
 use super::context::Context;
 use super::failure::JobError;
 use crate::client::Client;
-use crate::codec::Codec;
-use crate::rpc::rpc;
+use crate::connection::rpc::rpc;
+use crate::encryption::codec::Codec;
 
 /// The steps of an attempt, and the way to keep more.
 #[derive(Debug)]

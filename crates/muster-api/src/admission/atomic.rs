@@ -1,0 +1,43 @@
+//! What is done before the log for jobs of one tenant that come with something else, all or none: with a workflow, a report, a batch, an event.
+
+use muster_backup::Payloads;
+use muster_core::{JobSpec, TenantView};
+use tokio::time::Instant;
+
+use crate::admission::memory::Share;
+use crate::api::Api;
+use crate::errors::Error;
+use crate::validate::Context;
+
+impl Api {
+    /// For looking at such jobs.
+    pub(crate) fn context_of(&self, owner: &TenantView) -> Context {
+        let mut context = Context::new(self.raft().clock(), 0);
+        context.serve(&owner.name, owner.settings.payload_bytes_max);
+        context
+    }
+
+    /// Whether the tenant may have so many more when memory runs out.
+    pub(crate) fn check_room(&self, owner: &TenantView, jobs: &[JobSpec]) -> Result<(), Error> {
+        let memory = self.raft().memory();
+        let share = self.raft().read(|core| Share::of(core, owner.id, memory));
+        let against = share.and_then(|share| share.against(&owner.name, jobs.iter().map(JobSpec::memory).sum()));
+        against.map_or(Ok(()), Err)
+    }
+
+    /// Stores their large payloads, if there is room for the rest.
+    pub(crate) async fn prepare(
+        &self,
+        owner: &TenantView,
+        jobs: &mut [JobSpec],
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        for spec in &mut *jobs {
+            if spec.payload.data.len() > owner.settings.payload_bytes_max as usize {
+                Payloads::plan(spec, self.raft().status().cluster, owner.id, self.raft().clock());
+            }
+        }
+        self.check_room(owner, jobs)?;
+        self.store_all(jobs, deadline).await
+    }
+}

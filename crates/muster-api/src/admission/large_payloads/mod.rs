@@ -1,0 +1,118 @@
+//! Payloads that are too large for the log: they go through the node into an object store, and their jobs say where they lie.
+
+mod sweep;
+
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt};
+use muster_backup::Payloads;
+use muster_core::{Blob, Core, JobSpec, SECOND_RELEASE};
+use muster_proto::v1;
+use tokio::time::{Instant, timeout_at};
+
+use crate::admission::pending::{Outcome, Pending};
+use crate::api::Api;
+use crate::bounds::JOBS_BYTES_MAX;
+use crate::errors::Error;
+use crate::validate::large_payload::Large;
+
+pub(crate) use sweep::sweep;
+
+/// Payloads of one call that are on their way at once.
+const AT_ONCE: usize = 16;
+
+impl Api {
+    /// What becomes of large payloads.
+    pub(crate) fn large_payloads(&self) -> Large {
+        if self.payloads().is_none() {
+            Large::NoPlace
+        } else if self.raft().read(Core::level) < SECOND_RELEASE {
+            Large::Later
+        } else {
+            Large::Stored(JOBS_BYTES_MAX)
+        }
+    }
+
+    /// Stores the payloads of all jobs that still have one and say where it is to lie. Jobs whose payload cannot be stored are refused.
+    pub(crate) async fn store_payloads(
+        &self,
+        mut pending: Pending,
+        deadline: Instant,
+        outcomes: &mut [Option<Outcome>],
+    ) -> Pending {
+        let planned: Vec<_> = pending.wanted.iter_mut().map(|wanted| away(&mut wanted.spec)).collect();
+        if planned.iter().all(Option::is_none) {
+            return pending;
+        }
+        let put = |planned: Option<(Blob, Bytes)>| {
+            let payloads = self.payloads().cloned();
+            async move { store(payloads, planned?, deadline).await.err() }
+        };
+        let refused = futures::stream::iter(planned)
+            .map(put)
+            .buffered(AT_ONCE)
+            .collect()
+            .await;
+        pending.refuse(refused, outcomes)
+    }
+
+    /// Stores the payloads of jobs that are accepted all or none.
+    pub(crate) async fn store_all(&self, jobs: &mut [JobSpec], deadline: Instant) -> Result<(), Error> {
+        let planned: Vec<_> = jobs.iter_mut().filter_map(away).collect();
+        let puts = futures::stream::iter(planned).map(|planned| store(self.payloads().cloned(), planned, deadline));
+        puts.buffered(AT_ONCE).try_collect().await
+    }
+
+    /// A job that revives another one gets a payload of its own. False: there is none any more.
+    pub(crate) async fn copy_payload(&self, spec: &mut JobSpec, deadline: Instant) -> Result<bool, Error> {
+        let Some(from) = spec.blob().cloned() else {
+            return Ok(true);
+        };
+        let payloads = self.payloads().ok_or_else(no_place)?;
+        let to = Blob {
+            cluster: self.raft().status().cluster,
+            job: spec.id,
+            stored_at: self.raft().clock(),
+            ..from.clone()
+        };
+        match timeout_at(deadline, payloads.copy(&from, &to)).await {
+            Ok(Ok(())) => {
+                spec.set_blob(Some(to));
+                Ok(true)
+            }
+            Ok(Err(muster_backup::Error::Missing { .. })) => Ok(false),
+            Ok(Err(error)) => Err(Error::NotDone(format!("the payload cannot be copied: {error}"))),
+            Err(_) => Err(Error::DeadlinePassed("the payload was being copied")),
+        }
+    }
+
+    /// Adds the payload of a job if it lies in the object store. The job is shown all the same if that does not answer.
+    pub(crate) async fn fetch_payload(&self, spec: &JobSpec, job: &mut v1::Job, deadline: Instant) {
+        let (Some(blob), Some(payload), Some(payloads)) = (spec.blob(), &mut job.payload, self.payloads()) else {
+            return;
+        };
+        match timeout_at(deadline, payloads.get(blob)).await {
+            Ok(Ok(data)) => payload.data = data,
+            Ok(Err(error)) => tracing::warn!(job = %spec.id, %error, "a payload cannot be shown"),
+            Err(_) => tracing::warn!(job = %spec.id, "a payload cannot be shown in time"),
+        }
+    }
+}
+
+/// Takes the payload out of a job that says where it is to lie.
+fn away(spec: &mut JobSpec) -> Option<(Blob, Bytes)> {
+    let blob = spec.blob().filter(|_| spec.bytes_away() == 0).cloned()?;
+    Some((blob, std::mem::take(&mut spec.payload.data)))
+}
+
+async fn store(payloads: Option<Payloads>, (blob, data): (Blob, Bytes), deadline: Instant) -> Result<(), Error> {
+    let payloads = payloads.ok_or_else(no_place)?;
+    match timeout_at(deadline, payloads.put(&blob, data)).await {
+        Ok(Ok(())) => Ok(()),
+        Ok(Err(error)) => Err(Error::NotDone(format!("the payload cannot be stored: {error}"))),
+        Err(_) => Err(Error::DeadlinePassed("the payload was being stored")),
+    }
+}
+
+fn no_place() -> Error {
+    Error::NotDone("this node has no url in [payloads]".to_owned())
+}

@@ -1,0 +1,9 @@
+//! Checks that new jobs pass before they are proposed: duplicates, quotas, memory and payload size.
+
+pub(crate) mod atomic;
+pub(crate) mod duplicates;
+pub(crate) mod large_payloads;
+pub(crate) mod memory;
+pub(crate) mod owners;
+pub(crate) mod pending;
+pub(crate) mod quota;

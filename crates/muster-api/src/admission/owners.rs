@@ -1,0 +1,148 @@
+//! Whose the jobs of one call are: it may bring some for many tenants.
+
+use std::collections::BTreeMap;
+
+use futures::future::join_all;
+use muster_core::{Name, Right, TenantId};
+use muster_proto::v1;
+use tokio::time::Instant;
+
+use crate::admission::quota::refused_for_load;
+use crate::api::Api;
+use crate::caller::access::Access;
+use crate::errors::reason::Reason;
+use crate::errors::{Error, Violation};
+use crate::permits::Permit;
+use crate::validate;
+
+/// A tenant for which a call brings jobs.
+pub(crate) struct Owner {
+    pub(crate) id: TenantId,
+    pub(crate) name: Name,
+    /// Its largest payload.
+    pub(crate) payload_bytes_max: u32,
+    /// For its jobs, while the call is under way.
+    _room: Permit,
+}
+
+/// The owners of the jobs of a call by name, or what stands against all jobs of that name.
+pub(crate) struct Owners {
+    caller: Name,
+    by_name: BTreeMap<String, Result<Owner, Error>>,
+}
+
+impl Owners {
+    /// The owner of a job, if the call brings it.
+    pub(crate) fn of(&self, job: &v1::JobSpec) -> Result<&Owner, Error> {
+        match self.by_name.get(owner(job, &self.caller)) {
+            Some(Ok(owner)) => Ok(owner),
+            Some(Err(error)) => Err(error.clone()),
+            None => Err(Error::Internal("a job without an owner".to_owned())),
+        }
+    }
+
+    pub(crate) fn is_one(&self) -> bool {
+        self.by_name.len() == 1
+    }
+}
+
+impl Api {
+    /// Finds the owners of all jobs, with room for what they bring. Fails if all are the caller's own and it may bring none.
+    pub(crate) async fn owners(
+        &self,
+        access: &Access,
+        jobs: &[v1::JobSpec],
+        deadline: Instant,
+    ) -> Result<Owners, Error> {
+        let caller = access.tenant.clone();
+        let mut brought: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
+        for job in jobs {
+            let (count, bytes) = brought.entry(owner(job, &caller)).or_default();
+            (*count, *bytes) = (*count + 1, *bytes + weight(job));
+        }
+        let owners = brought.into_iter().map(|(name, (count, bytes))| async move {
+            let owner = self.owner(access, name, bytes, deadline).await;
+            if let Err(Error::TenantOverloads { .. } | Error::Overloaded { .. }) = &owner {
+                refused_for_load("arriving", count);
+            }
+            (name.to_owned(), owner)
+        });
+        let owners = join_all(owners).await;
+        if let [(name, Err(error))] = &owners[..]
+            && **name == *caller
+        {
+            return Err(error.clone());
+        }
+        Ok(Owners {
+            caller,
+            by_name: owners.into_iter().collect(),
+        })
+    }
+
+    async fn owner(&self, access: &Access, name: &str, bytes: usize, deadline: Instant) -> Result<Owner, Error> {
+        let name = validate::name("tenant", name)?;
+        if name != access.tenant {
+            access.check(Right::Enqueue, &name)?;
+        }
+        let room = self.job_bytes().enter_with_jobs(&name, bytes)?;
+        let view = self.tenant(&name, deadline).await?;
+        // A stream may outlast its tenant, whose name is another one's then.
+        if !access.has_role(view.id) {
+            return Err(Error::TenantNotFound(name));
+        }
+        Ok(Owner {
+            id: view.id,
+            name,
+            payload_bytes_max: view.settings.payload_bytes_max,
+            _room: room,
+        })
+    }
+}
+
+fn owner<'a>(job: &'a v1::JobSpec, caller: &'a str) -> &'a str {
+    if job.tenant.is_empty() { caller } else { &job.tenant }
+}
+
+/// What a job weighs on its way: its text and what is kept around it.
+fn weight(job: &v1::JobSpec) -> usize {
+    const BASE: usize = 512;
+    let payload = job.payload.as_ref().map_or(0, |payload| payload.data.len());
+    let metadata = job.metadata.iter().map(|(key, value)| key.len() + value.len());
+    BASE + payload + metadata.sum::<usize>()
+}
+
+/// All or none can only be promised within one tenant: each has quotas of its own.
+pub(crate) fn check_one_owner(jobs: &[v1::JobSpec], caller: &str) -> Result<(), Violation> {
+    let first = jobs.first().map(|job| owner(job, caller));
+    match jobs.iter().position(|job| Some(owner(job, caller)) != first) {
+        Some(at) => Err(Violation::new(
+            Reason::FieldsExclusive,
+            format!("jobs[{at}].tenant"),
+            validate::shown(owner(&jobs[at], caller)),
+            "that of the first job, since all or none are to be accepted",
+        )),
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_or_none_is_for_one_tenant() {
+        let check = |owners: &[&str], expected: Option<&str>| {
+            let job = |tenant: &&str| v1::JobSpec {
+                tenant: (*tenant).to_owned(),
+                ..Default::default()
+            };
+            let jobs: Vec<_> = owners.iter().map(job).collect();
+            let field = check_one_owner(&jobs, "caller").err().map(|violation| violation.field);
+            assert_eq!(field.as_deref(), expected, "{owners:?}");
+        };
+        check(&["", "caller", ""], None);
+        check(&["b", "b"], None);
+        check(&["", "", "b"], Some("jobs[2].tenant"));
+        check(&["b", ""], Some("jobs[1].tenant"));
+    }
+}

@@ -1,0 +1,107 @@
+//! Jobs that have been validated but not yet proposed.
+
+use muster_core::{Enqueued, Refusal};
+use muster_proto::v1;
+
+use crate::admission::duplicates::Wanted;
+use crate::bounds::{JOBS_BYTES_MAX, JOBS_MAX};
+use crate::errors::reason::Reason;
+use crate::errors::{Error, Violation};
+
+/// What became of one job of a call.
+pub(crate) type Outcome = Result<Enqueued, Error>;
+
+/// Jobs of a call that have no outcome yet, those of each tenant together, and their places in it.
+pub(crate) struct Pending {
+    pub(crate) all_or_nothing: bool,
+    pub(crate) wanted: Vec<Wanted>,
+    pub(crate) positions: Vec<usize>,
+}
+
+impl Pending {
+    /// Notes what stands against some of the jobs; the others stay, unless all or none are to be accepted.
+    pub(crate) fn refuse(self, errors: Vec<Option<Error>>, outcomes: &mut [Option<Outcome>]) -> Self {
+        let first = errors.iter().position(Option::is_some);
+        let first = first.filter(|_| self.all_or_nothing).map(|at| self.positions[at]);
+        let other = first.map(|position| {
+            let item = u32::try_from(position).unwrap_or(u32::MAX);
+            Error::Refused(Refusal::OtherItemRefused { item })
+        });
+        let mut rest = Self {
+            wanted: Vec::with_capacity(self.wanted.len()),
+            positions: Vec::new(),
+            ..self
+        };
+        for ((wanted, error), position) in self.wanted.into_iter().zip(errors).zip(self.positions) {
+            if let Some(error) = error.or_else(|| other.clone()) {
+                outcomes[position] = Some(Err(error));
+            } else {
+                rest.wanted.push(wanted);
+                rest.positions.push(position);
+            }
+        }
+        rest
+    }
+
+    /// Notes the replies; what stays must be searched again.
+    pub(crate) fn keep_unsearched(self, replies: Vec<Outcome>, outcomes: &mut [Option<Outcome>]) -> Self {
+        let again = |reply: &Outcome| matches!(reply, Err(Error::Refused(Refusal::SearchHistoryAgain { .. })));
+        if self.all_or_nothing && replies.iter().any(again) {
+            return self;
+        }
+        let mut rest = Self {
+            wanted: Vec::new(),
+            positions: Vec::new(),
+            ..self
+        };
+        for ((wanted, reply), position) in self.wanted.into_iter().zip(replies).zip(self.positions) {
+            if again(&reply) {
+                rest.wanted.push(wanted);
+                rest.positions.push(position);
+            } else {
+                outcomes[position] = Some(reply);
+            }
+        }
+        rest
+    }
+}
+
+/// Counts jobs accepted on this node; repeats of a known id or key do not count.
+pub(crate) fn count_accepted(jobs: u64) {
+    metrics::counter!("muster_jobs_enqueued_total").increment(jobs);
+}
+
+/// The number and size of the jobs of one call or frame.
+pub(crate) fn check_size(field: &str, jobs: &[v1::JobSpec]) -> Result<(), Violation> {
+    if jobs.is_empty() {
+        return Err(Violation::new(
+            Reason::FieldRequired,
+            field,
+            "empty",
+            format!("1 to {JOBS_MAX} jobs"),
+        ));
+    }
+    if jobs.len() > JOBS_MAX {
+        let given = format!("a list of {}", jobs.len());
+        return Err(Violation::new(
+            Reason::TooMany,
+            field,
+            given,
+            format!("at most {JOBS_MAX} jobs"),
+        ));
+    }
+    let bytes: usize = jobs
+        .iter()
+        .map(|job| job.payload.as_ref().map_or(0, |payload| payload.data.len()))
+        .sum();
+    if bytes > JOBS_BYTES_MAX {
+        let given = format!("{bytes} bytes of payloads together");
+        return Err(Violation::new(
+            Reason::RequestTooLarge,
+            field,
+            given,
+            format!("at most {JOBS_BYTES_MAX} bytes"),
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,119 @@
+//! Calls without a good key, by address: who fails again and again waits for the next answer.
+
+use std::collections::HashMap;
+use std::net::{IpAddr, Ipv6Addr};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+
+/// Failures of an address that are answered at once, within the time after which they are forgotten.
+const FREE: u32 = 10;
+const FORGET: Duration = Duration::from_mins(1);
+/// How long the answers to further ones take.
+const WAIT: Duration = Duration::from_secs(1);
+/// Addresses that are remembered. While there are more, an unknown one waits like one that failed too often.
+const ADDRESSES_MAX: usize = 10_000;
+/// Answers that wait at the same time; others are given at once, since a flood must not fill the memory.
+const WAITING_MAX: usize = 1_000;
+
+pub(crate) struct Failures {
+    tries: Mutex<HashMap<IpAddr, Tries>>,
+    waiting: Semaphore,
+}
+
+struct Tries {
+    since: Instant,
+    count: u32,
+}
+
+impl Default for Failures {
+    fn default() -> Self {
+        Self {
+            tries: Mutex::default(),
+            waiting: Semaphore::new(WAITING_MAX),
+        }
+    }
+}
+
+impl Failures {
+    /// Counts a failure, and waits if the address had too many.
+    pub(crate) async fn slow_down(&self, from: Option<IpAddr>) {
+        if !from.is_some_and(|from| self.is_too_many(from, Instant::now())) {
+            return;
+        }
+        if let Ok(_waits) = self.waiting.try_acquire() {
+            tokio::time::sleep(WAIT).await;
+        }
+    }
+
+    fn is_too_many(&self, from: IpAddr, now: Instant) -> bool {
+        let mut tries = self.tries.lock();
+        let from = network(from);
+        if tries.len() >= ADDRESSES_MAX && !tries.contains_key(&from) {
+            tries.retain(|_, tries| now - tries.since < FORGET);
+            if tries.len() >= ADDRESSES_MAX {
+                return true;
+            }
+        }
+        let found = tries.entry(from).or_insert(Tries { since: now, count: 0 });
+        if now - found.since >= FORGET {
+            *found = Tries { since: now, count: 0 };
+        }
+        found.count = found.count.saturating_add(1);
+        if found.count == FREE + 1 {
+            metrics::counter!("muster_callers_slowed_total").increment(1);
+            tracing::warn!(address = %from, "calls without a good key; their answers wait from now on");
+        }
+        found.count > FREE
+    }
+}
+
+/// Whoever has an address of IPv6 has all of its network.
+fn network(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+        address @ IpAddr::V4(_) => address,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn number(number: u32) -> IpAddr {
+        std::net::Ipv4Addr::from_bits(number).into()
+    }
+
+    #[test]
+    fn who_fails_too_often_waits_until_that_is_forgotten() {
+        let (failures, now) = (Failures::default(), Instant::now());
+        for _ in 0..FREE {
+            assert!(!failures.is_too_many(number(1), now));
+        }
+        assert!(failures.is_too_many(number(1), now));
+        assert!(!failures.is_too_many(number(2), now));
+        assert!(!failures.is_too_many(number(1), now + FORGET));
+    }
+
+    #[test]
+    fn a_flood_of_addresses_fills_no_memory() {
+        let (failures, now) = (Failures::default(), Instant::now());
+        for from in 0..ADDRESSES_MAX as u32 {
+            assert!(!failures.is_too_many(number(from), now));
+        }
+        assert!(failures.is_too_many(number(u32::MAX), now));
+        assert_eq!(failures.tries.lock().len(), ADDRESSES_MAX);
+        assert!(!failures.is_too_many(number(u32::MAX), now + FORGET));
+        assert_eq!(failures.tries.lock().len(), 1);
+    }
+
+    #[test]
+    fn neighbours_of_ipv6_are_one() {
+        let of = |text: &str| network(text.parse().unwrap());
+        assert_eq!(of("2001:db8::1"), of("2001:db8::2:0:0:1"));
+        assert_ne!(of("2001:db8::1"), of("2001:db8:0:1::1"));
+        assert_eq!(of("::ffff:192.0.2.1"), of("192.0.2.1"));
+    }
+}

@@ -1,0 +1,277 @@
+//! Decides who is let in: by a key in the replicated state, or because somebody else vouches for the caller.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use muster_core::{Core, DEFAULT_TENANT, Grant, KeyId, KeyRow, Name, Right};
+use muster_raft::Raft;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tonic::codegen::http::HeaderMap;
+
+use crate::caller::access::{Access, Origin, Principal, Proof, permit, right, role_in};
+use crate::caller::audit_context::Declared;
+use crate::caller::audit_notes::Notes;
+use crate::caller::failures::Failures;
+use crate::caller::key::Key;
+use crate::caller::key_uses::{Uses, hour};
+use crate::caller::options::IdentityOptions;
+use crate::caller::peer::Peer;
+use crate::caller::providers::{Standing, Vouched};
+use crate::caller::tenant;
+use crate::errors::reason::Reason;
+use crate::errors::{Error, Violation};
+
+/// Where callers show their keys.
+const KEY: &str = "authorization";
+/// Longest wait for a key that may be new.
+const CATCH_UP: Duration = Duration::from_secs(1);
+/// Shortest time between two looks for keys that are gone.
+const LOOK: Duration = Duration::from_millis(200);
+
+/// What decides who is let in on this node.
+pub(crate) struct Guard {
+    raft: Raft,
+    required: bool,
+    /// By path.
+    calls: HashMap<String, Arc<Declared>>,
+    notes: Notes,
+    pub(crate) failures: Failures,
+    uses: Uses,
+    pub(crate) vouched: Vouched,
+    /// [`Core::keys_revision`], as it changes.
+    revision: watch::Sender<u64>,
+}
+
+impl Guard {
+    /// `required`: who shows no key is not let in. Call within a tokio runtime.
+    ///
+    /// # Errors
+    /// If the identity provider cannot be spoken to by these options.
+    pub(crate) fn start(
+        raft: Raft,
+        required: bool,
+        options: IdentityOptions,
+        request_of: impl Fn(&str) -> Option<prost_reflect::MessageDescriptor>,
+        notes: Notes,
+        stopping: CancellationToken,
+    ) -> Result<Arc<Self>, String> {
+        let declared = muster_proto::rights().into_iter().map(|(path, declared)| {
+            let call = Declared {
+                name: path.rsplit('/').next().unwrap_or_default().into(),
+                right: right(declared),
+                request: request_of(&path),
+            };
+            (path, Arc::new(call))
+        });
+        let guard = Arc::new(Self {
+            required,
+            calls: declared.collect(),
+            notes,
+            failures: Failures::default(),
+            uses: Uses::default(),
+            vouched: Vouched::new(options)?,
+            revision: watch::Sender::new(0),
+            raft,
+        });
+        let own = Arc::clone(&guard);
+        let keep = async move { tokio::join!(own.follow(), own.uses.keep(&own.raft), own.vouched.keep()) };
+        tokio::spawn(async move { stopping.run_until_cancelled(keep).await });
+        Ok(guard)
+    }
+
+    pub(crate) fn raft(&self) -> &Raft {
+        &self.raft
+    }
+
+    /// What a caller may do, by the headers of a call, its path and its connection. `local`: it came through the socket in the data
+    /// directory.
+    pub(crate) fn admit(
+        self: &Arc<Self>,
+        path: &str,
+        headers: &HeaderMap,
+        peer: Option<&Peer>,
+        local: bool,
+    ) -> Result<Access, Error> {
+        let call = self.calls.get(path).cloned();
+        // What is no call of ours tells how ours look.
+        let right = call.as_ref().map_or(Some(Right::Find), |call| call.right);
+        let from = peer.and_then(|peer| peer.address);
+        let origin = Origin { call, from, local };
+        let right = right.ok_or_else(|| Error::Unsupported("nobody may call it".to_owned()))?;
+        let wanted = tenant::of_headers(headers)?;
+        if !headers.contains_key(KEY) {
+            let certified = peer.and_then(|peer| self.vouched.by_certificate(peer.subject.as_deref()?));
+            return match certified {
+                Some(standing) => self.admit_as(&standing, wanted, right, origin),
+                None if self.required && !local => Err(Error::KeyRequired {
+                    login: self.vouched.login().map(Box::new),
+                }),
+                None => {
+                    let tenant = wanted.unwrap_or_else(|| DEFAULT_TENANT.into());
+                    Ok(Access::open(tenant, origin))
+                }
+            };
+        }
+        let text = shown(headers).ok_or(Error::KeyInvalid)?;
+        if let Some(standing) = self.vouched.by_token(text) {
+            return self.admit_as(&standing?, wanted, right, origin);
+        }
+        let key = Key::parse(text).ok_or(Error::KeyInvalid)?;
+        let hash = key.hash();
+        let now = self.raft.clock();
+        self.raft.read(|core| {
+            // Compared in constant time.
+            let row = core
+                .key(key.id)
+                .filter(|row| hash == row.hash)
+                .ok_or(Error::KeyInvalid)?;
+            if has_expired(row, now) {
+                return Err(Error::KeyExpired);
+            }
+            if row.used_at < hour(now) {
+                self.uses.note(row.id);
+            }
+            let holder = Principal {
+                proof: Proof::Key(row.id),
+                name: row.name.clone(),
+                grants: Arc::clone(&row.grants),
+                guard: Arc::clone(self),
+            };
+            self.let_in(core, holder, wanted, right, origin)
+        })
+    }
+
+    /// Somebody for whom others vouch.
+    fn admit_as(
+        self: &Arc<Self>,
+        standing: &Standing,
+        wanted: Option<Name>,
+        right: Right,
+        origin: Origin,
+    ) -> Result<Access, Error> {
+        let proof = standing.until.map_or(Proof::Certificate, Proof::Token);
+        self.raft.read(|core| {
+            let holder = Principal {
+                proof,
+                name: standing.caller.clone(),
+                grants: standing.grants(core),
+                guard: Arc::clone(self),
+            };
+            self.let_in(core, holder, wanted, right, origin)
+        })
+    }
+
+    /// Somebody who is known, if it may make the call. Else that is noted.
+    fn let_in(
+        &self,
+        core: &Core,
+        holder: Principal,
+        wanted: Option<Name>,
+        right: Right,
+        origin: Origin,
+    ) -> Result<Access, Error> {
+        let tenant = choose(core, &holder.grants, wanted, right).inspect_err(|error| {
+            if let Error::NotPermitted { tenant, .. } = error {
+                let call = origin.audited(tenant, Some(&holder));
+                self.notes.add(call, core.tenant_id(tenant), error.reason().as_str());
+            }
+        })?;
+        Ok(Access::of_holder(core, tenant, holder, origin))
+    }
+
+    /// What is unknown here may be new: a key that was made on another node just now, or one with which the identity provider signs. Waits for
+    /// what the cluster has acknowledged, or asks the provider. False: that brought nothing.
+    pub(crate) async fn catch_up(&self, headers: &HeaderMap) -> bool {
+        match shown(headers) {
+            Some(text) if Key::parse(text).is_some() => self.raft.linearize(Instant::now() + CATCH_UP).await.is_ok(),
+            Some(text) => self.vouched.look_again(text).await,
+            None => false,
+        }
+    }
+
+    /// Done when the key is revoked, or has expired.
+    pub(crate) async fn until_gone(&self, key: KeyId) -> Error {
+        let mut revision = self.revision.subscribe();
+        loop {
+            let expires_at = self.raft.read(|core| core.key(key).map(|row| row.expires_at));
+            let now = self.raft.clock();
+            let left = match expires_at {
+                None => return Error::KeyInvalid,
+                Some(0) => Duration::MAX,
+                Some(at) if at <= now => return Error::KeyExpired,
+                Some(at) => Duration::from_millis(at - now),
+            };
+            // Whether it changed or the time is up: the next look tells.
+            if let Ok(Err(_)) = tokio::time::timeout(left, revision.changed()).await {
+                return Error::Stopping;
+            }
+        }
+    }
+
+    async fn follow(&self) {
+        let mut applied = self.raft.applied();
+        loop {
+            let now = self.raft.read(Core::keys_revision);
+            self.revision
+                .send_if_modified(|known| std::mem::replace(known, now) != now);
+            tokio::time::sleep(LOOK).await;
+            if applied.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+/// What the headers of a call show: a key, a token, or something else.
+fn shown(headers: &HeaderMap) -> Option<&str> {
+    Some(headers.get(KEY)?.to_str().ok()?.strip_prefix("Bearer ")?.trim())
+}
+
+fn has_expired(row: &KeyRow, now: u64) -> bool {
+    row.expires_at != 0 && row.expires_at <= now
+}
+
+/// The tenant that a call is for, if somebody with these grants may make it there.
+fn choose(core: &Core, grants: &[Grant], wanted: Option<Name>, right: Right) -> Result<Name, Error> {
+    if right.is_of_cluster() {
+        let role = role_in(grants, None);
+        if role.is_none_or(|role| !role.has(right)) {
+            let tenant = "*".into();
+            return Err(Error::NotPermitted { right, role, tenant });
+        }
+    }
+    if right.is_of_cluster() || right == Right::Find {
+        let own = || only_tenant(core, grants).unwrap_or_else(|_| DEFAULT_TENANT.into());
+        return Ok(wanted.unwrap_or_else(own));
+    }
+    let tenant = match wanted {
+        Some(name) => name,
+        None => only_tenant(core, grants)?,
+    };
+    let role = role_in(grants, core.tenant_id(&tenant)).ok_or_else(|| Error::TenantNotFound(tenant.clone()))?;
+    permit(role, right, &tenant)?;
+    Ok(tenant)
+}
+
+/// The tenant of a call that names none.
+fn only_tenant(core: &Core, grants: &[Grant]) -> Result<Name, Error> {
+    let names: Vec<&Name> = grants
+        .iter()
+        .filter_map(|grant| core.tenant_name(grant.tenant?))
+        .collect();
+    match names[..] {
+        [only] => Ok(only.clone()),
+        _ if role_in(grants, core.tenant_id(DEFAULT_TENANT)).is_some() => Ok(DEFAULT_TENANT.into()),
+        [] => Err(Error::TokenRefused(
+            "the tenants in which you have a role do not exist yet".to_owned(),
+        )),
+        _ => {
+            let names: Vec<&str> = names.into_iter().map(|name| &**name).collect();
+            let allowed = format!("one of {}", names.join(", "));
+            Err(Violation::new(Reason::FieldRequired, tenant::TENANT_KEY, "missing", allowed).into())
+        }
+    }
+}

@@ -1,0 +1,33 @@
+//! The caller of a request: its identity, rights, tenant and deadline, and what the audit log records about it.
+
+pub(crate) mod access;
+pub(crate) mod audit_context;
+pub(crate) mod audit_notes;
+pub(crate) mod deadline;
+pub(crate) mod failures;
+pub(crate) mod guard;
+pub(crate) mod key;
+pub(crate) mod key_uses;
+pub(crate) mod options;
+pub(crate) mod peer;
+pub(crate) mod providers;
+pub(crate) mod request_id;
+pub(crate) mod tenant;
+
+use futures::Stream;
+use muster_core::{Name, RequestId};
+use tokio::time::Instant;
+
+use crate::caller::access::Access;
+
+/// A stream of answers.
+pub(crate) type Answers<T> = std::pin::Pin<Box<dyn Stream<Item = Result<T, tonic::Status>> + Send>>;
+
+/// What a call says beside its message.
+pub(crate) struct Caller {
+    pub(crate) tenant: Name,
+    pub(crate) access: Access,
+    pub(crate) deadline: Instant,
+    /// Names the call if it changes something; a repeat may carry the same.
+    pub(crate) request: RequestId,
+}

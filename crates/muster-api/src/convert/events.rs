@@ -1,0 +1,28 @@
+//! Converts the event that a job waits for or has received.
+
+use muster_core::{EventWait, JobSpec};
+use muster_proto::v1;
+
+use crate::convert;
+
+/// What a job waits for, as it was given.
+pub(crate) fn wait(wait: &EventWait) -> v1::EventWait {
+    v1::EventWait {
+        name: wait.name.to_string(),
+        key: wait.key.to_string(),
+        timeout: convert::some_millis(wait.timeout),
+        run_on_timeout: wait.run_on_timeout,
+        only_new: wait.only_new,
+    }
+}
+
+/// The event that a job waited for, if it has come.
+pub(crate) fn received(spec: &JobSpec, with_payload: bool) -> Option<v1::ReceivedEvent> {
+    let wait = spec.wait()?;
+    let event = wait.event.as_ref()?;
+    Some(v1::ReceivedEvent {
+        name: wait.name.to_string(),
+        id: event.id.to_string(),
+        payload: with_payload.then(|| convert::payload(&event.payload)),
+    })
+}

@@ -1,9 +1,0 @@
-//! Dead jobs: by group, and revived many at once.
-
-mod driver;
-mod groups;
-mod merge;
-mod redrives;
-
-pub(crate) use driver::drive;
-pub(crate) use groups::{group_id, group_name};

@@ -1,0 +1,92 @@
+//! The steps by which a page gets a token of the identity provider. They come before anybody is known, so they lie outside the door, and give
+//! nothing that the provider would not give the caller itself.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::{Body, to_bytes};
+use axum::response::{IntoResponse, Response};
+use axum::routing::post;
+use muster_oidc::{Departure, LoginError, Voucher};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::sync::Semaphore;
+use tonic::codegen::http::{Request, header};
+
+use crate::caller::guard::Guard;
+use crate::caller::peer::Peer;
+use crate::errors::Error;
+use crate::server::json::JsonLayer;
+
+/// Longest request. Refresh tokens of large providers take a few KiB.
+const BYTES_MAX: usize = 16 << 10;
+/// How long one may take to arrive.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Steps under way: anybody can ask for one, and the provider is not to be flooded.
+const STEPS_MAX: usize = 16;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+enum Step {
+    Begin(Departure),
+    Redeem(Voucher),
+    /// With the refresh token.
+    End(String),
+}
+
+/// Answers `POST /login`.
+pub(crate) fn logins(guard: &Arc<Guard>, json: &JsonLayer) -> Router {
+    let shared = Arc::new((Arc::clone(guard), json.clone(), Semaphore::new(STEPS_MAX)));
+    let answer = move |request: Request<Body>| async move {
+        let (guard, json, steps) = &*shared;
+        let from = request.extensions().get::<Peer>().and_then(|peer| peer.address);
+        match take(guard, steps, request.into_body()).await {
+            Ok(answer) => secret(&answer),
+            Err(error) => {
+                guard.failures.slow_down(from).await;
+                json.refuse(&error.into())
+            }
+        }
+    };
+    Router::new().route("/login", post(answer))
+}
+
+fn secret(answer: &Value) -> Response {
+    let headers = [
+        (header::CONTENT_TYPE, "application/json"),
+        (header::CACHE_CONTROL, "no-store"),
+    ];
+    (headers, answer.to_string()).into_response()
+}
+
+async fn take(guard: &Guard, steps: &Semaphore, body: Body) -> Result<Value, Error> {
+    let none = || Error::Unsupported("this cluster has no identity provider".to_owned());
+    let (provider, client) = guard.vouched.provider().ok_or_else(none)?;
+    let bytes = tokio::time::timeout(PATIENCE, to_bytes(body, BYTES_MAX)).await;
+    let bytes = bytes.map_err(|_| Error::DeadlinePassed("the request did not arrive as a whole"))?;
+    let bytes = bytes.map_err(|_| Error::Unreadable(format!("it broke off, or has more than {BYTES_MAX} bytes")))?;
+    let step = serde_json::from_slice(&bytes).map_err(|error| Error::Unreadable(error.to_string()))?;
+    let busy = |_| LoginError::Unusable(format!("{STEPS_MAX} logins wait for it already"));
+    let _turn = steps.try_acquire().map_err(busy)?;
+    Ok(match step {
+        Step::Begin(departure) => json!({ "page": provider.login_page(client, &departure).await?.as_str() }),
+        Step::Redeem(voucher) => {
+            let given = provider.redeem(client, &voucher).await?;
+            json!({ "token": given.token, "refreshToken": given.refresh_token, "seconds": given.good_for.as_secs() })
+        }
+        Step::End(refresh_token) => {
+            provider.end_login(client, &refresh_token).await?;
+            json!({})
+        }
+    })
+}
+
+impl From<LoginError> for Error {
+    fn from(error: LoginError) -> Self {
+        match error {
+            LoginError::Refused(_) => Self::TokenRefused(error.to_string()),
+            LoginError::Unusable(_) => Self::NotDone(error.to_string()),
+        }
+    }
+}

@@ -1,0 +1,306 @@
+//! Requests on their way in. A message is decoded when all of it is here; what is here of those that are not whole yet is bounded, so
+//! that many large calls at once do not fill the memory before anybody can judge them.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body::{Body as HttpBody, Frame, SizeHint};
+use muster_core::{DEFAULT_TENANT, Name};
+use tokio::time::Sleep;
+use tonic::Status;
+use tonic::body::Body;
+use tonic::codegen::{Service, http};
+use tonic::server::NamedService;
+
+use crate::admission::quota::refused_for_load;
+use crate::caller::access::Access;
+use crate::errors::Error;
+use crate::permits::{Permit, Permits};
+
+/// A service whose messages pass a gate that counts bytes.
+#[derive(Clone)]
+pub(crate) struct Metered<S> {
+    service: S,
+    gate: Permits,
+    patience: Duration,
+}
+
+impl<S> Metered<S> {
+    /// `patience`: how long a message may be on its way, whatever the client allows.
+    pub(crate) fn new(service: S, gate: Permits, patience: Duration) -> Self {
+        Self {
+            service,
+            gate,
+            patience,
+        }
+    }
+}
+
+impl<S: NamedService> NamedService for Metered<S> {
+    const NAME: &'static str = S::NAME;
+}
+
+impl<S: Service<http::Request<Body>>> Service<http::Request<Body>> for Metered<S> {
+    type Response = S::Response;
+    type Error = S::Error;
+    type Future = S::Future;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.service.poll_ready(context)
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> S::Future {
+        let (gate, patience) = (self.gate.clone(), self.patience);
+        let access = request.extensions().get::<Access>();
+        let tenant = access.map_or_else(|| DEFAULT_TENANT.into(), |access| access.tenant.clone());
+        self.service.call(request.map(|body| {
+            Body::new(Arriving {
+                body,
+                gate,
+                tenant,
+                patience,
+                messages: Messages::default(),
+                begun: None,
+            })
+        }))
+    }
+}
+
+/// The body of a request.
+struct Arriving {
+    body: Body,
+    gate: Permits,
+    tenant: Name,
+    patience: Duration,
+    messages: Messages,
+    /// The message that is not whole yet.
+    begun: Option<Begun>,
+}
+
+/// What a message holds until it is whole, and when it must be: a client that stops half-way must not keep others out.
+struct Begun {
+    _room: Permit,
+    /// Set when this node first waits for the client: while it does not read, the client cannot send.
+    end: Option<Pin<Box<Sleep>>>,
+}
+
+impl HttpBody for Arriving {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        let this = self.get_mut();
+        let Poll::Ready(frame) = Pin::new(&mut this.body).poll_frame(context) else {
+            if let Some(begun) = &mut this.begun {
+                let patience = this.patience;
+                let end = begun.end.get_or_insert_with(|| Box::pin(tokio::time::sleep(patience)));
+                if end.as_mut().poll(context).is_ready() {
+                    this.begun = None;
+                    let late = Error::DeadlinePassed("a message did not arrive as a whole");
+                    return Poll::Ready(Some(Err(late.into())));
+                }
+            }
+            return Poll::Pending;
+        };
+        if let Some(Ok(frame)) = &frame
+            && let Some(data) = frame.data_ref()
+        {
+            if this.messages.advance(data) {
+                this.begun = None;
+            }
+            if let Some(size) = this.messages.begun()
+                && this.begun.is_none()
+            {
+                match this.gate.enter_with_jobs(&this.tenant, size) {
+                    Ok(room) => this.begun = Some(Begun { _room: room, end: None }),
+                    Err(error) => {
+                        refused_for_load("arriving", 1);
+                        return Poll::Ready(Some(Err(error.into())));
+                    }
+                }
+            }
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+/// Bytes before each message of gRPC: a flag and the length.
+const HEADER: usize = 5;
+
+/// Where a stream of bytes stands among the messages that it consists of.
+#[derive(Default)]
+struct Messages {
+    header: [u8; HEADER],
+    /// Bytes of the header that are here.
+    known: usize,
+    /// Length of the message, and how much of it is still to come.
+    size: usize,
+    missing: usize,
+}
+
+impl Messages {
+    /// Goes on by some bytes. True: a message ended among them.
+    fn advance(&mut self, mut bytes: &[u8]) -> bool {
+        let mut ended = false;
+        while !bytes.is_empty() {
+            if self.known < HEADER {
+                let (header, rest) = bytes.split_at(bytes.len().min(HEADER - self.known));
+                self.header[self.known..self.known + header.len()].copy_from_slice(header);
+                self.known += header.len();
+                bytes = rest;
+                if self.known < HEADER {
+                    break;
+                }
+                let [_, length @ ..] = self.header;
+                self.size = u32::from_be_bytes(length) as usize;
+                self.missing = self.size;
+            }
+            let here = bytes.len().min(self.missing);
+            bytes = &bytes[here..];
+            self.missing -= here;
+            if self.missing == 0 {
+                self.known = 0;
+                ended = true;
+            }
+        }
+        ended
+    }
+
+    /// Size of the message of which a part is here.
+    fn begun(&self) -> Option<usize> {
+        (self.known == HEADER).then_some(self.size)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use futures::StreamExt;
+    use futures::stream::BoxStream;
+    use http_body::Body as _;
+    use tonic_types::StatusExt;
+
+    use super::*;
+
+    const PATIENCE: Duration = Duration::from_secs(30);
+
+    fn message(size: u32) -> Vec<u8> {
+        let mut bytes = vec![0];
+        bytes.extend(size.to_be_bytes());
+        bytes.extend(vec![7; size as usize]);
+        bytes
+    }
+
+    #[test]
+    fn messages_are_told_apart_however_they_are_cut() {
+        let bytes = [message(3), message(0), message(300)].concat();
+        for cut in 1..bytes.len() {
+            let mut messages = Messages::default();
+            let mut ends = 0;
+            for part in bytes.chunks(cut) {
+                let (before, ended) = (messages.begun(), messages.advance(part));
+                assert!(
+                    ended || before.is_none() || before == messages.begun(),
+                    "cut after {cut}"
+                );
+                ends += u32::from(ended);
+            }
+            assert!(messages.begun().is_none() && (1..=3).contains(&ends), "cut after {cut}");
+        }
+        let mut messages = Messages::default();
+        assert!(messages.advance(&bytes[..20]));
+        assert_eq!(messages.begun(), Some(300));
+        assert!(!messages.advance(&bytes[20..30]));
+        assert!(messages.advance(&bytes[30..]));
+    }
+
+    fn tenant() -> Name {
+        Name::from("acme")
+    }
+
+    /// A body of which these parts have arrived; no more come, and it does not end.
+    fn arriving(parts: Vec<Vec<u8>>, gate: &Permits) -> Arriving {
+        let frames = parts.into_iter().map(|part| Ok(Frame::data(Bytes::from(part))));
+        Arriving {
+            body: Body::new(Parts(
+                futures::stream::iter(frames).chain(futures::stream::pending()).boxed(),
+            )),
+            gate: gate.clone(),
+            tenant: tenant(),
+            patience: PATIENCE,
+            messages: Messages::default(),
+            begun: None,
+        }
+    }
+
+    struct Parts(BoxStream<'static, Result<Frame<Bytes>, Status>>);
+
+    impl HttpBody for Parts {
+        type Data = Bytes;
+        type Error = Status;
+
+        fn poll_frame(
+            mut self: Pin<&mut Self>,
+            context: &mut Context<'_>,
+        ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+            self.0.poll_next_unpin(context)
+        }
+    }
+
+    async fn next(body: &mut Arriving) -> Option<Result<Frame<Bytes>, Status>> {
+        std::future::poll_fn(|context| Pin::new(&mut *body).poll_frame(context)).await
+    }
+
+    #[tokio::test]
+    async fn what_is_not_whole_is_bounded_and_what_is_whole_makes_room() {
+        let gate = Permits::new("bytes of calls that arrive", 100, Duration::from_millis(100));
+        let whole = message(60);
+        let halves = || vec![whole[..30].to_vec(), whole[30..].to_vec()];
+        let (mut first, mut second) = (arriving(halves(), &gate), arriving(halves(), &gate));
+        assert!(matches!(next(&mut first).await, Some(Ok(_))));
+        let Some(Err(status)) = next(&mut second).await else {
+            panic!("120 bytes are under way");
+        };
+        let details = status.get_error_details();
+        assert_eq!(details.error_info().expect("facts").reason, "OVERLOADED");
+        assert!(details.retry_info().is_some());
+        assert!(matches!(next(&mut first).await, Some(Ok(_))));
+        // The first is whole, and its body is still held.
+        let mut third = arriving(halves(), &gate);
+        assert!(matches!(next(&mut third).await, Some(Ok(_))));
+        drop(third);
+        assert!(gate.enter_with_jobs(&tenant(), 100).is_ok(), "nothing is left behind");
+    }
+
+    #[tokio::test]
+    async fn a_client_that_stops_half_way_keeps_nobody_out() {
+        let gate = Permits::new("bytes of calls that arrive", 100, Duration::from_millis(100));
+        let patience = Duration::from_millis(50);
+        let mut body = Arriving {
+            patience,
+            ..arriving(vec![message(60)[..30].to_vec()], &gate)
+        };
+        assert!(matches!(next(&mut body).await, Some(Ok(_))));
+        assert!(gate.enter_with_jobs(&tenant(), 60).is_err());
+        let begun = tokio::time::Instant::now();
+        let Some(Err(status)) = next(&mut body).await else {
+            panic!("nothing more comes");
+        };
+        assert!(begun.elapsed() >= patience);
+        let details = status.get_error_details();
+        assert_eq!(details.error_info().expect("facts").reason, "DEADLINE_PASSED");
+        assert!(gate.enter_with_jobs(&tenant(), 100).is_ok());
+    }
+}

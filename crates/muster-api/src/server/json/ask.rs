@@ -1,0 +1,209 @@
+//! A request on its way in.
+
+use axum::body::Body;
+use bytes::{BufMut, Bytes, BytesMut};
+use muster_core::{DEFAULT_TENANT, Name};
+use prost_reflect::{Kind, MessageDescriptor};
+use serde_json::{Map, Value};
+use tonic::Status;
+use tonic::codegen::http::header::{self, HeaderMap, HeaderValue};
+use tonic::codegen::http::request::Parts;
+use tonic::codegen::http::{Method, Request, Version};
+use url::form_urlencoded;
+
+use super::Door;
+use super::calls::Call;
+use crate::bounds::MESSAGE_BYTES_MAX;
+use crate::caller::access::Access;
+use crate::errors::reason::Reason;
+use crate::errors::{Error, Violation};
+use crate::permits::Permit;
+
+/// Longest request that does not say how long it is.
+const UNSAID_MAX: usize = 1 << 20;
+/// So many times its length a request takes while it is read.
+const COPIES: usize = 4;
+/// Bytes before each message of gRPC: a flag and the length.
+pub(super) const HEADER: usize = 5;
+/// How long the caller waits.
+const TIMEOUT: &str = "connect-timeout-ms";
+
+/// How the answers are written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Form {
+    /// The one answer.
+    One,
+    /// A line for each.
+    Lines,
+    /// Server-sent events, for the `EventSource` of browsers.
+    Events,
+    /// As the Connect protocol has streams.
+    Connect,
+}
+
+impl Form {
+    pub(super) fn of(call: &Call, method: &Method, headers: &HeaderMap) -> Result<Self, Error> {
+        let text = |name| {
+            headers
+                .get(name)
+                .map(|value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned())
+        };
+        let kind = text(header::CONTENT_TYPE).unwrap_or_default();
+        let kind = kind.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+        let connect = kind == "application/connect+json";
+        if method == Method::GET {
+            if !call.reads {
+                return Err(refused("method", "GET", "POST, since the call changes something"));
+            }
+        } else if method != Method::POST {
+            return Err(refused(
+                "method",
+                method.as_str(),
+                "POST, or GET for calls that change nothing",
+            ));
+        } else if connect != (connect && call.streams)
+            || !(connect || kind == "application/json" || typed_by_hand(&kind, headers))
+        {
+            return Err(refused("content-type", &kind, "application/json"));
+        }
+        let events = text(header::ACCEPT).is_some_and(|accepted| accepted.contains("text/event-stream"));
+        Ok(match call.streams {
+            false => Self::One,
+            true if connect => Self::Connect,
+            true if events => Self::Events,
+            true => Self::Lines,
+        })
+    }
+}
+
+/// `curl -d` says that it sends a form. Pages of other sites can say so too, without asking first; those are told by what browsers add.
+fn typed_by_hand(kind: &str, headers: &HeaderMap) -> bool {
+    let browser = [header::ORIGIN.as_str(), "sec-fetch-site", header::COOKIE.as_str()];
+    ["", "application/x-www-form-urlencoded"].contains(&kind) && !browser.iter().any(|name| headers.contains_key(*name))
+}
+
+/// Browsers name the origin of their page in every POST, and no page can leave that out.
+pub(super) fn refuse_browsers(headers: &HeaderMap) -> Result<(), Error> {
+    if !headers.contains_key(header::ORIGIN) {
+        return Ok(());
+    }
+    let allowed = "a program or the command line, since this node has dashboard_read_only = true";
+    Err(Violation::new(Reason::NotPermitted, "origin", "a browser", allowed).into())
+}
+
+fn refused(field: &str, value: &str, allowed: &str) -> Error {
+    let value = crate::validate::shown(value);
+    Violation::new(Reason::RequestUnreadable, field, value, allowed).into()
+}
+
+impl Door {
+    /// The text of a request, when it is here, and what it holds of the memory for such.
+    pub(super) async fn arrive(
+        &self,
+        call: &Call,
+        form: Form,
+        request: Request<Body>,
+    ) -> Result<(Parts, String, Permit), Status> {
+        let (parts, body) = request.into_parts();
+        let access = parts.extensions.get::<Access>();
+        let tenant = access.map_or_else(|| Name::from(DEFAULT_TENANT), |access| access.tenant.clone());
+        if parts.method == Method::GET {
+            let text = query(&call.input, parts.uri.query().unwrap_or_default())?;
+            let room = self.arriving.enter_with_jobs(&tenant, COPIES * text.len())?;
+            return Ok((parts, text, room));
+        }
+        let said = parts
+            .headers
+            .get(header::CONTENT_LENGTH)
+            .and_then(|length| length.to_str().ok()?.parse().ok());
+        let longest = said.unwrap_or(UNSAID_MAX);
+        if longest > MESSAGE_BYTES_MAX {
+            return Err(too_large(longest, MESSAGE_BYTES_MAX).into());
+        }
+        let room = self.arriving.enter_with_jobs(&tenant, COPIES * longest)?;
+        let bytes = tokio::time::timeout(self.patience, axum::body::to_bytes(body, longest)).await;
+        let bytes = bytes.map_err(|_| Error::DeadlinePassed("the request did not arrive as a whole"))?;
+        let mut bytes = bytes.map_err(|_| too_large(longest + 1, longest))?;
+        if form == Form::Connect {
+            bytes = bytes.slice(HEADER.min(bytes.len())..);
+        }
+        let text = String::from_utf8(bytes.into()).map_err(|error| Error::Unreadable(error.to_string()))?;
+        Ok((parts, text, room))
+    }
+}
+
+fn too_large(length: usize, allowed: usize) -> Error {
+    let value = format!("{length} bytes long or more");
+    Violation::new(
+        Reason::RequestTooLarge,
+        "request",
+        value,
+        format!("at most {allowed} bytes"),
+    )
+    .into()
+}
+
+/// The request in the address of a GET: whole, as `message`, or its fields one by one.
+fn query(kind: &MessageDescriptor, query: &str) -> Result<String, Error> {
+    let mut fields = Map::new();
+    for (name, value) in form_urlencoded::parse(query.as_bytes()) {
+        if name == "message" {
+            return Ok(value.into_owned());
+        }
+        let field = kind
+            .get_field_by_json_name(&name)
+            .or_else(|| kind.get_field_by_name(&name));
+        match field {
+            Some(field) if field.is_list() => match fields.entry(name).or_insert_with(|| Value::Array(Vec::new())) {
+                Value::Array(items) => items.push(value.into()),
+                other => *other = value.into(),
+            },
+            // JSON takes a text for every other plain type.
+            Some(field) if field.kind() == Kind::Bool => {
+                let truth = value.parse().map_err(|_| refused(&name, &value, "true or false"))?;
+                fields.insert(name.into_owned(), Value::Bool(truth));
+            }
+            Some(_) => drop(fields.insert(name.into_owned(), value.into())),
+            // Parts of the Connect protocol.
+            None if ["connect", "encoding"].contains(&&*name) => {}
+            None => return Err(refused("query", &name, "a field of the request")),
+        }
+    }
+    Ok(Value::Object(fields).to_string())
+}
+
+/// The same call in gRPC.
+pub(super) fn grpc(mut parts: Parts, message: &[u8]) -> Result<Request<Body>, Error> {
+    let length = u32::try_from(message.len()).map_err(|_| too_large(message.len(), MESSAGE_BYTES_MAX))?;
+    let mut frame = BytesMut::with_capacity(HEADER + message.len());
+    frame.put_u8(0);
+    frame.put_u32(length);
+    frame.put_slice(message);
+    let own = [
+        header::CONTENT_LENGTH,
+        header::TRANSFER_ENCODING,
+        header::CONNECTION,
+        header::ACCEPT_ENCODING,
+        header::EXPECT,
+    ];
+    for name in own {
+        parts.headers.remove(name);
+    }
+    if let Some(timeout) = parts.headers.remove(TIMEOUT) {
+        let millis = timeout
+            .to_str()
+            .ok()
+            .filter(|text| text.len() <= 8 && text.bytes().all(|byte| byte.is_ascii_digit()));
+        let millis =
+            millis.ok_or_else(|| refused(TIMEOUT, &String::from_utf8_lossy(timeout.as_bytes()), "1 to 99999999"))?;
+        let value = HeaderValue::try_from(format!("{millis}m")).map_err(|error| Error::Internal(error.to_string()))?;
+        parts.headers.insert("grpc-timeout", value);
+    }
+    parts
+        .headers
+        .insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    parts.headers.insert(header::TE, HeaderValue::from_static("trailers"));
+    parts.method = Method::POST;
+    parts.version = Version::HTTP_2;
+    Ok(Request::from_parts(parts, Body::from(Bytes::from(frame))))
+}

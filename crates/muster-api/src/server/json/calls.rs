@@ -1,0 +1,122 @@
+//! What the descriptors say of the calls.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::OnceLock;
+
+use muster_proto::v1::Right;
+use prost::Message;
+use prost_reflect::{DescriptorError, DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor};
+use serde_json::value::RawValue;
+
+use super::parse::parse;
+use super::payload::{self, Way};
+use crate::errors::reason::Reason;
+use crate::errors::{Error, Violation};
+
+/// The services that are for the public.
+const PACKAGE: &str = "muster.v1";
+/// Longest text of a request without its payloads: each of its fields takes some 60 times its length while it is read.
+const FIELDS_MAX: usize = 1 << 20;
+/// Up to this length an error is looked for in the text as it was sent, so that line and column are right.
+const EXACT_MAX: usize = 64 << 10;
+
+/// All calls, by their paths.
+pub(super) struct Calls {
+    pub(super) pool: DescriptorPool,
+    by_path: HashMap<String, Call>,
+    /// Messages that hold bytes which are shown as JSON, themselves or further down.
+    pub(super) holders: HashSet<String>,
+    pub(super) openapi: OnceLock<String>,
+}
+
+/// A call.
+#[derive(Clone)]
+pub(super) struct Call {
+    pub(super) input: MessageDescriptor,
+    pub(super) output: MessageDescriptor,
+    /// It has many answers.
+    pub(super) streams: bool,
+    /// It changes nothing, so it may be a GET.
+    pub(super) reads: bool,
+    /// What its caller needs.
+    pub(super) right: Right,
+}
+
+impl Calls {
+    pub(super) fn new() -> Result<Self, DescriptorError> {
+        let mut pool = DescriptorPool::decode(muster_proto::DESCRIPTORS)?;
+        pool.decode_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET)?;
+        let public = pool.services().filter(|service| service.package_name() == PACKAGE);
+        // Browsers and most HTTP clients cannot send a stream.
+        let calls = public.flat_map(|service| {
+            service
+                .methods()
+                .filter(|call| !call.is_client_streaming())
+                .collect::<Vec<_>>()
+        });
+        let rights = muster_proto::rights();
+        let by_path = calls.map(|call| {
+            let path = path(&call);
+            let right = rights.get(&path).copied().unwrap_or_default();
+            (path, Call::of(&call, right))
+        });
+        Ok(Self {
+            holders: payload::holders(&pool),
+            by_path: by_path.collect(),
+            pool,
+            openapi: OnceLock::new(),
+        })
+    }
+
+    pub(super) fn get(&self, path: &str) -> Option<&Call> {
+        self.by_path.get(path)
+    }
+
+    /// A message of gRPC from its JSON.
+    pub(super) fn read(&self, kind: &MessageDescriptor, text: &str) -> Result<Vec<u8>, Error> {
+        // Editors of Windows begin files so, and `curl -d @file` sends them as they are.
+        let text = text.trim_start_matches('\u{feff}');
+        let text = if text.trim().is_empty() { "{}" } else { text };
+        let whole: &RawValue = serde_json::from_str(text).map_err(|error| Error::Unreadable(error.to_string()))?;
+        let moved = payload::walk(&self.holders, Way::In, kind, whole)?;
+        let fields = moved.text.len() - moved.payloads;
+        if fields > FIELDS_MAX {
+            let allowed = format!("at most {FIELDS_MAX} bytes besides payloads; larger calls go over gRPC");
+            let value = format!("{fields} bytes long without its payloads");
+            return Err(Violation::new(Reason::RequestTooLarge, "request", value, allowed).into());
+        }
+        let message = parse(kind, &moved.text).map_err(|error| {
+            let as_sent = (text.len() <= EXACT_MAX).then(|| parse(kind, text).err()).flatten();
+            as_sent.unwrap_or(error)
+        })?;
+        Ok(message.encode_to_vec())
+    }
+
+    /// The JSON of a message of gRPC.
+    pub(super) fn write(&self, kind: &MessageDescriptor, message: &[u8]) -> Result<String, Error> {
+        let failed =
+            |error: &dyn std::error::Error| Error::Internal(format!("the answer cannot be written as JSON: {error}"));
+        let message = DynamicMessage::decode(kind.clone(), message).map_err(|error| failed(&error))?;
+        let text = serde_json::value::to_raw_value(&message).map_err(|error| failed(&error))?;
+        Ok(payload::walk(&self.holders, Way::Out, kind, &text)?.text)
+    }
+}
+
+pub(super) fn path(call: &MethodDescriptor) -> String {
+    format!("/{}/{}", call.parent_service().full_name(), call.name())
+}
+
+impl Call {
+    fn of(call: &MethodDescriptor, right: Right) -> Self {
+        Self {
+            input: call.input(),
+            output: call.output(),
+            streams: call.is_server_streaming(),
+            reads: matches!(
+                right,
+                Right::Find | Right::Read | Right::ReadKeys | Right::ReadCluster | Right::Audit
+            ),
+            right,
+        }
+    }
+}

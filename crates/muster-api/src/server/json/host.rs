@@ -1,0 +1,70 @@
+//! Pages of other sites are kept out.
+//!
+//! A site can let its own name point to this machine, and its pages then call this node as if it were theirs. Without identities nothing
+//! else tells them from the people here. Their browser says which name it called.
+
+use std::net::{Ipv4Addr, Ipv6Addr};
+
+use tonic::codegen::http::{Request, Version, header};
+
+use crate::errors::reason::Reason;
+use crate::errors::{Error, Violation};
+
+/// Checks the name by which the node was called. Only HTTP/1.1 needs it: browsers speak nothing else without TLS.
+pub(super) fn check<B>(request: &Request<B>) -> Result<(), Error> {
+    if request.version() >= Version::HTTP_2 {
+        return Ok(());
+    }
+    let host = request
+        .headers()
+        .get(header::HOST)
+        .map(|host| String::from_utf8_lossy(host.as_bytes()));
+    let host = host.unwrap_or_default();
+    if is_local(&host) {
+        return Ok(());
+    }
+    let value = crate::validate::shown(&host);
+    Err(Violation::new(Reason::HostRefused, "host", value, "localhost, 127.0.0.1 or [::1]").into())
+}
+
+fn is_local(host: &str) -> bool {
+    let name = match host.strip_prefix('[') {
+        Some(rest) => rest.split(']').next(),
+        None => host.split(':').next(),
+    };
+    let name = name.unwrap_or_default().trim_end_matches('.').to_ascii_lowercase();
+    name == "localhost"
+        || name.ends_with(".localhost")
+        || name.parse::<Ipv4Addr>().is_ok_and(|address| address.is_loopback())
+        || name.parse::<Ipv6Addr>().is_ok_and(|address| address.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_names_of_this_machine_are_answered() {
+        for host in [
+            "localhost",
+            "LOCALHOST:7001",
+            "127.0.0.1:7001",
+            "127.1.2.3",
+            "[::1]:7001",
+            "node1.localhost:80",
+        ] {
+            assert!(is_local(host), "{host}");
+        }
+        for host in [
+            "",
+            "evil.example",
+            "evil.example:7001",
+            "localhost.evil.example",
+            "127.0.0.1.evil.example",
+            "10.0.0.1",
+            "[2001:db8::1]",
+        ] {
+            assert!(!is_local(host), "{host}");
+        }
+    }
+}

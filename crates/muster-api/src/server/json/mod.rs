@@ -1,0 +1,169 @@
+//! The calls of `muster.v1` as JSON over HTTP, on the port of gRPC: for `curl`, browsers and programs without a gRPC library.
+//!
+//! It speaks the Connect protocol, derived from the descriptors: a call is a POST of its request to its path, e.g.
+//! `/muster.v1.JobService/Enqueue`. It becomes a call of gRPC, and the answer of that becomes JSON, so that both ways lead to the same
+//! handlers, with the same checks and bounds.
+
+mod answer;
+mod ask;
+mod calls;
+mod host;
+mod openapi;
+mod parse;
+mod payload;
+mod refusal;
+mod stream;
+#[cfg(test)]
+mod tests;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use axum::body::Body;
+use futures::future::{BoxFuture, Either};
+use prost_reflect::{DescriptorError, MessageDescriptor};
+use tonic::Status;
+use tonic::codegen::http::{Request, Response, header};
+use tower::{Layer, Service, ServiceExt};
+
+use self::ask::Form;
+use self::calls::{Call, Calls};
+use crate::caller::access::Access;
+use crate::errors::Error;
+use crate::options::ApiOptions;
+use crate::permits::Permits;
+
+/// Where the description of all calls is, for tools that read OpenAPI.
+const OPENAPI: &str = "/openapi.json";
+
+/// Puts the JSON door before the services of gRPC. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct JsonLayer(Arc<Door>);
+
+struct Door {
+    calls: Calls,
+    /// Bounds the memory of requests that arrive and are read.
+    arriving: Permits,
+    /// How long a request may take to arrive.
+    patience: Duration,
+    /// Browsers may change nothing.
+    read_only: bool,
+}
+
+impl JsonLayer {
+    /// # Errors
+    /// When the descriptors built into the program cannot be read, which a test rules out.
+    pub(crate) fn new(options: &ApiOptions) -> Result<Self, DescriptorError> {
+        Ok(Self(Arc::new(Door {
+            calls: Calls::new()?,
+            arriving: Permits::new(
+                "bytes of JSON that arrive",
+                options.job_bytes_max,
+                Duration::from_millis(100),
+            ),
+            patience: options.call_timeout_max,
+            read_only: options.dashboard_read_only,
+        })))
+    }
+
+    /// What the request of a call consists of, by its path. `None`: a stream, or no call of ours.
+    pub(crate) fn request_of(&self, path: &str) -> Option<MessageDescriptor> {
+        Some(self.0.calls.get(path)?.input.clone())
+    }
+
+    /// What a caller is told that is not let in.
+    pub(crate) fn refuse(&self, status: &Status) -> Response<Body> {
+        refusal::answer(&self.0.calls, status)
+    }
+}
+
+impl<S> Layer<S> for JsonLayer {
+    type Service = Json<S>;
+
+    fn layer(&self, inner: S) -> Json<S> {
+        Json {
+            inner,
+            door: Arc::clone(&self.0),
+        }
+    }
+}
+
+/// The services of gRPC, with JSON beside it.
+#[derive(Clone)]
+pub(crate) struct Json<S> {
+    inner: S,
+    door: Arc<Door>,
+}
+
+/// An answer of either door.
+type Answer = Response<Body>;
+
+impl<S> Service<Request<Body>> for Json<S>
+where
+    S: Service<Request<Body>, Response = Answer, Error = Infallible> + Clone + Send + 'static,
+    S::Future: Send,
+{
+    type Response = Answer;
+    type Error = Infallible;
+    type Future = Either<S::Future, BoxFuture<'static, Result<Answer, Infallible>>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        self.inner.poll_ready(context)
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        // A page of another site has no key.
+        let is_known = request.extensions().get::<Access>().is_some_and(Access::is_known);
+        if !is_known && let Err(error) = host::check(&request) {
+            return answered(refusal::answer(&self.door.calls, &error.into()));
+        }
+        let kind = request.headers().get(header::CONTENT_TYPE);
+        if kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
+            return Either::Left(self.inner.call(request));
+        }
+        if request.uri().path() == OPENAPI {
+            return answered(self.door.calls.openapi());
+        }
+        let Some(call) = self.door.calls.get(request.uri().path()).cloned() else {
+            return answered(refusal::nowhere(&self.door.calls, request.uri().path()));
+        };
+        let (door, inner) = (Arc::clone(&self.door), self.inner.clone());
+        Either::Right(Box::pin(async move {
+            let answer = door.serve(call, request, inner).await;
+            Ok(answer.unwrap_or_else(|status| refusal::answer(&door.calls, &status)))
+        }))
+    }
+}
+
+fn answered<F>(answer: Answer) -> Either<F, BoxFuture<'static, Result<Answer, Infallible>>> {
+    Either::Right(Box::pin(std::future::ready(Ok(answer))))
+}
+
+impl Door {
+    async fn serve<S>(self: &Arc<Self>, call: Call, request: Request<Body>, inner: S) -> Result<Answer, Status>
+    where
+        S: Service<Request<Body>, Response = Answer, Error = Infallible>,
+    {
+        let form = Form::of(&call, request.method(), request.headers())?;
+        if self.read_only && !call.reads {
+            ask::refuse_browsers(request.headers())?;
+        }
+        let (parts, text, room) = self.arrive(&call, form, request).await?;
+        let message = self.calls.read(&call.input, &text)?;
+        drop((text, room));
+        let request = ask::grpc(parts, &message)?;
+        let Ok(answer) = inner.oneshot(request).await;
+        match form {
+            Form::One => answer::one(&self.calls, &call, answer).await,
+            _ => Ok(stream::many(Arc::clone(self), call, form, answer)),
+        }
+    }
+}
+
+impl From<DescriptorError> for Error {
+    fn from(error: DescriptorError) -> Self {
+        Self::Internal(error.to_string())
+    }
+}

@@ -1,0 +1,154 @@
+//! What the gRPC library refuses before a call reaches this crate. It gets a reason like every other error, by which clients tell it
+//! from what a proxy on the way says.
+
+use std::task::{Context, Poll};
+
+use futures::TryFutureExt;
+use futures::future::MapOk;
+use tonic::body::Body;
+use tonic::codegen::{Service, http};
+use tonic::server::NamedService;
+use tonic::{Code, Status};
+
+use crate::errors::transport::reasoned;
+
+/// A service all of whose errors have a reason.
+#[derive(Clone)]
+pub(crate) struct Reasoned<S>(pub(crate) S);
+
+impl<S: NamedService> NamedService for Reasoned<S> {
+    const NAME: &'static str = S::NAME;
+}
+
+type Answer = http::Response<Body>;
+
+impl<S: Service<http::Request<Body>, Response = Answer>> Service<http::Request<Body>> for Reasoned<S> {
+    type Response = Answer;
+    type Error = S::Error;
+    type Future = MapOk<S::Future, fn(Answer) -> Answer>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.0.poll_ready(context)
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        self.0.call(request).map_ok(answer as fn(Answer) -> Answer)
+    }
+}
+
+fn answer(answer: Answer) -> Answer {
+    // Only an answer without any message has its status here.
+    match Status::from_header_map(answer.headers()) {
+        Some(status) if status.code() != Code::Ok && status.details().is_empty() => reasoned(status).into_http(),
+        _ => answer,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use http_body::Frame;
+    use muster_proto::v1;
+    use muster_proto::v1::kind_service_server::{KindService, KindServiceServer};
+    use tonic::{Request, Response};
+    use tonic_types::StatusExt;
+
+    use super::*;
+    use crate::bounds::MESSAGE_BYTES_MAX;
+    use crate::errors::Error;
+
+    struct Nothing;
+
+    #[tonic::async_trait]
+    impl KindService for Nothing {
+        async fn list_kinds(
+            &self,
+            _: Request<v1::ListKindsRequest>,
+        ) -> Result<Response<v1::ListKindsResponse>, Status> {
+            Ok(Response::new(v1::ListKindsResponse::default()))
+        }
+        async fn pause_kind(
+            &self,
+            _: Request<v1::PauseKindRequest>,
+        ) -> Result<Response<v1::PauseKindResponse>, Status> {
+            Err(Error::Stopping.into())
+        }
+        async fn resume_kind(
+            &self,
+            _: Request<v1::ResumeKindRequest>,
+        ) -> Result<Response<v1::ResumeKindResponse>, Status> {
+            Err(Status::not_found("as it is"))
+        }
+        async fn get_kind(&self, _: Request<v1::GetKindRequest>) -> Result<Response<v1::GetKindResponse>, Status> {
+            Err(Error::Stopping.into())
+        }
+        async fn set_kind_defaults(
+            &self,
+            _: Request<v1::SetKindDefaultsRequest>,
+        ) -> Result<Response<v1::SetKindDefaultsResponse>, Status> {
+            Err(Error::Stopping.into())
+        }
+    }
+
+    /// One part of a request, after which nothing comes.
+    struct Part(Option<Bytes>);
+
+    impl http_body::Body for Part {
+        type Data = Bytes;
+        type Error = Status;
+
+        fn poll_frame(
+            mut self: std::pin::Pin<&mut Self>,
+            _: &mut Context<'_>,
+        ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+            Poll::Ready(self.0.take().map(|bytes| Ok(Frame::data(bytes))))
+        }
+    }
+
+    async fn ask(call: &str, body: &[u8]) -> Option<Status> {
+        let service = KindServiceServer::new(Nothing).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let request = http::Request::builder()
+            .uri(format!("http://node/muster.v1.KindService/{call}"))
+            .header("content-type", "application/grpc")
+            .body(Body::new(Part(Some(Bytes::copy_from_slice(body)))))
+            .expect("a request");
+        let answer = Reasoned(service).call(request).await.expect("an answer");
+        Status::from_header_map(answer.headers())
+    }
+
+    #[tokio::test]
+    async fn every_error_has_a_reason() {
+        const EMPTY: [u8; 5] = [0; 5];
+        let check = async |call, body: &[u8], code, reason: &str, said: &str| {
+            let status = ask(call, body).await.expect("an error");
+            let info = status.get_details_error_info().expect("an ErrorInfo");
+            assert_eq!((status.code(), info.reason.as_str()), (code, reason), "{status:?}");
+            assert!(status.message().contains(said), "{status:?}");
+        };
+        assert!(ask("ListKinds", &EMPTY).await.is_none(), "done");
+        let invalid = Code::InvalidArgument;
+        let length = (MESSAGE_BYTES_MAX as u32 + 1).to_be_bytes();
+        let large = [&[0], &length[..]].concat();
+        let said = "request is 20971521 bytes long, allowed is at most 20971520 bytes";
+        check("ListKinds", &large, invalid, "REQUEST_TOO_LARGE", said).await;
+        check(
+            "ListKinds",
+            &[0, 0, 0, 0, 1, 255],
+            invalid,
+            "REQUEST_UNREADABLE",
+            "cannot be read",
+        )
+        .await;
+        check(
+            "Nothing",
+            &EMPTY,
+            Code::Unimplemented,
+            "CALL_UNSUPPORTED",
+            "older program",
+        )
+        .await;
+        check("PauseKind", &EMPTY, Code::Unavailable, "STOPPING", "another one").await;
+        let own = ask("ResumeKind", &EMPTY).await.expect("an error");
+        assert_eq!((own.code(), own.message()), (Code::NotFound, "as it is"));
+    }
+}

@@ -1,0 +1,113 @@
+//! Looking for records.
+
+use std::sync::Arc;
+
+use muster_core::{AuditRecord, Name, TenantId, Timestamp};
+use muster_store::StateStore;
+
+use crate::caller::key::id_text;
+
+/// Records read at a time, and looked at for one page.
+const CHUNK: usize = 500;
+const BUDGET: usize = 10_000;
+
+/// Whose records are shown.
+pub(super) enum Of {
+    /// All.
+    All,
+    /// Those of tenants that were called so.
+    Name(Name),
+    /// Those of this very tenant.
+    Id(TenantId),
+}
+
+/// What is looked for; what is empty matches all.
+pub(super) struct Search {
+    pub(super) of: Of,
+    pub(super) caller: Name,
+    pub(super) action: Name,
+    pub(super) object: Name,
+    /// Times of the state; 0: all.
+    pub(super) from: Timestamp,
+    pub(super) before: Timestamp,
+    pub(super) oldest_first: bool,
+    /// Number of the record before the first one; 0: from the beginning.
+    pub(super) after: u64,
+    pub(super) limit: usize,
+}
+
+impl Search {
+    /// Looks among the records from `first` to `last`. Returns those that match, and where to go on; 0: that is all.
+    pub(super) fn run(
+        &self,
+        store: &StateStore,
+        first: u64,
+        last: u64,
+    ) -> muster_store::Result<(Vec<Arc<AuditRecord>>, u64)> {
+        let mut range = first..last + 1;
+        if self.from != 0 {
+            range.start = since(store, self.from, first, last)?;
+        }
+        if self.before != 0 {
+            range.end = since(store, self.before, first, last)?;
+        }
+        match self.after {
+            0 => {}
+            after if self.oldest_first => range.start = range.start.max(after + 1),
+            after => range.end = range.end.min(after),
+        }
+        let (mut found, mut looked) = (Vec::new(), 0);
+        while !range.is_empty() {
+            let records = store.audit(range.clone(), !self.oldest_first, CHUNK)?;
+            for record in &records {
+                if self.oldest_first {
+                    range.start = record.number + 1;
+                } else {
+                    range.end = record.number;
+                }
+                looked += 1;
+                if self.fits(record) {
+                    found.push(Arc::clone(record));
+                }
+                if (found.len() >= self.limit || looked >= BUDGET) && !range.is_empty() {
+                    return Ok((found, record.number));
+                }
+            }
+            // Those that are missing have left meanwhile.
+            if records.is_empty() {
+                break;
+            }
+        }
+        Ok((found, 0))
+    }
+
+    fn fits(&self, record: &AuditRecord) -> bool {
+        let call = &record.call;
+        let is = |wanted: &str, found: &str| wanted.is_empty() || wanted == found;
+        let is_of = match &self.of {
+            Of::All => true,
+            Of::Name(name) => call.tenant == *name,
+            Of::Id(tenant) => record.tenant == *tenant,
+        };
+        is_of
+            && is(&self.action, &call.action)
+            && (is(&self.caller, &call.caller) || (call.key != 0 && *self.caller == *id_text(call.key)))
+            && (is(&self.object, &call.object) || call.object.split(' ').any(|object| *object == *self.object))
+    }
+}
+
+/// Number of the first record from this time on.
+fn since(store: &StateStore, at: Timestamp, first: u64, last: u64) -> muster_store::Result<u64> {
+    let (mut low, mut high) = (first, last + 1);
+    while low < high {
+        let middle = low + (high - low) / 2;
+        let record = store.audit(middle..middle + 1, false, 1)?.pop();
+        // One that has left meanwhile is older.
+        if record.is_some_and(|record| record.at >= at) {
+            high = middle;
+        } else {
+            low = middle + 1;
+        }
+    }
+    Ok(low)
+}

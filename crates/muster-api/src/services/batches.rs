@@ -1,0 +1,257 @@
+//! Batches: open, seal, extend, look, cancel, retry.
+
+use muster_core::{
+    BatchCommand, BatchRow, Core, Entrance, JobId, JobSpec, LeaseId, NewBatch, Occasion, Origin, Refusal, Reply,
+    Timestamp,
+};
+use muster_proto::v1;
+
+use crate::admission::pending::check_size;
+use crate::api::{Api, unexpected};
+use crate::bounds::{PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX, TITLE_BYTES_MAX};
+use crate::caller::Caller;
+use crate::convert::{self, TimeOfDay};
+use crate::errors::reason::Reason;
+use crate::errors::{Error, Violation};
+use crate::ids::Mint;
+use crate::services::jobs::cancel::grace;
+use crate::validate;
+
+impl Api {
+    pub(crate) async fn open_batch(
+        &self,
+        caller: Caller,
+        request: v1::OpenBatchRequest,
+    ) -> Result<v1::OpenBatchResponse, Error> {
+        let id = validate::optional_id("id", &request.id)?.unwrap_or_else(|| Mint::new().job_id(self.raft().clock()));
+        let mut batch = NewBatch {
+            tenant: caller.tenant.clone(),
+            id,
+            name: validate::text("name", &request.name, TITLE_BYTES_MAX)?,
+            parent: validate::optional_id("parent", &request.parent)?,
+            occasions: Vec::new(),
+            callbacks: Vec::new(),
+        };
+        let owner = self.tenant(&caller.tenant, caller.deadline).await?;
+        let mut context = self.context_of(&owner);
+        let given = [
+            (Occasion::Failure, request.on_failure),
+            (Occasion::Complete, request.on_complete),
+            (Occasion::Success, request.on_success),
+        ];
+        for (on, job) in given {
+            let Some(job) = job else { continue };
+            let within = |violation: Violation| violation.within(on.as_str());
+            validate::absent(
+                &[("unique", job.unique.is_some())],
+                "absent: nothing may refuse a callback",
+            )
+            .map_err(within)?;
+            batch
+                .callbacks
+                .push(validate::template(*job, &mut context).map_err(within)?);
+            batch.occasions.push(on);
+        }
+        self.check_room(&owner, &batch.callbacks)?;
+        self.await_second_release(caller.deadline).await;
+        self.propose(BatchCommand::Open(batch).into(), caller.deadline).await?;
+        Ok(v1::OpenBatchResponse { id: id.to_string() })
+    }
+
+    pub(crate) async fn seal_batch(
+        &self,
+        caller: Caller,
+        request: v1::SealBatchRequest,
+    ) -> Result<v1::SealBatchResponse, Error> {
+        let (tenant, id) = (caller.tenant, validate::job_id("id", &request.id)?);
+        self.propose(BatchCommand::Seal { tenant, id }.into(), caller.deadline)
+            .await?;
+        Ok(v1::SealBatchResponse {})
+    }
+
+    pub(crate) async fn extend_batch(
+        &self,
+        caller: Caller,
+        request: v1::ExtendBatchRequest,
+    ) -> Result<v1::ExtendBatchResponse, Error> {
+        let (job, lease) = (
+            validate::job_id("job_id", &request.job_id)?,
+            LeaseId::from_fence(request.fence),
+        );
+        check_size("jobs", &request.jobs)?;
+        self.linearize(caller.deadline).await?;
+        let parent = self.raft().read(|core| core.job(job));
+        let holds =
+            parent.filter(|row| row.spec.tenant == caller.tenant && row.lease.is_some_and(|own| own.id == lease));
+        let Some(batch) = holds
+            .ok_or(Error::LeaseLost { job, lease })?
+            .spec
+            .batch()
+            .map(|place| place.batch)
+        else {
+            return Err(Violation::new(Reason::OutOfRange, "job_id", job.to_string(), "a job of a batch").into());
+        };
+        for (at, job) in request.jobs.iter().enumerate() {
+            let others = [
+                ("tenant", !job.tenant.is_empty() && *job.tenant != *caller.tenant),
+                ("batch", !job.batch.is_empty() && job.batch.parse() != Ok(batch)),
+            ];
+            validate::absent(&others, "absent: that of the running job counts")
+                .map_err(|violation| violation.within(&format!("jobs[{at}]")))?;
+        }
+        let adopt = |spec: &mut JobSpec| {
+            spec.origin = Origin::Parent;
+            spec.extras.get_or_insert_default().parent = Some(job);
+            spec.put_in_batch(batch, Entrance::Attempt(lease));
+        };
+        let outcomes = self
+            .accept_as(&caller.access, caller.deadline, request.jobs, true, adopt)
+            .await?;
+        let mut jobs = Vec::with_capacity(outcomes.len());
+        for (at, outcome) in outcomes.into_iter().enumerate() {
+            match outcome {
+                Ok(job) => jobs.push(convert::enqueued(&job)),
+                // The one that says why comes later.
+                Err(Error::Refused(Refusal::OtherItemRefused { .. })) => {}
+                Err(error) => return Err(error.within(&format!("jobs[{at}]"))),
+            }
+        }
+        Ok(v1::ExtendBatchResponse { jobs })
+    }
+
+    pub(crate) async fn get_batch(
+        &self,
+        caller: Caller,
+        request: v1::GetBatchRequest,
+    ) -> Result<v1::GetBatchResponse, Error> {
+        let row = self.batch(&caller, validate::job_id("id", &request.id)?).await?;
+        let now = self.raft().clock();
+        // Read anew, together with its retries: between two looks one may have come and gone.
+        let batch = self
+            .raft()
+            .read(|core| shown(core, core.batch(row.tenant, row.id).unwrap_or(&row), now));
+        Ok(v1::GetBatchResponse { batch: Some(batch) })
+    }
+
+    async fn batch(&self, caller: &Caller, id: JobId) -> Result<BatchRow, Error> {
+        self.linearize(caller.deadline).await?;
+        let tenant = self.tenant_of_read(&caller.tenant)?;
+        Ok(self
+            .raft()
+            .read(|core| core.batch(tenant, id).cloned())
+            .ok_or(Refusal::UnknownBatch(id))?)
+    }
+
+    pub(crate) async fn list_batches(
+        &self,
+        caller: Caller,
+        request: v1::ListBatchesRequest,
+    ) -> Result<v1::ListBatchesResponse, Error> {
+        let size = validate::number("page_size", request.page_size, 1, PAGE_SIZE_MAX, PAGE_SIZE_DEFAULT)? as usize;
+        let after = validate::optional_id("after", &request.after)?;
+        let parent = validate::optional_id("parent", &request.parent)?;
+        match parent {
+            Some(parent) => drop(self.batch(&caller, parent).await?),
+            None => self.linearize(caller.deadline).await?,
+        }
+        let (tenant, now) = (self.tenant_of_read(&caller.tenant)?, self.raft().clock());
+        Ok(self.raft().read(|core| {
+            let mut rows = core.batches(tenant, parent, after);
+            v1::ListBatchesResponse {
+                batches: rows.by_ref().take(size).map(|row| shown(core, row, now)).collect(),
+                more: rows.next().is_some(),
+            }
+        }))
+    }
+
+    pub(crate) async fn cancel_batch(
+        &self,
+        caller: Caller,
+        request: v1::CancelBatchRequest,
+    ) -> Result<v1::CancelBatchResponse, Error> {
+        let command = BatchCommand::Cancel {
+            id: validate::job_id("id", &request.id)?,
+            grace: grace(request.grace.as_ref())?,
+            tenant: caller.tenant,
+        };
+        match self
+            .propose_once(caller.request, command.into(), caller.deadline)
+            .await?
+        {
+            Reply::Left { count } => Ok(v1::CancelBatchResponse { jobs: count }),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    pub(crate) async fn retry_batch(
+        &self,
+        caller: Caller,
+        request: v1::RetryBatchRequest,
+    ) -> Result<v1::RetryBatchResponse, Error> {
+        let row = self.batch(&caller, validate::job_id("id", &request.id)?).await?;
+        let is_cancelled = |id: &&JobId| {
+            self.raft()
+                .read(|core| core.batch(row.tenant, **id).is_some_and(|row| row.cancelled))
+        };
+        if let Some(id) = std::iter::once(&row.id).chain(&row.within).find(is_cancelled) {
+            return Err(Refusal::BatchCancelled(*id).into());
+        }
+        let jobs = row.counts.failed();
+        if jobs == 0 {
+            return Ok(v1::RetryBatchResponse::default());
+        }
+        let failed = v1::EndedJobs {
+            batch: request.id,
+            states: vec![v1::JobState::Dead.into(), v1::JobState::Expired.into()],
+            ..v1::EndedJobs::default()
+        };
+        let request = v1::StartRedriveRequest {
+            jobs: Some(failed),
+            ..v1::StartRedriveRequest::default()
+        };
+        let redrive = self.start_redrive(caller, request).await?.id;
+        Ok(v1::RetryBatchResponse { jobs, redrive })
+    }
+}
+
+fn shown(core: &Core, row: &BatchRow, now: Timestamp) -> v1::Batch {
+    let (time, counts) = (TimeOfDay(core.clock_offset()), row.counts);
+    let is_retried = || core.retries(row.tenant, |batch| batch == row.id).next().is_some();
+    // Who waits for its end after a retry must not be told the one before.
+    let goes_on = row.ended_at == 0 || (counts.failed() > 0 && is_retried());
+    let state = match () {
+        () if !row.sealed => v1::BatchState::Open,
+        () if goes_on && row.cancelled => v1::BatchState::Cancelling,
+        () if goes_on => v1::BatchState::Running,
+        () if row.has_succeeded() => v1::BatchState::Succeeded,
+        () if counts.failed() > 0 && !row.cancelled => v1::BatchState::Failed,
+        () => v1::BatchState::Cancelled,
+    };
+    let callback = |on| {
+        let callback = row.callbacks.iter().find(|callback| callback.on == on)?;
+        Some(v1::BatchCallback {
+            kind: callback.job.kind.to_string(),
+            job_id: convert::id(callback.made),
+        })
+    };
+    v1::Batch {
+        id: row.id.to_string(),
+        name: row.name.to_string(),
+        state: state.into(),
+        parent: convert::id(row.parent()),
+        created_at: time.of(row.created_at),
+        ended_at: time.of(row.ended_at).filter(|_| !goes_on),
+        expected_end: row.expected_end(now).and_then(|at| time.of(at)),
+        jobs: counts.jobs(),
+        pending: counts.pending,
+        succeeded: counts.succeeded,
+        dead: counts.dead,
+        cancelled: counts.cancelled,
+        expired: counts.expired,
+        retried: counts.retried,
+        pending_batches: row.pending_batches,
+        on_success: callback(Occasion::Success),
+        on_complete: callback(Occasion::Complete),
+        on_failure: callback(Occasion::Failure),
+    }
+}

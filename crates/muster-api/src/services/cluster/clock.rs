@@ -1,0 +1,77 @@
+//! Setting the cluster's time of day by the clocks of its nodes.
+
+use muster_core::{ClusterCommand, Timestamp};
+use muster_proto::v1;
+use muster_raft::ClockStatus;
+
+use crate::api::Api;
+use crate::caller::Caller;
+use crate::convert::TimeOfDay;
+use crate::errors::{Error, Violation};
+use crate::validate;
+
+/// Time that is off by less is right, in milliseconds.
+const RIGHT: u64 = 1_000;
+
+impl Api {
+    /// To show times of the state.
+    pub(crate) fn time_of_day(&self) -> TimeOfDay {
+        TimeOfDay(self.raft().clock_offset())
+    }
+
+    /// An instant of the past as the state has it; absent: 0.
+    pub(crate) fn instant(&self, field: &str, at: Option<&prost_types::Timestamp>) -> Result<Timestamp, Violation> {
+        let Some(at) = at else { return Ok(0) };
+        let at = validate::instant(field, at)?;
+        Ok(at
+            .saturating_add_signed(self.raft().clock_offset().saturating_neg())
+            .max(1))
+    }
+
+    pub(crate) async fn reset_clock(
+        &self,
+        caller: Caller,
+        _: v1::ResetClockRequest,
+    ) -> Result<v1::ResetClockResponse, Error> {
+        // So that what was set before is known here.
+        self.linearize(caller.deadline).await?;
+        let ahead_ms = ahead(&self.raft().clocks())?;
+        if ahead_ms != 0 {
+            let offset = self.raft().clock_offset().saturating_sub(ahead_ms);
+            self.cluster_command(&caller, ClusterCommand::SetClock { offset })
+                .await?;
+        }
+        Ok(v1::ResetClockResponse { ahead_ms })
+    }
+}
+
+/// By how much the cluster's time is ahead of the clocks of most voters; 0: it is right.
+fn ahead(clocks: &ClockStatus) -> Result<i64, Error> {
+    let ahead = clocks.cluster.filter(|_| clocks.agree).ok_or_else(|| {
+        let show = |(node, ahead): (&u64, &i64)| format!("node {node}: {ahead} ms");
+        let shown: Vec<_> = clocks.nodes.iter().map(show).collect();
+        Error::ClocksDiffer(shown.join(", "))
+    })?;
+    Ok(if ahead.unsigned_abs() < RIGHT { 0 } else { ahead })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_clocks_of_most_voters_must_agree() {
+        let clocks = |cluster, agree| ClockStatus {
+            nodes: [(1, 0), (2, 70_000)].into(),
+            cluster,
+            agree,
+        };
+        for (known, expected) in [(999, 0), (-1_000, -1_000), (5_000, 5_000)] {
+            assert_eq!(ahead(&clocks(Some(known), true)).ok(), Some(expected));
+        }
+        for refused in [clocks(Some(5_000), false), clocks(None, true)] {
+            let refused = ahead(&refused).unwrap_err().to_string();
+            assert!(refused.contains("node 1: 0 ms, node 2: 70000 ms"), "{refused}");
+        }
+    }
+}

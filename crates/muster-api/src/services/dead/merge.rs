@@ -1,0 +1,92 @@
+//! Payloads merged with other JSON, as RFC 7396 describes. Text moves as it stands, so that no digit changes.
+
+use serde_json::value::RawValue;
+
+use crate::json_fields::Fields;
+
+/// Objects within objects that are merged.
+const DEPTH_MAX: usize = 32;
+
+/// `json` with the changes; `None` if one of the two is no JSON, or the changes are nested too deeply.
+pub(super) fn merged(json: &[u8], changes: &[u8]) -> Option<Vec<u8>> {
+    let json: &RawValue = serde_json::from_slice(json).ok()?;
+    let changes: &RawValue = serde_json::from_slice(changes).ok()?;
+    let mut text = String::with_capacity(json.get().len() + changes.get().len());
+    merge(Some(json), changes, DEPTH_MAX, &mut text)?;
+    Some(text.into_bytes())
+}
+
+fn fields(json: &RawValue) -> Option<Vec<(String, &RawValue)>> {
+    let Fields(fields) = json
+        .get()
+        .starts_with('{')
+        .then(|| serde_json::from_str(json.get()).ok())??;
+    Some(fields)
+}
+
+/// Writes `json` with the changes.
+fn merge(json: Option<&RawValue>, changes: &RawValue, depth: usize, text: &mut String) -> Option<()> {
+    let Some(changes) = fields(changes) else {
+        text.push_str(changes.get());
+        return Some(());
+    };
+    let depth = depth.checked_sub(1)?;
+    let own = json.and_then(fields).unwrap_or_default();
+    let known = |name: &str| own.iter().any(|(own, _)| own == name);
+    let new = changes
+        .iter()
+        .filter(|(name, _)| !known(name))
+        .map(|(name, _)| (name, None));
+    let all = own.iter().map(|(name, value)| (name, Some(*value))).chain(new);
+    text.push('{');
+    let mut comma = "";
+    for (name, value) in all {
+        let change = changes.iter().rfind(|(changed, _)| changed == name);
+        if change.is_some_and(|(_, change)| change.get() == "null") {
+            continue;
+        }
+        text.push_str(comma);
+        comma = ",";
+        text.push_str(&serde_json::to_string(name).ok()?);
+        text.push(':');
+        match change {
+            Some((_, change)) => merge(value, change, depth, text)?,
+            None => text.push_str(value?.get()),
+        }
+    }
+    text.push('}');
+    Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_given_takes_the_place_of_what_was_there() {
+        for (json, changes, expected) in [
+            (r#"{"a":"b"}"#, r#"{"a":"c"}"#, r#"{"a":"c"}"#),
+            (
+                r#"{"a": "b", "n": 1.10}"#,
+                r#"{"b":"c"}"#,
+                r#"{"a":"b","n":1.10,"b":"c"}"#,
+            ),
+            (r#"{"a":"b","b":"c"}"#, r#"{"a":null}"#, r#"{"b":"c"}"#),
+            (r#"{"a":["b"]}"#, r#"{"a":"c"}"#, r#"{"a":"c"}"#),
+            (
+                r#"{"a":{"b":"c","x":1}}"#,
+                r#"{"a":{"b":"d","c":null}}"#,
+                r#"{"a":{"b":"d","x":1}}"#,
+            ),
+            ("[1]", r#"{"a":{"bb":{"ccc":null}}}"#, r#"{"a":{"bb":{}}}"#),
+            (r#"{"a":1}"#, "[2]", "[2]"),
+        ] {
+            let merged = merged(json.as_bytes(), changes.as_bytes()).unwrap();
+            assert_eq!(String::from_utf8(merged).unwrap(), expected, "{json} {changes}");
+        }
+        let deep = format!("{}1{}", r#"{"a":"#.repeat(40), "}".repeat(40));
+        for (json, changes) in [("{", "{}"), ("{}", "nothing"), ("{}", &deep)] {
+            assert_eq!(merged(json.as_bytes(), changes.as_bytes()), None, "{json} {changes}");
+        }
+    }
+}

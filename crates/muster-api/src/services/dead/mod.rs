@@ -1,0 +1,8 @@
+//! Dead jobs: by group, and revived many at once.
+
+mod driver;
+mod groups;
+mod merge;
+mod redrives;
+
+pub(crate) use driver::drive;

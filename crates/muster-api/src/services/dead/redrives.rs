@@ -1,0 +1,147 @@
+//! Redrives of many jobs: begun, looked at, stopped.
+
+use bytes::Bytes;
+use muster_core::{DeadCommand, JobFilter, JobState, NewPayload, Redrive, RedriveId, RedriveRow};
+use muster_proto::v1;
+
+use super::merge::merged;
+use crate::api::Api;
+use crate::caller::Caller;
+use crate::convert::groups::group_name;
+use crate::convert::{self, TimeOfDay};
+use crate::errors::reason::Reason;
+use crate::errors::{Error, Violation};
+use crate::validate::{self, Context};
+
+impl Api {
+    pub(crate) async fn start_redrive(
+        &self,
+        caller: Caller,
+        request: v1::StartRedriveRequest,
+    ) -> Result<v1::StartRedriveResponse, Error> {
+        let mut jobs = self.ended_jobs(&request.jobs.unwrap_or_default())?;
+        if jobs.states.is_empty() {
+            jobs.states.push(JobState::Dead);
+        }
+        if jobs.states.contains(&JobState::Succeeded) {
+            let allowed = "dead, cancelled, expired";
+            return Err(Violation::new(Reason::EnumInvalid, "jobs.states", "succeeded", allowed).into());
+        }
+        jobs.unrevived = true;
+        let rate = request.rate.as_ref().map(|rate| validate::rate_limit("rate", rate));
+        let settings = self.tenant(&caller.tenant, caller.deadline).await?.settings;
+        let payload = match (request.payload, request.merge_json.as_str()) {
+            (None, "") => None,
+            (Some(payload), "") => {
+                // Looked at as that of a new job is.
+                let mut context = Context::new(self.raft().clock(), 0);
+                context.serve(&caller.tenant, settings.payload_bytes_max);
+                let job = v1::JobSpec {
+                    kind: "any".to_owned(),
+                    payload: Some(payload),
+                    ..v1::JobSpec::default()
+                };
+                Some(NewPayload::Whole(validate::job_spec(job, &mut context)?.payload))
+            }
+            (None, changes) => {
+                validate::within_bytes("merge_json", changes.len(), settings.payload_bytes_max as usize)?;
+                if merged(b"{}", changes.as_bytes()).is_none() {
+                    let allowed = "JSON, with objects no more than 32 deep";
+                    let given = validate::shown(changes);
+                    return Err(Violation::new(Reason::OutOfRange, "merge_json", given, allowed).into());
+                }
+                Some(NewPayload::Merged(Bytes::copy_from_slice(changes.as_bytes())))
+            }
+            (Some(_), _) => {
+                let given = "given together with payload";
+                return Err(Violation::new(Reason::FieldsExclusive, "merge_json", given, "one of the two").into());
+            }
+        };
+        // A repeat of the request has the same.
+        let id = (caller.request.0 as RedriveId).max(1);
+        let redrive = Redrive {
+            id,
+            tenant: caller.tenant.clone(),
+            jobs,
+            rate: rate.transpose()?,
+            limit: request.limit,
+            payload,
+        };
+        self.await_second_release(caller.deadline).await;
+        self.done(DeadCommand::Redrive(Box::new(redrive)).into(), caller)
+            .await?;
+        Ok(v1::StartRedriveResponse { id: name(id) })
+    }
+
+    pub(crate) async fn list_redrives(
+        &self,
+        caller: Caller,
+        _: v1::ListRedrivesRequest,
+    ) -> Result<v1::ListRedrivesResponse, Error> {
+        self.linearize(caller.deadline).await?;
+        let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
+        let (mut rows, time) = self.raft().read(|core| {
+            let own = core.redrives().filter(|row| row.tenant == tenant);
+            (own.cloned().collect::<Vec<_>>(), TimeOfDay(core.clock_offset()))
+        });
+        rows.sort_by_key(|row| (row.begun_at, row.what.id));
+        Ok(v1::ListRedrivesResponse {
+            redrives: rows.iter().map(|row| shown(row, time)).collect(),
+        })
+    }
+
+    pub(crate) async fn stop_redrive(
+        &self,
+        caller: Caller,
+        request: v1::StopRedriveRequest,
+    ) -> Result<v1::StopRedriveResponse, Error> {
+        let id = RedriveId::from_str_radix(&request.id, 16).ok();
+        let id = id
+            .filter(|id| name(*id) == request.id.to_ascii_lowercase())
+            .ok_or_else(|| {
+                let allowed = "the id of a redrive, as `muster dead redrives` prints it";
+                Violation::new(Reason::IdInvalid, "id", validate::shown(&request.id), allowed)
+            })?;
+        let tenant = caller.tenant.clone();
+        self.done(DeadCommand::StopRedrive { tenant, id }.into(), caller)
+            .await?;
+        Ok(v1::StopRedriveResponse {})
+    }
+}
+
+fn name(id: RedriveId) -> String {
+    format!("{id:016x}")
+}
+
+fn shown(row: &RedriveRow, time: TimeOfDay) -> v1::Redrive {
+    v1::Redrive {
+        id: name(row.what.id),
+        jobs: Some(ended_jobs(&row.what.jobs, time)),
+        rate: row.what.rate.map(convert::rate),
+        limit: row.what.limit,
+        revived: row.revived,
+        not_revived: row.left,
+        waits: row.waits.to_string(),
+        begun_at: time.of(row.begun_at),
+        ended_at: time.of(row.ended_at),
+        stopped: row.stopped,
+    }
+}
+
+fn ended_jobs(filter: &JobFilter, time: TimeOfDay) -> v1::EndedJobs {
+    let text = |name: &Option<muster_core::Name>| name.as_deref().unwrap_or_default().to_owned();
+    v1::EndedJobs {
+        queue: text(&filter.queue),
+        kind: text(&filter.kind),
+        states: filter.states.iter().map(|state| convert::state(*state)).collect(),
+        ended_from: time.of(filter.ended_from),
+        ended_before: time.of(filter.ended_before),
+        tag: text(&filter.tag),
+        correlation_id: text(&filter.correlation),
+        group: group_name(filter.group),
+        not_redriven: filter.unrevived,
+        batch: convert::id(filter.batch),
+        parent: convert::id(filter.parent),
+        origin: filter.origin.map_or(0, convert::origin),
+    }
+}

@@ -1,0 +1,105 @@
+//! Publishing events, and showing those that jobs wait for.
+
+mod rules;
+
+use muster_core::ranges::EVENT_KEPT_MAX;
+use muster_core::{EventCommand, Millis, NewEvent, Published, Refusal, Reply, TenantId};
+use muster_proto::v1;
+
+use crate::admission::duplicates::{self, Wanted};
+use crate::admission::pending::count_accepted;
+use crate::api::{Api, unexpected};
+use crate::bounds::{EVENT_ID_BYTES_MAX, EVENT_KEY_BYTES_MAX, SEARCHES_MAX};
+use crate::caller::Caller;
+use crate::convert;
+use crate::errors::{Error, Violation};
+use crate::validate::{self, Context};
+
+/// How long an event with a key is kept unless it says so: enough for a job that was on its way, also through a few retries of its producer.
+const KEPT_DEFAULT: Millis = 600_000;
+
+impl Api {
+    pub(crate) async fn publish_event(
+        &self,
+        caller: Caller,
+        request: v1::PublishEventRequest,
+    ) -> Result<v1::PublishEventResponse, Error> {
+        let owner = self.tenant(&caller.tenant, caller.deadline).await?;
+        let mut event = described(request, &mut self.context_of(&owner))?;
+        let _room = self
+            .job_bytes()
+            .enter_with_jobs(&owner.name, event.call.memory() as usize)?;
+        self.check_room(&owner, std::slice::from_ref(&event.call))?;
+        self.await_second_release(caller.deadline).await;
+        for _ in 0..SEARCHES_MAX {
+            if self.was_published(owner.id, &mut event).await? {
+                return Ok(answer(&event, None));
+            }
+            match self
+                .propose(EventCommand::Publish(event.clone()).into(), caller.deadline)
+                .await
+            {
+                Ok(Reply::Published(done)) => {
+                    let jobs = done.iter().flat_map(|done| &done.jobs);
+                    count_accepted(jobs.filter(|(_, job)| !job.existed).count() as u64);
+                    return Ok(answer(&event, done.as_deref()));
+                }
+                Ok(other) => return Err(unexpected(&other)),
+                Err(Error::Refused(Refusal::SearchHistoryAgain { .. })) => self.linearize(caller.deadline).await?,
+                Err(error) => return Err(error),
+            }
+        }
+        Err(Error::NotDone("the history moved while it was searched".to_owned()))
+    }
+
+    /// Whether the history knows the event's id. Notes how far it was searched: what comes later, the core knows itself.
+    async fn was_published(&self, tenant: TenantId, event: &mut NewEvent) -> Result<bool, Error> {
+        let (applied, now) = self.raft().read(|core| (core.meta().applied, core.meta().now));
+        event.call.history_searched = applied;
+        let (_, mut found) = duplicates::search(
+            self.history(),
+            now,
+            vec![Wanted::new(tenant, event.call.clone(), false)],
+        )
+        .await?;
+        match found.pop().flatten() {
+            Some(Err(_)) => Err(Refusal::EventConflict(event.id.clone()).into()),
+            found => Ok(found.is_some()),
+        }
+    }
+}
+
+fn described(request: v1::PublishEventRequest, context: &mut Context) -> Result<NewEvent, Violation> {
+    validate::name("name", &request.name)?;
+    let key = validate::text("key", &request.key, EVENT_KEY_BYTES_MAX)?;
+    let kept = if key.is_empty() { 0 } else { KEPT_DEFAULT };
+    let keep_for = validate::span("keep_for", request.keep_for.as_ref(), 0, EVENT_KEPT_MAX, kept)?;
+    // Payload and metadata become those of jobs, and have their bounds.
+    let call = v1::JobSpec {
+        kind: request.name,
+        payload: request.payload,
+        metadata: request.metadata,
+        ..v1::JobSpec::default()
+    };
+    let call = validate::job_spec(call, context)?;
+    let id = match request.id.as_str() {
+        "" => call.id.to_string().into(),
+        given => validate::text("id", given, EVENT_ID_BYTES_MAX)?,
+    };
+    Ok(NewEvent::new(id, key, keep_for, call))
+}
+
+fn answer(event: &NewEvent, done: Option<&Published>) -> v1::PublishEventResponse {
+    let jobs = done.iter().flat_map(|done| &done.jobs);
+    v1::PublishEventResponse {
+        id: event.id.to_string(),
+        existed: done.is_none(),
+        jobs: jobs
+            .map(|(rule, job)| v1::EventJob {
+                rule: rule.to_string(),
+                job: Some(convert::enqueued(job)),
+            })
+            .collect(),
+        woken: done.map_or(0, |done| done.woken.len() as u32),
+    }
+}

@@ -1,0 +1,94 @@
+//! Purging ended jobs.
+
+use std::collections::HashSet;
+
+use muster_core::{HistoryCommand, JobFilter, JobId};
+use muster_proto::v1;
+use muster_raft::blocking;
+
+use crate::api::Api;
+use crate::caller::Caller;
+use crate::errors::reason::Reason;
+use crate::errors::{Error, Violation};
+use crate::services::jobs::list::HISTORY_BUDGET;
+use crate::services::jobs::list::token::{self, BEGIN, Place};
+use crate::validate;
+use crate::validate::filter;
+use crate::validate::filter::group_id;
+use crate::validate::filter::{optional_name, optional_text};
+
+impl Api {
+    pub(crate) async fn purge_history(
+        &self,
+        caller: Caller,
+        request: v1::PurgeHistoryRequest,
+    ) -> Result<v1::PurgeHistoryResponse, Error> {
+        let purge = HistoryCommand::Purge {
+            tenant: caller.tenant.clone(),
+            filter: self.ended_jobs(&request.jobs.unwrap_or_default())?,
+        };
+        self.await_second_release(caller.deadline).await;
+        self.done(purge.into(), caller).await?;
+        Ok(v1::PurgeHistoryResponse {})
+    }
+
+    pub(crate) async fn count_history(
+        &self,
+        caller: Caller,
+        request: v1::CountHistoryRequest,
+    ) -> Result<v1::CountHistoryResponse, Error> {
+        let filter = self.ended_jobs(&request.jobs.unwrap_or_default())?;
+        self.linearize(caller.deadline).await?;
+        let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
+        let query = token::query(tenant, &filter);
+        let cursor = match request.page_token.as_str() {
+            "" => BEGIN,
+            text => match token::parse(text, query)?.place {
+                Place::Ended(cursor) => cursor,
+                Place::Live(_) => {
+                    let allowed = "the next_page_token of the part before";
+                    return Err(
+                        Violation::new(Reason::PageTokenInvalid, "page_token", "one of a list", allowed).into(),
+                    );
+                }
+            },
+        };
+        let (store, cursor) = (self.history().clone(), Some(cursor).filter(|cursor| *cursor != BEGIN));
+        let count = blocking(move || store.history_list(tenant, &filter, cursor, HISTORY_BUDGET, HISTORY_BUDGET));
+        let (jobs, next) = match tokio::time::timeout_at(caller.deadline, count).await {
+            Ok(Ok(counted)) => counted?,
+            Ok(Err(error)) => return Err(Error::Internal(format!("reading the history: {error}"))),
+            Err(_) => return Err(Error::DeadlinePassed("the history was being read")),
+        };
+        let next = next.map(|cursor| token::text(query, &Place::Ended(cursor).into()));
+        let holders = request
+            .purgeable
+            .then(|| self.raft().read(|core| core.order_holders(tenant)));
+        let holders: HashSet<JobId> = holders.into_iter().flatten().collect();
+        Ok(v1::CountHistoryResponse {
+            jobs: jobs.iter().filter(|job| !holders.contains(&job.spec.id)).count() as u64,
+            next_page_token: next.unwrap_or_default(),
+        })
+    }
+
+    pub(crate) fn ended_jobs(&self, jobs: &v1::EndedJobs) -> Result<JobFilter, Error> {
+        let states = validate::states(&jobs.states)?;
+        if let Some(live) = states.iter().find(|state| !state.is_terminal()) {
+            let allowed = "states in which jobs end: succeeded, dead, cancelled, expired";
+            let live = crate::convert::state_name(*live);
+            return Err(Violation::new(Reason::EnumInvalid, "jobs.states", live, allowed).into());
+        }
+        Ok(JobFilter {
+            queue: optional_name("jobs.queue", &jobs.queue)?,
+            kind: optional_name("jobs.kind", &jobs.kind)?,
+            states,
+            ended_from: self.instant("jobs.ended_from", jobs.ended_from.as_ref())?,
+            ended_before: self.instant("jobs.ended_before", jobs.ended_before.as_ref())?,
+            tag: optional_text("jobs.tag", &jobs.tag)?,
+            correlation: optional_text("jobs.correlation_id", &jobs.correlation_id)?,
+            group: group_id("jobs.group", &jobs.group)?,
+            unrevived: jobs.not_redriven,
+            ..filter::filter(&jobs.batch, &jobs.parent, jobs.origin).map_err(|violation| violation.within("jobs"))?
+        })
+    }
+}

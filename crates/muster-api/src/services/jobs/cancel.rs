@@ -1,0 +1,176 @@
+//! Cancelling jobs, and how long they have after it.
+
+use muster_core::ranges::CANCEL_GRACE;
+use muster_core::{CancelCommand, Command, JobId, JobState, LimitLevel, Millis, Reply};
+use muster_proto::v1;
+
+use crate::api::{Api, unexpected};
+use crate::caller::Caller;
+use crate::errors::reason::Reason;
+use crate::errors::{Error, Violation};
+use crate::services::jobs::selection::Chosen;
+use crate::{convert, validate};
+
+impl Api {
+    pub(crate) async fn cancel_job(
+        &self,
+        caller: Caller,
+        request: v1::CancelJobRequest,
+    ) -> Result<v1::CancelJobResponse, Error> {
+        let job = validate::job_id("id", &request.id)?;
+        let grace = grace(request.grace.as_ref())?;
+        let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
+        let states = if grace.is_some() {
+            self.cancel_each(&caller, vec![job], grace).await?
+        } else {
+            let command = Command::Cancel {
+                tenant: caller.tenant,
+                job,
+            };
+            match self.propose(command, caller.deadline).await {
+                Ok(Reply::Cancelled(state)) => vec![Some(state)],
+                Ok(other) => return Err(unexpected(&other)),
+                Err(Error::JobNotFound(_)) => vec![None],
+                Err(error) => return Err(error),
+            }
+        };
+        let state = if let Some(state) = states.first().copied().flatten() {
+            state
+        } else {
+            // It may have ended so long ago that the core forgot it: then its state is the answer.
+            self.linearize(caller.deadline).await?;
+            self.find(tenant, job, caller.deadline).await?.state
+        };
+        Ok(v1::CancelJobResponse {
+            state: convert::state(state),
+        })
+    }
+
+    pub(crate) async fn cancel_jobs(
+        &self,
+        caller: Caller,
+        request: v1::CancelJobsRequest,
+    ) -> Result<v1::CancelJobsResponse, Error> {
+        let grace = grace(request.grace.as_ref())?;
+        let chosen = Chosen::of(&request.ids, request.filter.as_ref(), &request.page_token)?;
+        self.linearize(caller.deadline).await?;
+        let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
+        let mut answer = v1::CancelJobsResponse::default();
+        let (jobs, by_id) = match chosen {
+            Chosen::Ids(jobs) => (jobs, true),
+            Chosen::Filter(filter, page) => {
+                let chosen = self.choose(tenant, &filter, &page, |row| Some((row.spec.id, row.state)))?;
+                answer.next_page_token = chosen.1;
+                if request.dry_run {
+                    count(&mut answer, chosen.0.iter().map(|(_, state)| after(*state)));
+                    return Ok(answer);
+                }
+                (chosen.0.into_iter().map(|(job, _)| job).collect(), false)
+            }
+        };
+        if jobs.is_empty() {
+            return Ok(answer);
+        }
+        let states = if request.dry_run {
+            self.raft().read(|core| {
+                let mine = |job: &JobId| core.job(*job).filter(|row| row.tenant == tenant);
+                jobs.iter().map(|job| mine(job).map(|row| after(row.state))).collect()
+            })
+        } else {
+            self.cancel_each(&caller, jobs, grace).await?
+        };
+        count(&mut answer, states.iter().copied().flatten());
+        if by_id {
+            answer.states = states
+                .into_iter()
+                .map(|state| state.map_or(0, convert::state))
+                .collect();
+        }
+        Ok(answer)
+    }
+
+    async fn cancel_each(
+        &self,
+        caller: &Caller,
+        jobs: Vec<JobId>,
+        grace: Option<Millis>,
+    ) -> Result<Vec<Option<JobState>>, Error> {
+        self.await_second_release(caller.deadline).await;
+        let tenant = caller.tenant.clone();
+        let command = CancelCommand::Jobs { tenant, jobs, grace };
+        match self.propose(command.into(), caller.deadline).await? {
+            Reply::CancelledEach(states) => Ok(states),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    pub(crate) async fn set_cancel_grace(
+        &self,
+        caller: Caller,
+        request: v1::SetCancelGraceRequest,
+    ) -> Result<v1::SetCancelGraceResponse, Error> {
+        let level = match request.level() {
+            v1::LimitLevel::Queue => LimitLevel::Queue,
+            v1::LimitLevel::Kind => LimitLevel::Kind,
+            _ => {
+                let (given, allowed) = (request.level.to_string(), "3 (queue) or 4 (kind)");
+                return Err(Violation::new(Reason::EnumInvalid, "level", given, allowed).into());
+            }
+        };
+        let command = CancelCommand::SetGrace {
+            tenant: caller.tenant.clone(),
+            level,
+            name: validate::name("name", &request.name)?,
+            grace: grace(request.grace.as_ref())?,
+        };
+        self.await_second_release(caller.deadline).await;
+        self.done(command.into(), caller).await?;
+        Ok(v1::SetCancelGraceResponse {})
+    }
+
+    pub(crate) async fn list_cancel_graces(
+        &self,
+        caller: Caller,
+        _: v1::ListCancelGracesRequest,
+    ) -> Result<v1::ListCancelGracesResponse, Error> {
+        self.linearize(caller.deadline).await?;
+        let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
+        let graces = self.raft().read(|core| {
+            let told = core.cancel_graces(tenant).map(|row| v1::CancelGrace {
+                level: convert::level(row.level),
+                name: row.name.to_string(),
+                grace: Some(convert::millis(row.grace)),
+            });
+            told.collect()
+        });
+        Ok(v1::ListCancelGracesResponse { graces })
+    }
+}
+
+/// How long a running job has, if that is said.
+pub(crate) fn grace(given: Option<&prost_types::Duration>) -> Result<Option<Millis>, Error> {
+    if given.is_none() {
+        return Ok(None);
+    }
+    let grace = validate::span("grace", given, *CANCEL_GRACE.start(), *CANCEL_GRACE.end(), 0)?;
+    Ok(Some(grace))
+}
+
+/// The state in which a cancel would leave a live job.
+fn after(state: JobState) -> JobState {
+    if state == JobState::Running {
+        state
+    } else {
+        JobState::Cancelled
+    }
+}
+
+fn count(answer: &mut v1::CancelJobsResponse, states: impl Iterator<Item = JobState>) {
+    for state in states {
+        match state {
+            JobState::Cancelled => answer.cancelled += 1,
+            JobState::Running => answer.running += 1,
+            _ => {}
+        }
+    }
+}

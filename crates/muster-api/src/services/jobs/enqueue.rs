@@ -1,0 +1,362 @@
+//! Accepting jobs.
+
+use muster_backup::Payloads;
+use muster_core::{Command, Enqueued, JobId, JobSpec, Refusal, Reply, TenantId};
+use muster_proto::v1;
+use tokio::time::Instant;
+
+use crate::admission::duplicates::{self, Wanted};
+use crate::admission::owners::check_one_owner;
+use crate::admission::pending::{Outcome, Pending, check_size, count_accepted};
+use crate::admission::quota::count_refused;
+use crate::api::{Api, unexpected};
+use crate::bounds::SEARCHES_MAX;
+use crate::caller::Caller;
+use crate::caller::access::Access;
+use crate::convert;
+use crate::errors::reason::Reason;
+use crate::errors::{Error, Violation};
+use crate::validate::{self, Context};
+
+impl Api {
+    pub(crate) async fn enqueue(
+        &self,
+        caller: Caller,
+        request: v1::EnqueueRequest,
+    ) -> Result<v1::EnqueueResponse, Error> {
+        let Some(job) = request.job else {
+            return Err(Violation::new(Reason::FieldRequired, "job", "absent", "a job").into());
+        };
+        let mut outcomes = self.accept(&caller.access, caller.deadline, vec![job], false).await?;
+        match outcomes.pop() {
+            Some(Ok(job)) => Ok(v1::EnqueueResponse {
+                job: Some(convert::enqueued(&job)),
+            }),
+            Some(Err(error)) => Err(error.within("job")),
+            None => Err(Error::Internal("a job without an outcome".to_owned())),
+        }
+    }
+
+    pub(crate) async fn enqueue_many(
+        &self,
+        caller: Caller,
+        request: v1::EnqueueManyRequest,
+    ) -> Result<v1::EnqueueManyResponse, Error> {
+        check_size("jobs", &request.jobs)?;
+        let outcomes = self
+            .accept(&caller.access, caller.deadline, request.jobs, request.all_or_nothing)
+            .await?;
+        Ok(v1::EnqueueManyResponse {
+            results: outcomes.into_iter().map(result).collect(),
+        })
+    }
+
+    /// Accepts the jobs of one call or frame, those of each tenant in one proposal; an outcome for each, in order. A malformed job
+    /// of an all-or-nothing call fails the whole call.
+    pub(crate) async fn accept(
+        &self,
+        caller: &Access,
+        deadline: Instant,
+        jobs: Vec<v1::JobSpec>,
+        all_or_nothing: bool,
+    ) -> Result<Vec<Outcome>, Error> {
+        self.accept_as(caller, deadline, jobs, all_or_nothing, |_| {}).await
+    }
+
+    /// The same, with something more that is said of each job.
+    pub(crate) async fn accept_as(
+        &self,
+        caller: &Access,
+        deadline: Instant,
+        jobs: Vec<v1::JobSpec>,
+        all_or_nothing: bool,
+        amend: impl Fn(&mut JobSpec),
+    ) -> Result<Vec<Outcome>, Error> {
+        if all_or_nothing {
+            check_one_owner(&jobs, &caller.tenant)?;
+        }
+        let owners = self.owners(caller, &jobs, deadline).await?;
+        // Read before the history is searched: what ends later, the core knows itself.
+        let applied = self.raft().read(|core| core.meta().applied);
+        let mut context = Context::new(self.raft().clock(), applied);
+        context.large = self.large_payloads();
+        let mut outcomes: Vec<Option<Outcome>> = Vec::with_capacity(jobs.len());
+        let mut wanted = Vec::with_capacity(jobs.len());
+        for (position, job) in jobs.into_iter().enumerate() {
+            let id_given = !job.id.is_empty();
+            let checked = owners.of(&job).and_then(|owner| {
+                context.serve(&owner.name, owner.payload_bytes_max);
+                let mut spec = validate::job_spec(job, &mut context)?;
+                amend(&mut spec);
+                if spec.payload.data.len() > owner.payload_bytes_max as usize {
+                    Payloads::plan(&mut spec, self.raft().status().cluster, owner.id, context.now);
+                }
+                Ok(Wanted::new(owner.id, spec, id_given))
+            });
+            match checked {
+                Ok(job) => {
+                    outcomes.push(None);
+                    wanted.push((job, position));
+                }
+                Err(error) if all_or_nothing => return Err(error.within(&format!("jobs[{position}]"))),
+                Err(error) => outcomes.push(Some(Err(error))),
+            }
+        }
+        if !owners.is_one() {
+            wanted.sort_by_key(|(job, _)| job.tenant);
+        }
+        let (wanted, positions) = wanted.into_iter().unzip();
+        let pending = Pending {
+            all_or_nothing,
+            wanted,
+            positions,
+        };
+        if let Err(error) = self.settle(pending, deadline, &mut outcomes).await {
+            fail_rest(error, &mut outcomes)?;
+        }
+        let new = outcomes
+            .iter()
+            .filter(|outcome| matches!(outcome, Some(Ok(job)) if !job.existed));
+        count_accepted(new.count() as u64);
+        count_refused(&outcomes);
+        outcomes
+            .into_iter()
+            .map(|outcome| outcome.ok_or_else(|| Error::Internal("a job without an outcome".to_owned())))
+            .collect()
+    }
+
+    /// Searches, proposes, and does so again for jobs whose search was too old.
+    async fn settle(
+        &self,
+        mut pending: Pending,
+        deadline: Instant,
+        outcomes: &mut [Option<Outcome>],
+    ) -> Result<(), Error> {
+        for _ in 0..SEARCHES_MAX {
+            pending = self.search(pending, outcomes).await?;
+            pending = self.refuse_without_room(pending, outcomes);
+            pending = self.store_payloads(pending, deadline, outcomes).await;
+            if pending.wanted.is_empty() {
+                return Ok(());
+            }
+            let mut replies = self.propose_jobs(&pending, deadline).await?;
+            self.know_own(&pending.wanted, &mut replies, deadline).await;
+            pending = pending.keep_unsearched(replies, outcomes);
+            if pending.wanted.is_empty() {
+                return Ok(());
+            }
+            self.linearize(deadline).await?;
+            let applied = self.raft().read(|core| core.meta().applied);
+            for wanted in &mut pending.wanted {
+                wanted.spec.history_searched = applied;
+            }
+        }
+        for position in pending.positions {
+            outcomes[position] = Some(Err(Error::NotDone(
+                "the history moved while it was searched".to_owned(),
+            )));
+        }
+        Ok(())
+    }
+
+    /// A job that this very call made is new, also if the call or its proposal was repeated and met its own first try.
+    async fn know_own(&self, wanted: &[Wanted], outcomes: &mut [Outcome], deadline: Instant) {
+        let mut looked = false;
+        for (wanted, outcome) in wanted.iter().zip(outcomes) {
+            let Ok(job) = outcome else { continue };
+            if !job.existed {
+                continue;
+            }
+            // The answer came from the leader; this node may not have applied it yet.
+            if !std::mem::replace(&mut looked, true) && self.linearize(deadline).await.is_err() {
+                return;
+            }
+            job.existed = !self.is_own(wanted.tenant, job.job, wanted.spec.seed, deadline).await;
+        }
+    }
+
+    /// Whether the job was made by the call that has this seed for it.
+    pub(crate) async fn is_own(&self, tenant: TenantId, job: JobId, seed: u64, deadline: Instant) -> bool {
+        let known = self.known(tenant, job, deadline).await;
+        known.is_ok_and(|known| known.is_some_and(|known| known.seed == seed))
+    }
+
+    /// A command for the jobs of each tenant, so that what stands against one holds up no other. Fails if there is one tenant and
+    /// nothing is known of any of its jobs.
+    async fn propose_jobs(&self, pending: &Pending, deadline: Instant) -> Result<Vec<Outcome>, Error> {
+        let parts: Vec<&[Wanted]> = pending.wanted.chunk_by(|a, b| a.tenant == b.tenant).collect();
+        let command = |part: &&[Wanted]| Command::EnqueueMany {
+            jobs: part.iter().map(|wanted| wanted.spec.clone()).collect(),
+            all_or_nothing: pending.all_or_nothing,
+        };
+        let replies = self
+            .raft()
+            .propose_each(parts.iter().map(command).collect(), deadline)
+            .await;
+        let mut outcomes = Vec::with_capacity(pending.wanted.len());
+        for (part, reply) in parts.iter().zip(replies) {
+            let error = match reply {
+                Ok(Reply::EnqueuedMany(jobs)) if jobs.len() == part.len() => {
+                    outcomes.extend(jobs.into_iter().map(|job| job.map_err(Error::from)));
+                    continue;
+                }
+                Ok(other) => unexpected(&other),
+                Err(error) => error.into(),
+            };
+            if parts.len() == 1 {
+                return Err(error);
+            }
+            outcomes.resize(outcomes.len() + part.len(), Err(error));
+        }
+        Ok(outcomes)
+    }
+
+    /// A call that was made before may have changed another job, which may live or have ended since.
+    fn as_it_stands(&self, first: Enqueued) -> Result<Enqueued, Error> {
+        let live = self.raft().read(|core| core.job(first.job).map(|job| job.state));
+        let state = match live {
+            Some(state) => state,
+            None => self
+                .history()
+                .known_job(first.job)?
+                .map_or(first.state, |known| known.state),
+        };
+        Ok(Enqueued { state, ..first })
+    }
+
+    /// Answers the jobs that are found in the history; the others stay.
+    async fn search(&self, mut pending: Pending, outcomes: &mut [Option<Outcome>]) -> Result<Pending, Error> {
+        let now = self.raft().read(|core| {
+            pending.wanted.iter_mut().for_each(|wanted| wanted.ask(core));
+            core.meta().now
+        });
+        let (wanted, found) = duplicates::search(self.history(), now, pending.wanted).await?;
+        // One conflict refuses all: nothing is proposed.
+        let conflict = found.iter().position(|found| matches!(found, Some(Err(_))));
+        let refuse_all = conflict.filter(|_| pending.all_or_nothing);
+        let mut rest = Pending {
+            wanted: Vec::with_capacity(wanted.len()),
+            positions: Vec::new(),
+            ..pending
+        };
+        for ((wanted, found), position) in wanted.into_iter().zip(found).zip(pending.positions) {
+            match (found, refuse_all) {
+                (Some(Err(error)), _) => outcomes[position] = Some(Err(error)),
+                (_, Some(item)) => {
+                    let refusal = Refusal::OtherItemRefused {
+                        item: u32::try_from(item).unwrap_or(u32::MAX),
+                    };
+                    outcomes[position] = Some(Err(refusal.into()));
+                }
+                (Some(Ok(first)), None) => outcomes[position] = Some(Ok(self.as_it_stands(first)?)),
+                (None, None) => {
+                    rest.wanted.push(wanted);
+                    rest.positions.push(position);
+                }
+            }
+        }
+        Ok(rest)
+    }
+}
+
+/// An error on the way is that of the whole call, unless some of its jobs are accepted already: then it is that of those which have no
+/// outcome yet. Who is told "not done" must be able to rely on it.
+fn fail_rest(error: Error, outcomes: &mut [Option<Outcome>]) -> Result<(), Error> {
+    if !outcomes.iter().any(|outcome| matches!(outcome, Some(Ok(_)))) {
+        return Err(error);
+    }
+    for outcome in outcomes {
+        outcome.get_or_insert_with(|| Err(error.clone()));
+    }
+    Ok(())
+}
+
+/// One job's result.
+pub(crate) fn result(outcome: Outcome) -> v1::EnqueueResult {
+    use v1::enqueue_result::Result as Of;
+    let result = match outcome {
+        Ok(job) => Of::Job(convert::enqueued(&job)),
+        Err(error) => Of::Error(error.item()),
+    };
+    v1::EnqueueResult { result: Some(result) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pending(all_or_nothing: bool) -> Pending {
+        let wanted = |_| {
+            let mut context = Context::new(0, 0);
+            context.serve(&"acme".into(), 1);
+            let job = v1::JobSpec {
+                kind: "mail".into(),
+                ..Default::default()
+            };
+            Wanted::new(
+                TenantId(1),
+                validate::job_spec(job, &mut context).expect("valid"),
+                false,
+            )
+        };
+        Pending {
+            all_or_nothing,
+            wanted: (0..3).map(wanted).collect(),
+            // The first job of the call has its outcome already.
+            positions: vec![1, 2, 3],
+        }
+    }
+
+    #[test]
+    fn one_refused_early_takes_the_others_along_only_if_none_is_to_be_left() {
+        let refusals = || vec![None, Some(Error::Stopping), None];
+        let mut outcomes = vec![None, None, None, None];
+        let rest = pending(false).refuse(refusals(), &mut outcomes);
+        assert_eq!((rest.wanted.len(), rest.positions), (2, vec![1, 3]));
+        assert!(outcomes[2].is_some() && outcomes[1].is_none());
+        let mut outcomes = vec![None, None, None, None];
+        let rest = pending(true).refuse(refusals(), &mut outcomes);
+        assert!(rest.wanted.is_empty());
+        let Some(Err(Error::Refused(refusal))) = &outcomes[3] else {
+            panic!("{:?}", outcomes[3])
+        };
+        assert_eq!(*refusal, Refusal::OtherItemRefused { item: 2 });
+    }
+
+    #[test]
+    fn what_is_accepted_is_not_called_undone_by_a_later_error() {
+        let accepted = Enqueued {
+            job: JobId(7),
+            state: muster_core::JobState::Available,
+            existed: false,
+        };
+        let mut outcomes = vec![Some(Ok(accepted)), None];
+        assert!(fail_rest(Error::Stopping, &mut outcomes).is_ok());
+        assert!(matches!(outcomes[..], [Some(Ok(_)), Some(Err(Error::Stopping))]));
+        let mut outcomes = vec![None, None];
+        assert!(matches!(
+            fail_rest(Error::Stopping, &mut outcomes),
+            Err(Error::Stopping)
+        ));
+    }
+
+    #[test]
+    fn a_call_keeps_to_its_size() {
+        let check = |number: usize, bytes: usize| {
+            let payload = v1::Payload {
+                data: vec![0; bytes].into(),
+                ..Default::default()
+            };
+            let job = v1::JobSpec {
+                payload: Some(payload),
+                ..Default::default()
+            };
+            check_size("jobs", &vec![job; number]).map_err(|violation| violation.reason)
+        };
+        assert_eq!(check(0, 0), Err(Reason::FieldRequired));
+        assert_eq!(check(10_000, 1), Ok(()));
+        assert_eq!(check(10_001, 0), Err(Reason::TooMany));
+        assert_eq!(check(2, 8 << 20), Ok(()));
+        assert_eq!(check(3, 8 << 20), Err(Reason::RequestTooLarge));
+    }
+}

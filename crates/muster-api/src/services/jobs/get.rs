@@ -1,0 +1,95 @@
+//! One job, live or from history.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use muster_core::{JobId, JobRow, TenantId};
+use muster_proto::v1;
+use muster_raft::blocking;
+use muster_store::{KnownJob, StateStore};
+use tokio::time::Instant;
+
+use crate::api::Api;
+use crate::caller::Caller;
+use crate::convert;
+use crate::errors::Error;
+use crate::validate;
+
+/// What a node that hears no leader answers after that has no payloads: a key that it takes may be revoked.
+const CUT_OFF: Duration = Duration::from_secs(10);
+
+impl Api {
+    pub(crate) async fn get_job(
+        &self,
+        caller: Caller,
+        request: v1::GetJobRequest,
+    ) -> Result<v1::GetJobResponse, Error> {
+        let id = validate::job_id("id", &request.id)?;
+        let read = self.begin_read(request.consistency, caller.deadline).await?;
+        let tenant = self.tenant_of_read(&caller.tenant)?;
+        let row = self.find(tenant, id, caller.deadline).await?;
+        let mut job = if caller.access.is_known() && self.is_cut_off() {
+            v1::Job {
+                data_withheld: true,
+                ..convert::job_without_data(&row)
+            }
+        } else {
+            self.told(&row, &caller.access)
+        };
+        self.fetch_payload(&row.spec, &mut job, caller.deadline).await;
+        self.tell_revived(
+            std::slice::from_ref(&row),
+            std::slice::from_mut(&mut job),
+            caller.deadline,
+        )
+        .await?;
+        Ok(v1::GetJobResponse {
+            job: Some(job),
+            freshness: read.freshness(),
+        })
+    }
+
+    /// True when no leader was heard for so long that a key may have been revoked without this node's knowing.
+    fn is_cut_off(&self) -> bool {
+        self.raft().freshness().age.is_none_or(|age| age > CUT_OFF)
+    }
+
+    /// A job of the tenant as this node knows it: first the live ones, since a job goes from there to the history.
+    pub(crate) async fn find(&self, tenant: TenantId, id: JobId, deadline: Instant) -> Result<Arc<JobRow>, Error> {
+        let row = match self.raft().read(|core| core.job(id)) {
+            Some(row) => Some(row),
+            None => self.ended(deadline, move |store| store.history_job(id)).await?,
+        };
+        // Another tenant's job is as good as none.
+        row.filter(|row| row.tenant == tenant).ok_or(Error::JobNotFound(id))
+    }
+
+    /// What is known of a job of the tenant, also when it has ended and its row has left the history.
+    pub(crate) async fn known(
+        &self,
+        tenant: TenantId,
+        id: JobId,
+        deadline: Instant,
+    ) -> Result<Option<KnownJob>, Error> {
+        let known = match self.raft().read(|core| core.job(id)) {
+            Some(row) => Some(KnownJob::from(&*row)),
+            None => self.ended(deadline, move |store| store.known_job(id)).await?,
+        };
+        Ok(known.filter(|known| known.tenant == tenant))
+    }
+
+    /// Reads the history beside other calls.
+    pub(crate) async fn ended<T: Send + 'static>(
+        &self,
+        deadline: Instant,
+        look: impl FnOnce(&StateStore) -> muster_store::Result<T> + Send + 'static,
+    ) -> Result<T, Error> {
+        let store = self.history().clone();
+        let search = blocking(move || look(&store));
+        match tokio::time::timeout_at(deadline, search).await {
+            Ok(Ok(found)) => Ok(found?),
+            Ok(Err(error)) => Err(Error::Internal(format!("reading the history: {error}"))),
+            Err(_) => Err(Error::DeadlinePassed("the history was being read")),
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! Listing jobs: the live ones, then the ended ones.
+
+mod looks;
+pub(crate) mod token;
+
+use std::sync::Arc;
+
+use muster_core::{Acceptance, JobFilter, JobRow, JobState, TenantId};
+use muster_proto::v1;
+use muster_raft::blocking;
+use tokio::time::Instant;
+
+use crate::api::Api;
+use crate::bounds::{PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX};
+use crate::caller::Caller;
+use crate::errors::reason::Reason;
+use crate::errors::{Error, Violation};
+use crate::validate::filter;
+use crate::validate::filter::group_id;
+use crate::validate::filter::{optional_name, optional_text};
+use crate::{convert, validate};
+use looks::Looks;
+use token::{Mark, Place};
+
+/// Live jobs looked at under one lock of the state.
+const LIVE_BUDGET: usize = 2_000;
+/// Locks of the state for one page; a page may be short, or empty, when few jobs match.
+const LIVE_LOOKS: usize = 50;
+/// Ended jobs looked at for one page.
+pub(crate) const HISTORY_BUDGET: usize = 10_000;
+
+impl Api {
+    pub(crate) async fn list_jobs(
+        &self,
+        caller: Caller,
+        request: v1::ListJobsRequest,
+    ) -> Result<v1::ListJobsResponse, Error> {
+        let mut filter = JobFilter {
+            queue: optional_name("queue", &request.queue)?,
+            kind: optional_name("kind", &request.kind)?,
+            states: validate::states(&request.states)?,
+            ended_from: self.instant("ended_from", request.ended_from.as_ref())?,
+            ended_before: self.instant("ended_before", request.ended_before.as_ref())?,
+            tag: optional_text("tag", &request.tag)?,
+            correlation: optional_text("correlation_id", &request.correlation_id)?,
+            group: group_id("group", &request.group)?,
+            unrevived: request.not_redriven,
+            stuck_at: u64::from(request.suspected_stuck),
+            ..filter::filter(&request.batch, &request.parent, request.origin)?
+        };
+        if request.suspected_stuck {
+            if !(filter.states.is_empty() || filter.states.contains(&JobState::Running)) {
+                let allowed = "running among them, since it is asked for jobs that may be stuck";
+                return Err(Violation::new(Reason::FieldsExclusive, "states", "others alone", allowed).into());
+            }
+            filter.states = vec![JobState::Running];
+        }
+        if filter.group != 0 {
+            // Live jobs have none.
+            filter.states = vec![JobState::Dead];
+        }
+        if filter.ended_from != 0 || filter.ended_before != 0 {
+            filter.states = ended(filter.states);
+            if filter.states.is_empty() {
+                let allowed = "states in which jobs end, since it is asked when they ended";
+                return Err(Violation::new(Reason::FieldsExclusive, "states", "live ones alone", allowed).into());
+            }
+        }
+        let size = validate::number("page_size", request.page_size, 1, PAGE_SIZE_MAX, PAGE_SIZE_DEFAULT)? as usize;
+        let read = self.begin_read(request.consistency, caller.deadline).await?;
+        let tenant = self.tenant_of_read(&caller.tenant)?;
+        let query = token::query(tenant, &filter);
+        let now = self.raft().clock();
+        if request.suspected_stuck {
+            // Not a part of the query: later pages are of a later time.
+            filter.stuck_at = now;
+        }
+        let mark = match request.page_token.as_str() {
+            "" => Place::Live(None).into(),
+            text => token::parse(text, query)?,
+        };
+        let (rows, next) = self.page(tenant, filter, mark, size, caller.deadline).await?;
+        let mut jobs: Vec<_> = rows.iter().map(|row| convert::job_without_data(row)).collect();
+        let stuck = self.raft().read(|core| {
+            rows.iter()
+                .map(|row| core.is_stuck(row.spec.id, now))
+                .collect::<Vec<_>>()
+        });
+        for (job, stuck) in jobs.iter_mut().zip(stuck) {
+            job.suspected_stuck = stuck;
+        }
+        self.tell_revived(&rows, &mut jobs, caller.deadline).await?;
+        Ok(v1::ListJobsResponse {
+            jobs,
+            next_page_token: next.map(|mark| token::text(query, &mark)).unwrap_or_default(),
+            freshness: read.freshness(),
+        })
+    }
+
+    async fn page(
+        &self,
+        tenant: TenantId,
+        filter: JobFilter,
+        mark: Mark,
+        size: usize,
+        deadline: Instant,
+    ) -> Result<(Vec<Arc<JobRow>>, Option<Mark>), Error> {
+        let Mark { place, mut looks } = mark;
+        let mut rows = Vec::new();
+        let cursor = match place {
+            Place::Live(before) => {
+                if let Some(next) = self.live(tenant, &filter, before, size, &mut rows, &mut looks) {
+                    let place = Place::Live(Some(next));
+                    return Ok((rows, Some(Mark { place, looks })));
+                }
+                token::BEGIN
+            }
+            Place::Ended(cursor) => cursor,
+        };
+        let wants_ended = filter.states.is_empty() || filter.states.iter().any(|state| state.is_terminal());
+        if !wants_ended {
+            return Ok((rows, None));
+        }
+        if rows.len() >= size {
+            // Full, and the history not begun.
+            let place = Place::Ended(cursor);
+            return Ok((rows, Some(Mark { place, looks })));
+        }
+        let (store, left) = (self.history().clone(), size - rows.len());
+        let cursor = Some(cursor).filter(|cursor| *cursor != token::BEGIN);
+        let look = blocking(move || store.history_list(tenant, &filter, cursor, left, HISTORY_BUDGET));
+        let (ended, next) = match tokio::time::timeout_at(deadline, look).await {
+            Ok(Ok(found)) => found?,
+            Ok(Err(error)) => return Err(Error::Internal(format!("reading the history: {error}"))),
+            Err(_) => return Err(Error::DeadlinePassed("the history was being read")),
+        };
+        rows.extend(ended.into_iter().filter(|row| !looks.met(row)));
+        let next = next.map(|cursor| {
+            looks.forget(cursor.ended_index);
+            let place = Place::Ended(cursor);
+            Mark { place, looks }
+        });
+        Ok((rows, next))
+    }
+
+    /// Fills up from the live jobs, in looks so short that apply does not notice. Returns the place to go on from, unless
+    /// there are no more.
+    fn live(
+        &self,
+        tenant: TenantId,
+        filter: &JobFilter,
+        mut before: Option<Acceptance>,
+        size: usize,
+        rows: &mut Vec<Arc<JobRow>>,
+        looks: &mut Looks,
+    ) -> Option<Acceptance> {
+        if !filter.states.is_empty() && filter.states.iter().all(|state| state.is_terminal()) {
+            return None;
+        }
+        for _ in 0..LIVE_LOOKS {
+            let left = size - rows.len();
+            let ((found, next), at) = self.raft().read(|core| {
+                let found = core.jobs(tenant, filter, before, left, LIVE_BUDGET);
+                (found, core.meta().applied)
+            });
+            rows.extend(found);
+            looks.add(next, at);
+            before = Some(next?);
+            if rows.len() >= size {
+                break;
+            }
+        }
+        before
+    }
+}
+
+/// Those of these states in which jobs end; all of them if none is given.
+pub(crate) fn ended(mut states: Vec<JobState>) -> Vec<JobState> {
+    const ALL: [JobState; 4] = [
+        JobState::Succeeded,
+        JobState::Dead,
+        JobState::Cancelled,
+        JobState::Expired,
+    ];
+    if states.is_empty() {
+        return ALL.to_vec();
+    }
+    states.retain(|state| state.is_terminal());
+    states
+}
+
+/// For the fuzzer: a token that is taken is written the same again, but for the case of its digits.
+#[cfg(any(test, fuzzing))]
+pub(crate) fn token_again(text: &str) {
+    const QUERY: u64 = 7;
+    if let Ok(mark) = token::parse(text, QUERY) {
+        assert_eq!(token::text(QUERY, &mark), text.to_ascii_lowercase());
+    }
+}
+
+/// A token that [`token_again`] takes.
+#[cfg(test)]
+pub(crate) fn some_token() -> String {
+    token::text(7, &Place::Ended(token::BEGIN).into())
+}

@@ -1,0 +1,180 @@
+//! Page tokens: opaque to clients, good for one query only.
+//!
+//! Hexadecimal digits of: version (1 byte), part (1 byte: 1 live, 2 ended), hash of tenant and filter (8 bytes), two numbers of 8 bytes,
+//! and 24 bytes for each look at the live jobs. All big-endian.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use muster_core::{Acceptance, JobFilter, TenantId};
+use muster_store::HistoryCursor;
+
+use super::looks::{Look, Looks};
+use crate::errors::Violation;
+use crate::errors::reason::Reason;
+
+const VERSION: u8 = 2;
+/// Digits before the looks, and of each look.
+const LENGTH: usize = 52;
+const LOOK: usize = 48;
+
+/// Where the next page begins.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Mark {
+    pub(crate) place: Place,
+    /// At the live jobs, until now.
+    pub(crate) looks: Looks,
+}
+
+/// See [`Mark`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Place {
+    /// Among the live jobs, before this one; `None`: at the first.
+    Live(Option<Acceptance>),
+    /// Among the ended jobs, after this one.
+    Ended(HistoryCursor),
+}
+
+impl From<Place> for Mark {
+    fn from(place: Place) -> Self {
+        let looks = Looks::default();
+        Self { place, looks }
+    }
+}
+
+/// Before the first live job.
+const FIRST: Acceptance = Acceptance {
+    at: u64::MAX,
+    sequence: u64::MAX,
+};
+
+/// Before the first ended job.
+pub(crate) const BEGIN: HistoryCursor = HistoryCursor {
+    ended_index: u64::MAX,
+    sequence: u64::MAX,
+};
+
+/// Tells queries apart, so that a token is not used for another one. Not a secret: a token opens nothing that the
+/// query itself would not show.
+pub(crate) fn query(tenant: TenantId, filter: &JobFilter) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (tenant, &filter.queue, &filter.kind, &filter.states).hash(&mut hasher);
+    (&filter.tag, &filter.correlation, filter.ended_from, filter.ended_before).hash(&mut hasher);
+    (
+        filter.group,
+        filter.unrevived,
+        filter.batch,
+        filter.parent,
+        filter.origin,
+    )
+        .hash(&mut hasher);
+    hasher.finish()
+}
+
+pub(crate) fn text(query: u64, mark: &Mark) -> String {
+    use std::fmt::Write as _;
+    let (part, high, low) = match mark.place {
+        Place::Live(before) => {
+            let Acceptance { at, sequence } = before.unwrap_or(FIRST);
+            (1, at, sequence)
+        }
+        Place::Ended(cursor) => (2, cursor.ended_index, cursor.sequence),
+    };
+    let mut text = String::with_capacity(LENGTH + LOOK * mark.looks.all().len());
+    // Writing to a string cannot fail.
+    let _ = write!(text, "{VERSION:02x}{part:02x}{query:016x}{high:016x}{low:016x}");
+    for Look { down_to, at } in mark.looks.all() {
+        let _ = write!(text, "{:016x}{:016x}{at:016x}", down_to.at, down_to.sequence);
+    }
+    text
+}
+
+pub(crate) fn parse(text: &str, query: u64) -> Result<Mark, Violation> {
+    let invalid = || {
+        let allowed = "the next_page_token of the page before, with the same tenant and filters";
+        Violation::new(
+            Reason::PageTokenInvalid,
+            "page_token",
+            crate::validate::shown(text),
+            allowed,
+        )
+    };
+    let digits = text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    if !digits || text.len() < LENGTH || !(text.len() - LENGTH).is_multiple_of(LOOK) {
+        return Err(invalid());
+    }
+    let number =
+        |from: usize, digits: usize| u64::from_str_radix(&text[from..from + digits], 16).map_err(|_| invalid());
+    if number(0, 2)? != u64::from(VERSION) || number(4, 16)? != query {
+        return Err(invalid());
+    }
+    let accepted = |from| {
+        let (at, sequence) = (number(from, 16)?, number(from + 16, 16)?);
+        Ok::<_, Violation>(Acceptance { at, sequence })
+    };
+    let first = accepted(20)?;
+    let place = match number(2, 2)? {
+        1 => Place::Live(Some(first).filter(|first| *first != FIRST)),
+        2 => Place::Ended(HistoryCursor {
+            ended_index: first.at,
+            sequence: first.sequence,
+        }),
+        _ => return Err(invalid()),
+    };
+    let looks = (LENGTH..text.len()).step_by(LOOK).map(|from| {
+        Ok::<_, Violation>(Look {
+            down_to: accepted(from)?,
+            at: number(from + 32, 16)?,
+        })
+    });
+    let looks = looks.collect::<Result<Vec<_>, _>>()?.into();
+    Ok(Mark { place, looks })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tokens_come_back_for_the_same_query_only() {
+        let tenant = TenantId(3);
+        let mine = query(tenant, &JobFilter::default());
+        let other = query(
+            tenant,
+            &JobFilter {
+                queue: Some("mail".into()),
+                ..JobFilter::default()
+            },
+        );
+        let accepted = |at| Acceptance { at, sequence: 77 };
+        let cursor = HistoryCursor {
+            ended_index: 5,
+            sequence: 6,
+        };
+        let look = |at| Look {
+            down_to: accepted(at),
+            at,
+        };
+        for (place, looks) in [
+            (Place::Live(None), vec![]),
+            (Place::Live(Some(accepted(5))), vec![look(9)]),
+            (Place::Ended(BEGIN), vec![look(9), look(8)]),
+            (Place::Ended(cursor), vec![]),
+        ] {
+            let mark = Mark {
+                place,
+                looks: looks.into(),
+            };
+            let text = text(mine, &mark);
+            assert_eq!(parse(&text, mine), Ok(mark));
+            assert!(parse(&text, other).is_err());
+            assert!(parse(&text[1..], mine).is_err());
+        }
+        for bad in ["", "7", "zz", &"0".repeat(52), &"é".repeat(26)] {
+            assert_eq!(
+                parse(bad, mine).expect_err("not a token").reason,
+                Reason::PageTokenInvalid,
+                "{bad}"
+            );
+        }
+    }
+}

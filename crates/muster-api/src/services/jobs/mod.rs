@@ -1,0 +1,16 @@
+//! `JobService`: enqueues, reads, cancels and redrives jobs.
+
+pub(crate) mod cancel;
+pub(crate) mod enqueue;
+pub(crate) mod enqueue_stream;
+pub(crate) mod explain;
+pub(crate) mod get;
+pub(crate) mod legacy_redrives;
+pub(crate) mod list;
+pub(crate) mod operate;
+pub(crate) mod priority;
+pub(crate) mod redrive;
+pub(crate) mod selection;
+pub(crate) mod view;
+pub(crate) mod wait;
+pub(crate) mod watch_many;

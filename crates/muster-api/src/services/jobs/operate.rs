@@ -1,0 +1,209 @@
+//! What operators do by hand: start jobs before their time, delete ended ones, drain a worker.
+
+use muster_core::{
+    Command, Core, HistoryCommand, JobId, JobRow, JobState, OperateCommand, Refusal, Reply, Right, SessionId, TenantId,
+};
+use muster_proto::v1;
+use muster_store::StateStore;
+use tokio::time::Instant;
+
+use crate::api::{Api, unexpected};
+use crate::caller::Caller;
+use crate::errors::Error;
+use crate::services::jobs::selection::{CHOSEN_MAX, Chosen};
+use crate::validate;
+
+/// What is known of a job that does not live.
+enum Past {
+    /// It is in the history.
+    Ended(JobState),
+    /// It was, or left by itself.
+    Gone,
+    /// The tenant never had it, or it ended long ago.
+    Unknown,
+}
+
+impl Api {
+    pub(crate) async fn run_jobs_now(
+        &self,
+        caller: Caller,
+        request: v1::RunJobsNowRequest,
+    ) -> Result<v1::RunJobsNowResponse, Error> {
+        let chosen = Chosen::of(&request.ids, request.filter.as_ref(), &request.page_token)?;
+        self.linearize(caller.deadline).await?;
+        let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
+        let mut answer = v1::RunJobsNowResponse::default();
+        let command = |jobs| {
+            let tenant = caller.tenant.clone();
+            Command::from(OperateCommand::RunNow { tenant, jobs })
+        };
+        let jobs = match chosen {
+            Chosen::Ids(jobs) => jobs,
+            Chosen::Filter(mut filter, page) => {
+                if filter.states.is_empty() {
+                    filter.states = vec![JobState::Scheduled, JobState::Retrying];
+                }
+                let waits = |row: &JobRow| waits_for_time(row.state).then_some(row.spec.id);
+                let (jobs, next) = self.choose(tenant, &filter, &page, waits)?;
+                answer.next_page_token = next;
+                answer.changed = jobs.len() as u32;
+                if !jobs.is_empty() && !request.dry_run {
+                    self.await_second_release(caller.deadline).await;
+                    let met = met(self.propose(command(jobs), caller.deadline).await?)?;
+                    answer.changed = count(&met);
+                }
+                return Ok(answer);
+            }
+        };
+        let met = if request.dry_run {
+            self.raft().read(|core| {
+                let mine = |job: &JobId| core.job(*job).filter(|row| row.tenant == tenant);
+                jobs.iter().map(|job| mine(job).map(|row| row.state)).collect()
+            })
+        } else {
+            self.await_second_release(caller.deadline).await;
+            let command = command(jobs.clone());
+            met(self.propose_once(caller.request, command, caller.deadline).await?)?
+        };
+        answer.changed = count(&met);
+        // Those that the core does not know may have ended long ago.
+        let unknown = jobs.iter().zip(&met).filter(|(_, met)| met.is_none());
+        let unknown = unknown.map(|(job, _)| *job).collect();
+        let mut past = self.past(tenant, unknown, caller.deadline).await?.into_iter();
+        for (job, met) in jobs.into_iter().zip(met) {
+            let error = match met {
+                Some(state) if state == JobState::Running || state.is_terminal() => Error::JobNotWaiting { job, state },
+                Some(_) => continue,
+                None => match past.next() {
+                    Some(Past::Ended(state)) => Error::JobNotWaiting { job, state },
+                    _ => Error::JobNotFound(job),
+                },
+            };
+            answer.refused.push(refused(job, &error));
+        }
+        Ok(answer)
+    }
+
+    pub(crate) async fn delete_jobs(
+        &self,
+        caller: Caller,
+        request: v1::DeleteJobsRequest,
+    ) -> Result<v1::DeleteJobsResponse, Error> {
+        if request.ids.is_empty() {
+            return Err(validate::required("ids", "ids of ended jobs").into());
+        }
+        validate::count("ids", request.ids.len(), CHOSEN_MAX)?;
+        let jobs = request.ids.iter().map(|id| validate::job_id("ids", id));
+        let jobs: Vec<JobId> = jobs.collect::<Result<_, _>>()?;
+        self.linearize(caller.deadline).await?;
+        let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
+        let (live, holders) = self.raft().read(|core| {
+            let state = |job: &JobId| core.job(*job).filter(|row| row.tenant == tenant).map(|row| row.state);
+            (jobs.iter().map(state).collect::<Vec<_>>(), core.order_holders(tenant))
+        });
+        let past = self.past(tenant, jobs.clone(), caller.deadline).await?;
+        let mut answer = v1::DeleteJobsResponse::default();
+        let mut ended = Vec::new();
+        for ((job, live), past) in jobs.into_iter().zip(live).zip(past) {
+            let error = match (live, past) {
+                (Some(state), _) => Error::JobNotOver { job, state },
+                (None, Past::Ended(_)) if holders.contains(&job) => Error::JobHoldsOrder(job),
+                (None, Past::Ended(_)) => {
+                    ended.push(job);
+                    continue;
+                }
+                (None, Past::Gone) => {
+                    answer.deleted += 1;
+                    continue;
+                }
+                (None, Past::Unknown) => Error::JobNotFound(job),
+            };
+            answer.refused.push(refused(job, &error));
+        }
+        answer.deleted += ended.len() as u32;
+        if !ended.is_empty() {
+            self.await_second_release(caller.deadline).await;
+            // Not under the id of the request: a repeat of it meets fewer jobs.
+            let command = HistoryCommand::Delete {
+                tenant: caller.tenant,
+                jobs: ended,
+            };
+            match self.propose(command.into(), caller.deadline).await? {
+                Reply::Done => {}
+                other => return Err(unexpected(&other)),
+            }
+        }
+        Ok(answer)
+    }
+
+    /// What is known of jobs that do not live, in their order.
+    async fn past(&self, tenant: TenantId, jobs: Vec<JobId>, deadline: Instant) -> Result<Vec<Past>, Error> {
+        if jobs.is_empty() {
+            return Ok(Vec::new());
+        }
+        let look = move |store: &StateStore| {
+            let past = |job: JobId| {
+                if let Some(row) = store.history_job(job)? {
+                    let own = row.tenant == tenant;
+                    return Ok(if own { Past::Ended(row.state) } else { Past::Unknown });
+                }
+                let known = store.known_job(job)?;
+                let was = known.is_some_and(|known| known.tenant == tenant && known.merged_into.is_none());
+                Ok(if was { Past::Gone } else { Past::Unknown })
+            };
+            jobs.into_iter().map(past).collect::<muster_store::Result<Vec<_>>>()
+        };
+        self.ended(deadline, look).await
+    }
+
+    pub(crate) async fn drain_worker(
+        &self,
+        caller: Caller,
+        request: v1::DrainWorkerRequest,
+    ) -> Result<v1::DrainWorkerResponse, Error> {
+        let session = SessionId(validate::job_id("session_id", &request.session_id)?.0);
+        self.linearize(caller.deadline).await?;
+        let unknown = || Error::WorkerNotFound(request.session_id.clone());
+        let sessions = self.raft().read(Core::sessions);
+        let view = sessions.into_iter().find(|view| view.row.spec.session == session);
+        let view = view.ok_or_else(unknown)?;
+        if let Err(refused) = caller.access.check_all(Right::Operate) {
+            let tenants = &view.row.spec.class.tenants;
+            if !tenants.is_empty() && !tenants.contains(&caller.tenant) {
+                return Err(unknown());
+            }
+            let may = |tenant| caller.access.check(Right::Operate, tenant).is_ok();
+            if tenants.is_empty() || !tenants.iter().all(may) {
+                return Err(refused);
+            }
+        }
+        self.await_second_release(caller.deadline).await;
+        match self.done(OperateCommand::DrainWorker { session }.into(), caller).await {
+            Err(Error::Refused(Refusal::SessionClosed)) => Err(unknown()),
+            other => other.map(|()| v1::DrainWorkerResponse { running: view.running }),
+        }
+    }
+}
+
+fn waits_for_time(state: JobState) -> bool {
+    matches!(state, JobState::Scheduled | JobState::Retrying)
+}
+
+/// The states in which jobs were met.
+fn met(reply: Reply) -> Result<Vec<Option<JobState>>, Error> {
+    match reply {
+        Reply::RunNow(met) => Ok(met),
+        other => Err(unexpected(&other)),
+    }
+}
+
+fn count(met: &[Option<JobState>]) -> u32 {
+    met.iter().flatten().filter(|state| waits_for_time(**state)).count() as u32
+}
+
+fn refused(job: JobId, error: &Error) -> v1::RefusedJob {
+    v1::RefusedJob {
+        id: job.to_string(),
+        error: Some(error.item()),
+    }
+}

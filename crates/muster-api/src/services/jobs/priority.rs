@@ -1,0 +1,59 @@
+//! Other priorities for live jobs, by id or by filter.
+
+use muster_core::{Command, JobId, Reply};
+use muster_proto::v1;
+
+use crate::api::{Api, unexpected};
+use crate::caller::Caller;
+use crate::errors::Error;
+use crate::services::jobs::selection::Chosen;
+use crate::validate;
+
+impl Api {
+    pub(crate) async fn set_priority(
+        &self,
+        caller: Caller,
+        request: v1::SetPriorityRequest,
+    ) -> Result<v1::SetPriorityResponse, Error> {
+        if request.priority == 0 {
+            return Err(validate::required("priority", "1 (critical) to 5 (bulk)").into());
+        }
+        let priority = validate::priority(request.priority)?;
+        let chosen = Chosen::of(&request.ids, request.filter.as_ref(), &request.page_token)?;
+        self.linearize(caller.deadline).await?;
+        let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
+        let mut answer = v1::SetPriorityResponse::default();
+        let set = |jobs| Command::SetPriority {
+            tenant: caller.tenant.clone(),
+            jobs,
+            priority,
+        };
+        let reply = match chosen {
+            Chosen::Ids(jobs) => {
+                answer.not_live = self.raft().read(|core| {
+                    let mine = |id: &JobId| core.job(*id).is_some_and(|row| row.tenant == tenant);
+                    let gone = jobs.iter().filter(|id| !mine(id));
+                    gone.map(ToString::to_string).collect()
+                });
+                // With those that have ended: a repeat of the request must be the same command.
+                self.propose_once(caller.request, set(jobs), caller.deadline).await?
+            }
+            Chosen::Filter(filter, page) => {
+                let (jobs, next) = self.choose(tenant, &filter, &page, |row| {
+                    (row.spec.priority != priority).then_some(row.spec.id)
+                })?;
+                answer.next_page_token = next;
+                if jobs.is_empty() {
+                    return Ok(answer);
+                }
+                // Not under the id of the request: a repeat of it meets other jobs, since those of the first time are done.
+                self.propose(set(jobs), caller.deadline).await?
+            }
+        };
+        match reply {
+            Reply::Prioritised { changed } => answer.changed = changed,
+            other => return Err(unexpected(&other)),
+        }
+        Ok(answer)
+    }
+}

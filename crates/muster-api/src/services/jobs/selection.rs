@@ -1,0 +1,105 @@
+//! The live jobs that a call is about: by id, or by filter and page.
+
+use muster_core::{Acceptance, JobFilter, JobId, JobRow, TenantId};
+use muster_proto::v1;
+
+use crate::api::Api;
+use crate::errors::reason::Reason;
+use crate::errors::{Error, Violation};
+use crate::services::jobs::list::token::{self, Place};
+use crate::validate;
+use crate::validate::filter;
+use crate::validate::filter::{optional_name, optional_text};
+
+/// Jobs of one call.
+pub(crate) const CHOSEN_MAX: usize = 1_000;
+/// Live jobs looked at under one lock of the state.
+const LOOK_BUDGET: usize = 2_000;
+/// Locks of the state for one call; it may end before a job was found, with a token to go on.
+const LOOKS: usize = 50;
+
+/// Which jobs are meant.
+pub(crate) enum Chosen {
+    Ids(Vec<JobId>),
+    /// With the token of the page.
+    Filter(JobFilter, String),
+}
+
+impl Chosen {
+    pub(crate) fn of(ids: &[String], filter: Option<&v1::JobFilter>, page_token: &str) -> Result<Self, Error> {
+        let exclusive = |field| {
+            let given = "given together with ids";
+            Err(Violation::new(Reason::FieldsExclusive, field, given, "one of the two").into())
+        };
+        let Some(filter) = filter else {
+            if ids.is_empty() {
+                return Err(validate::required("ids", "ids of jobs, or a filter").into());
+            }
+            validate::count("ids", ids.len(), CHOSEN_MAX)?;
+            if !page_token.is_empty() {
+                return exclusive("page_token");
+            }
+            let ids = ids.iter().map(|id| validate::job_id("ids", id));
+            return Ok(Self::Ids(ids.collect::<Result<_, _>>()?));
+        };
+        if !ids.is_empty() {
+            return exclusive("filter");
+        }
+        Ok(Self::Filter(job_filter(filter)?, page_token.to_owned()))
+    }
+}
+
+/// The field `filter` of a request.
+pub(crate) fn job_filter(filter: &v1::JobFilter) -> Result<JobFilter, Error> {
+    Ok(JobFilter {
+        queue: optional_name("filter.queue", &filter.queue)?,
+        kind: optional_name("filter.kind", &filter.kind)?,
+        states: validate::states(&filter.states)?,
+        tag: optional_text("filter.tag", &filter.tag)?,
+        correlation: optional_text("filter.correlation_id", &filter.correlation_id)?,
+        ..filter::filter(&filter.batch, &filter.parent, filter.origin)
+            .map_err(|violation| violation.within("filter"))?
+    })
+}
+
+impl Api {
+    /// Live jobs that the filter matches and that are `wanted`, from this page on; and the token of the next one.
+    pub(crate) fn choose<T>(
+        &self,
+        tenant: TenantId,
+        filter: &JobFilter,
+        page_token: &str,
+        wanted: impl Fn(&JobRow) -> Option<T>,
+    ) -> Result<(Vec<T>, String), Error> {
+        let query = token::query(tenant, filter);
+        let mut before = place(page_token, query)?;
+        let mut jobs = Vec::new();
+        for _ in 0..LOOKS {
+            let left = CHOSEN_MAX - jobs.len();
+            let (rows, next) = self
+                .raft()
+                .read(|core| core.jobs(tenant, filter, before, left, LOOK_BUDGET));
+            jobs.extend(rows.iter().filter_map(|row| wanted(row)));
+            before = next;
+            if before.is_none() || jobs.len() >= CHOSEN_MAX {
+                break;
+            }
+        }
+        let next = before.map(|before| token::text(query, &Place::Live(Some(before)).into()));
+        Ok((jobs, next.unwrap_or_default()))
+    }
+}
+
+/// Where a page begins. Only live jobs are chosen.
+fn place(token: &str, query: u64) -> Result<Option<Acceptance>, Error> {
+    if token.is_empty() {
+        return Ok(None);
+    }
+    match token::parse(token, query)?.place {
+        Place::Live(before) => Ok(before),
+        Place::Ended(_) => {
+            let allowed = "the next_page_token of the call before";
+            Err(Violation::new(Reason::PageTokenInvalid, "page_token", "one of ended jobs", allowed).into())
+        }
+    }
+}

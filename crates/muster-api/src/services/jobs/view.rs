@@ -1,0 +1,45 @@
+//! Builds the view of a job that a caller may see.
+
+use muster_core::JobRow;
+use muster_proto::v1;
+
+use crate::api::Api;
+use crate::caller::access::Access;
+use crate::convert::attempts::logged;
+use crate::convert::{self, TimeOfDay};
+
+impl Api {
+    /// A job as it stands, with the attempt in progress, and with as much as the caller may see.
+    pub(crate) fn told(&self, row: &JobRow, access: &Access) -> v1::Job {
+        let mut job = if access.sees_payloads() {
+            self.notes().shown(access, row);
+            convert::job(row)
+        } else {
+            convert::job_withheld(row)
+        };
+        self.add_running(row, &mut job);
+        job
+    }
+
+    /// Adds the attempt in progress.
+    pub(crate) fn add_running(&self, row: &JobRow, job: &mut v1::Job) {
+        let Some(lease) = &row.lease else { return };
+        let (id, now) = (row.spec.id, self.raft().clock());
+        let until = self.raft().read(|core| core.lease_ends(id));
+        job.lease_until = TimeOfDay(row.clock_offset).of(until);
+        job.suspected_stuck = self.raft().read(|core| core.is_stuck(id, now));
+        let holder = self.raft().read(|core| core.session_holder(lease.session));
+        let (worker, node_id) = holder.map_or_else(Default::default, |holder| (holder.worker.to_string(), holder.node));
+        job.attempt_history.push(v1::Attempt {
+            number: row.attempts,
+            fence: lease.id.fence(),
+            worker,
+            node_id,
+            started_at: job.started_at,
+            ended_at: None,
+            end: v1::AttemptEnd::Unspecified.into(),
+            error: None,
+            log: logged(row, lease.id),
+        });
+    }
+}

@@ -1,0 +1,54 @@
+//! Ordering keys whose jobs wait for a dead one: list, release.
+
+use muster_core::Command;
+use muster_proto::v1;
+
+use crate::api::Api;
+use crate::bounds::{PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX};
+use crate::caller::Caller;
+use crate::errors::Error;
+use crate::{convert, validate};
+
+impl Api {
+    pub(crate) async fn list_held_orders(
+        &self,
+        caller: Caller,
+        request: v1::ListHeldOrdersRequest,
+    ) -> Result<v1::ListHeldOrdersResponse, Error> {
+        let queue = validate::name("queue", &request.queue)?;
+        let size = validate::number("page_size", request.page_size, 1, PAGE_SIZE_MAX, PAGE_SIZE_DEFAULT)? as usize;
+        self.linearize(caller.deadline).await?;
+        let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
+        let mut orders = self
+            .raft()
+            .read(|core| core.held_orders(tenant, &queue, &request.after, size + 1));
+        let more = orders.len() > size;
+        orders.truncate(size);
+        Ok(v1::ListHeldOrdersResponse {
+            orders: orders.iter().map(convert::held_order).collect(),
+            more,
+        })
+    }
+
+    pub(crate) async fn release_order(
+        &self,
+        caller: Caller,
+        request: v1::ReleaseOrderRequest,
+    ) -> Result<v1::ReleaseOrderResponse, Error> {
+        let queue = validate::name("queue", &request.queue)?;
+        let key = validate::ordering_key("ordering_key", &request.ordering_key)?;
+        self.linearize(caller.deadline).await?;
+        let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
+        // A repeat finds nothing held and is answered as the first time.
+        let held = self.raft().read(|core| {
+            let order = core.order(tenant, &queue, &key);
+            order.is_some_and(|order| order.held_by.is_some()) || core.has_done(caller.request)
+        });
+        if !held {
+            return Err(Error::OrderNotHeld { queue, key });
+        }
+        let tenant = caller.tenant.clone();
+        self.done(Command::ReleaseOrder { tenant, queue, key }, caller).await?;
+        Ok(v1::ReleaseOrderResponse {})
+    }
+}

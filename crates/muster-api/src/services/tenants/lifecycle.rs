@@ -1,0 +1,156 @@
+//! Suspending, resuming and purging tenants.
+
+use std::time::Duration;
+
+use muster_core::{JobFilter, Name, PurgeReceipt, Reply, TenancyCommand, TenantId};
+use muster_proto::v1;
+use muster_raft::blocking;
+use tokio::time::Instant;
+
+use crate::api::{Api, unexpected};
+use crate::bounds::NOTE_BYTES_MAX;
+use crate::caller::Caller;
+use crate::convert;
+use crate::errors::Error;
+use crate::services::jobs::list::HISTORY_BUDGET;
+use crate::validate;
+
+/// How long one call purges before it says how much is left.
+const PART: Duration = Duration::from_secs(2);
+/// Time of a call that counting the history leaves to the rest.
+const REST: Duration = Duration::from_secs(2);
+
+impl Api {
+    pub(crate) async fn suspend_tenant(
+        &self,
+        caller: Caller,
+        request: v1::SuspendTenantRequest,
+    ) -> Result<v1::SuspendTenantResponse, Error> {
+        let name = validate::name("name", &request.name)?;
+        let note = validate::text("note", &request.note, NOTE_BYTES_MAX)?;
+        let deadline = caller.deadline;
+        self.await_second_release(deadline).await;
+        let suspend = TenancyCommand::Suspend {
+            name: name.clone(),
+            note,
+        };
+        self.done(suspend.into(), caller).await?;
+        while request.cancel_running
+            && self
+                .left(TenancyCommand::StopJobs { name: name.clone() }, deadline)
+                .await?
+                > 0
+        {}
+        let tenant = self.tenant_again(&name, deadline).await?;
+        Ok(v1::SuspendTenantResponse { tenant: Some(tenant) })
+    }
+
+    pub(crate) async fn resume_tenant(
+        &self,
+        caller: Caller,
+        request: v1::ResumeTenantRequest,
+    ) -> Result<v1::ResumeTenantResponse, Error> {
+        let name = validate::name("name", &request.name)?;
+        let deadline = caller.deadline;
+        self.done(TenancyCommand::Resume { name: name.clone() }.into(), caller)
+            .await?;
+        let tenant = self.tenant_again(&name, deadline).await?;
+        Ok(v1::ResumeTenantResponse { tenant: Some(tenant) })
+    }
+
+    pub(crate) async fn purge_tenant(
+        &self,
+        caller: Caller,
+        request: v1::PurgeTenantRequest,
+    ) -> Result<v1::PurgeTenantResponse, Error> {
+        let name = validate::name("name", &request.name)?;
+        let (deadline, pause) = (caller.deadline, Instant::now() + PART);
+        let part = |left| v1::PurgeTenantResponse { left, receipt: None };
+        self.linearize(deadline).await?;
+        // A repeat finds no tenant of that name and is answered as the first time.
+        let answered = self.raft().read(|core| core.answer_to(caller.request).cloned());
+        if let Some(Reply::Purged(receipt)) = answered {
+            return self.purged(&receipt, deadline).await;
+        }
+        loop {
+            let left = self
+                .left(TenancyCommand::Empty { name: name.clone() }, deadline)
+                .await?;
+            if left == 0 {
+                break;
+            }
+            if Instant::now() >= pause {
+                return Ok(part(left));
+            }
+        }
+        self.linearize(deadline).await?;
+        let id = self.tenant_id(&name, deadline).await?;
+        let ended_jobs = self.count_ended(id, deadline).await?;
+        let remove = TenancyCommand::Remove { name, ended_jobs };
+        match self.propose_once(caller.request, remove.into(), deadline).await? {
+            Reply::Purged(receipt) => self.purged(&receipt, deadline).await,
+            Reply::Left { count } => Ok(part(count)),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    /// Does a step of many, and says how much is left. The call as a whole is audited, not each of them.
+    async fn left(&self, step: TenancyCommand, deadline: Instant) -> Result<u64, Error> {
+        match self.raft().propose(step.into(), deadline).await? {
+            Reply::Left { count } => Ok(count),
+            Reply::Refused(refusal) => Err(refusal.into()),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    /// Ended jobs of a tenant, as far as there is time to count them.
+    async fn count_ended(&self, tenant: TenantId, deadline: Instant) -> Result<u64, Error> {
+        let (mut count, mut cursor) = (0, None);
+        while Instant::now() + REST < deadline {
+            let store = self.history().clone();
+            let filter = JobFilter::default();
+            let part = blocking(move || store.history_list(tenant, &filter, cursor, HISTORY_BUDGET, HISTORY_BUDGET));
+            let part = part
+                .await
+                .map_err(|error| Error::Internal(format!("reading the history: {error}")))?;
+            let (jobs, next) = part?;
+            count += jobs.len() as u64;
+            if next.is_none() {
+                break;
+            }
+            cursor = next;
+        }
+        Ok(count)
+    }
+
+    /// The answer to a purge that is done, with its record in the audit log.
+    async fn purged(&self, receipt: &PurgeReceipt, deadline: Instant) -> Result<v1::PurgeTenantResponse, Error> {
+        // It is done, whatever becomes of the look at its record.
+        let seen = self.linearize(deadline).await;
+        seen.map_err(|error| Error::Unknown(format!("reading the receipt: {error}")))?;
+        let record = self.recorded(receipt.record, deadline).await?;
+        let receipt = v1::PurgeReceipt {
+            live_jobs: receipt.live_jobs,
+            ended_jobs: receipt.ended_jobs,
+            keys: receipt.keys,
+            limits: receipt.limits,
+            at: self.time_of_day().of(receipt.at),
+            record,
+        };
+        Ok(v1::PurgeTenantResponse {
+            left: 0,
+            receipt: Some(receipt),
+        })
+    }
+
+    /// A tenant as it is after a change that is done.
+    async fn tenant_again(&self, name: &Name, deadline: Instant) -> Result<v1::Tenant, Error> {
+        let read_back = async {
+            self.linearize(deadline).await?;
+            self.tenant(name, deadline).await
+        };
+        let view = read_back.await;
+        let view = view.map_err(|error| Error::Unknown(format!("reading it back: {error}")))?;
+        Ok(convert::tenant(&view, self.raft().clock()))
+    }
+}

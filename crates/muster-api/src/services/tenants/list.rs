@@ -1,0 +1,178 @@
+//! Listing tenants: all of them, or a few out of very many with the sums of all.
+
+use std::cmp::Reverse;
+
+use muster_core::{Core, Right, TenantView};
+use muster_proto::v1::{self, TenantOrder};
+
+use crate::api::Api;
+use crate::bounds::PAGE_SIZE_MAX;
+use crate::caller::Caller;
+use crate::errors::reason::Reason;
+use crate::errors::{Error, Violation};
+use crate::{convert, validate};
+
+/// As long as a name can be.
+const TEXT_MAX: usize = 128;
+
+impl Api {
+    pub(crate) async fn list_tenants(
+        &self,
+        caller: Caller,
+        request: v1::ListTenantsRequest,
+    ) -> Result<v1::ListTenantsResponse, Error> {
+        let wanted = Wanted::new(&request)?;
+        let read = self.begin_read(request.consistency, caller.deadline).await?;
+        let mut tenants = self.raft().read(Core::tenants);
+        // Here, where no command waits for it: there may be a hundred thousand.
+        tenants.retain(|view| caller.access.may(Right::Read, view.id));
+        let (page, more) = wanted.page(&tenants);
+        let now = self.raft().clock();
+        Ok(v1::ListTenantsResponse {
+            tenants: page.into_iter().map(|view| convert::tenant(view, now)).collect(),
+            more,
+            sums: Some(sums(&tenants)),
+            freshness: read.freshness(),
+        })
+    }
+}
+
+struct Wanted<'a> {
+    size: usize,
+    after: &'a str,
+    /// In small letters.
+    part: String,
+    order: TenantOrder,
+}
+
+impl<'a> Wanted<'a> {
+    fn new(request: &'a v1::ListTenantsRequest) -> Result<Self, Violation> {
+        validate::text("after", &request.after, TEXT_MAX)?;
+        let part = validate::text("name_contains", &request.name_contains, TEXT_MAX)?;
+        let order = TenantOrder::try_from(request.order)
+            .map_err(|_| Violation::new(Reason::EnumInvalid, "order", request.order.to_string(), "0 to 2"))?;
+        if order != TenantOrder::Unspecified && !request.after.is_empty() {
+            let allowed = "nothing, unless the order is by name: the others change between two pages";
+            return Err(Violation::new(
+                Reason::FieldsExclusive,
+                "after",
+                validate::shown(&request.after),
+                allowed,
+            ));
+        }
+        let size = match request.page_size {
+            0 => usize::MAX,
+            size => validate::number("page_size", size, 1, PAGE_SIZE_MAX, size)? as usize,
+        };
+        Ok(Self {
+            size,
+            after: &request.after,
+            part: part.to_ascii_lowercase(),
+            order,
+        })
+    }
+
+    /// The first ones that fit, and whether there are more.
+    fn page<'t>(&self, tenants: &'t [TenantView]) -> (Vec<&'t TenantView>, bool) {
+        let fits =
+            |name: &str| name > self.after && (self.part.is_empty() || name.to_ascii_lowercase().contains(&self.part));
+        let mut page: Vec<_> = tenants.iter().filter(|view| fits(&view.name)).collect();
+        let place = |view: &&'t TenantView| {
+            let rank = match self.order {
+                TenantOrder::Unspecified => (0, 0),
+                TenantOrder::Busiest => (view.running_slots, view.live.available),
+                TenantOrder::Troubled => (
+                    view.totals.dead + view.live.available + u64::from(view.suspended.is_some()),
+                    0,
+                ),
+            };
+            (Reverse(rank), &*view.name)
+        };
+        let more = page.len() > self.size;
+        if more {
+            page.select_nth_unstable_by_key(self.size, place);
+            page.truncate(self.size);
+        }
+        page.sort_unstable_by_key(place);
+        (page, more)
+    }
+}
+
+fn sums(tenants: &[TenantView]) -> v1::TenantSums {
+    let sum = |of: fn(&TenantView) -> u64| tenants.iter().map(of).sum();
+    v1::TenantSums {
+        tenants: tenants.len() as u64,
+        available: sum(|view| view.live.available),
+        running_slots: sum(|view| view.running_slots),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use muster_core::{LiveCounts, QuotaUse, TenantId, TenantSettings, Totals};
+
+    use super::*;
+
+    fn tenants() -> [TenantView; 4] {
+        [("shop", 2, 0), ("atlas", 0, 9), ("mill", 5, 1), ("Workshop", 0, 0)].map(|(name, running_slots, available)| {
+            TenantView {
+                id: TenantId(1),
+                name: name.into(),
+                settings: TenantSettings::default(),
+                totals: Totals::default(),
+                live: LiveCounts {
+                    available,
+                    ..LiveCounts::default()
+                },
+                quota_use: QuotaUse::default(),
+                concurrency: 0,
+                running_slots,
+                suspended: None,
+            }
+        })
+    }
+
+    /// The names, with `+` if there are more; or why not.
+    fn list(page_size: u32, after: &str, part: &str, order: i32) -> String {
+        let request = v1::ListTenantsRequest {
+            page_size,
+            after: after.into(),
+            name_contains: part.into(),
+            order,
+            consistency: 0,
+        };
+        let tenants = tenants();
+        match Wanted::new(&request).map(|wanted| wanted.page(&tenants)) {
+            Ok((page, more)) => page
+                .iter()
+                .map(|view| &*view.name)
+                .chain(more.then_some("+"))
+                .collect::<Vec<_>>()
+                .join(" "),
+            Err(violation) => Error::from(violation).reason().as_str().to_owned(),
+        }
+    }
+
+    #[test]
+    fn who_names_no_page_gets_all() {
+        assert_eq!(list(0, "", "", 0), "Workshop atlas mill shop");
+    }
+
+    #[test]
+    fn pages_are_cut_after_search_and_order() {
+        assert_eq!(list(2, "", "", 0), "Workshop atlas +");
+        assert_eq!(list(2, "atlas", "", 0), "mill shop");
+        assert_eq!(list(2, "", "SHOP", 0), "Workshop shop");
+        assert_eq!(list(3, "", "", TenantOrder::Busiest.into()), "mill shop atlas +");
+        assert_eq!(list(1, "", "", TenantOrder::Troubled.into()), "atlas +");
+        let all = sums(&tenants());
+        assert_eq!((all.tenants, all.running_slots, all.available), (4, 7, 10));
+    }
+
+    #[test]
+    fn pages_that_cannot_be_are_refused() {
+        assert_eq!(list(1_001, "", "", 0), "OUT_OF_RANGE");
+        assert_eq!(list(1, "", "", 3), "ENUM_INVALID");
+        assert_eq!(list(1, "atlas", "", TenantOrder::Busiest.into()), "FIELDS_EXCLUSIVE");
+    }
+}

@@ -1,0 +1,79 @@
+//! Tenants: create, update, look up.
+
+pub(crate) mod lifecycle;
+pub(crate) mod list;
+
+use muster_core::{Command, Name, Reply, Right};
+use muster_proto::v1;
+
+use crate::api::{Api, unexpected};
+use crate::caller::Caller;
+use crate::errors::Error;
+use crate::{convert, validate};
+
+impl Api {
+    pub(crate) async fn create_tenant(
+        &self,
+        caller: Caller,
+        request: v1::CreateTenantRequest,
+    ) -> Result<v1::CreateTenantResponse, Error> {
+        let (name, settings) = validate::create_tenant(request.tenant)?;
+        let command = Command::SetTenant {
+            name: name.clone(),
+            settings,
+            create_only: true,
+        };
+        let tenant = self.set_tenant(&caller, name, command).await?;
+        Ok(v1::CreateTenantResponse { tenant: Some(tenant) })
+    }
+
+    pub(crate) async fn update_tenant(
+        &self,
+        caller: Caller,
+        request: v1::UpdateTenantRequest,
+    ) -> Result<v1::UpdateTenantResponse, Error> {
+        let name = validate::name("name", &request.name)?;
+        let command = Command::ChangeTenant {
+            name: name.clone(),
+            changes: validate::update_tenant(&request)?.into(),
+        };
+        let tenant = self.set_tenant(&caller, name, command).await?;
+        Ok(v1::UpdateTenantResponse { tenant: Some(tenant) })
+    }
+
+    pub(crate) async fn get_tenant(
+        &self,
+        caller: Caller,
+        request: v1::GetTenantRequest,
+    ) -> Result<v1::GetTenantResponse, Error> {
+        let name = validate::name("name", &request.name)?;
+        caller.access.check(Right::Read, &name)?;
+        let read = self.begin_read(request.consistency, caller.deadline).await?;
+        let view = self
+            .raft()
+            .read(|core| core.tenant_id(&name).and_then(|id| core.tenant(id)));
+        let tenant = view.ok_or(Error::TenantNotFound(name))?;
+        Ok(v1::GetTenantResponse {
+            tenant: Some(convert::tenant(&tenant, self.raft().clock())),
+            freshness: read.freshness(),
+        })
+    }
+
+    /// Proposes a command about a tenant, and reads the tenant back where it was applied.
+    async fn set_tenant(&self, caller: &Caller, name: Name, command: Command) -> Result<v1::Tenant, Error> {
+        let deadline = caller.deadline;
+        match self.propose_once(caller.request, command, deadline).await? {
+            Reply::Tenant(_) | Reply::TenantChanged(_) => {}
+            other => return Err(unexpected(&other)),
+        }
+        // The change itself is done: should the answer not be read in time, the outcome is "unknown" to the caller.
+        let read_back = async {
+            self.linearize(deadline).await?;
+            self.tenant(&name, deadline).await
+        };
+        let view = read_back
+            .await
+            .map_err(|error| Error::Unknown(format!("reading it back: {error}")))?;
+        Ok(convert::tenant(&view, self.raft().clock()))
+    }
+}

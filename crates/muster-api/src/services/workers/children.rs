@@ -1,0 +1,128 @@
+//! Jobs that a worker enqueues with the success of their parent.
+
+use std::time::Duration;
+
+use muster_core::{AttemptOutcome, AttemptReport, CHILD_REFUSED, JobError, JobId, JobSpec, Right, TenantView};
+use muster_proto::v1;
+use tokio::time::Instant;
+
+use crate::admission::pending::check_size;
+use crate::api::Api;
+use crate::caller::access::Access;
+use crate::errors::{Error, Violation};
+use crate::validate::{self, Context};
+
+/// For the children of one frame. Their worker's next frames wait meanwhile, and with them its signs of life.
+const FRAME_TIME: Duration = Duration::from_secs(3);
+
+/// Children, by the place of their report in its frame.
+pub(crate) type OfFrame = Vec<(usize, Vec<v1::JobSpec>)>;
+
+/// Takes the children out of a report. They can be looked at only when it is known whose the job is.
+pub(crate) fn take(report: &mut v1::AttemptReport) -> Option<Vec<v1::JobSpec>> {
+    match &mut report.outcome {
+        Some(v1::attempt_report::Outcome::Succeeded(done)) if !done.children.is_empty() => {
+            Some(std::mem::take(&mut done.children))
+        }
+        _ => None,
+    }
+}
+
+/// The same for all reports of a frame.
+pub(crate) fn take_all(frame: &mut v1::WorkerFrame) -> OfFrame {
+    frame
+        .reports
+        .iter_mut()
+        .enumerate()
+        .filter_map(|(at, report)| Some((at, take(report)?)))
+        .collect()
+}
+
+impl Api {
+    /// Gives a report of success its children back. That of a job which is not the caller's, or has ended, stays without: it changes nothing.
+    pub(crate) async fn add_children(
+        &self,
+        access: &Access,
+        report: &mut AttemptReport,
+        given: Vec<v1::JobSpec>,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let AttemptOutcome::Succeeded { result } = &report.outcome else {
+            return Ok(());
+        };
+        if report.job == JobId(0) {
+            return Err(validate::required("job_id", "a UUID as text, since there are children").into());
+        }
+        check_size("succeeded.children", &given)?;
+        let owner = self.live_owner(report.job, deadline).await?;
+        let Some(owner) = owner.filter(|owner| access.may(Right::Work, owner.id)) else {
+            return Ok(());
+        };
+        let mut context = self.context_of(&owner);
+        context.large = self.large_payloads();
+        let children = given.into_iter().enumerate().map(|(at, job)| {
+            child(job, &owner.name, &mut context)
+                .map_err(|violation| violation.within(&format!("succeeded.children[{at}]")))
+        });
+        let mut children = children.collect::<Result<Vec<_>, _>>()?;
+        // The leader lets all reports pass its gates, since they make room.
+        if !self.raft().takes_jobs() {
+            return Err(Error::NotDone(
+                "this node has no room for more jobs, on its disk or in memory".to_owned(),
+            ));
+        }
+        self.prepare(&owner, &mut children, deadline).await?;
+        report.outcome = AttemptOutcome::SucceededWith {
+            result: result.clone(),
+            children,
+        };
+        Ok(())
+    }
+
+    /// The same on a stream, where nothing can be refused: the attempt ends otherwise instead.
+    pub(crate) async fn add_all_children(&self, access: &Access, reports: &mut [AttemptReport], children: OfFrame) {
+        let deadline = Instant::now() + FRAME_TIME;
+        for (at, given) in children {
+            if let Err(error) = self.add_children(access, &mut reports[at], given, deadline).await {
+                reports[at].outcome = refused(&error);
+            }
+        }
+    }
+
+    /// Whose a live job is. One that this node does not know may have been handed out by another just now.
+    async fn live_owner(&self, job: JobId, deadline: Instant) -> Result<Option<TenantView>, Error> {
+        let owner = || self.raft().read(|core| core.tenant(core.owner_of(job)?));
+        if let Some(owner) = owner() {
+            return Ok(Some(owner));
+        }
+        self.linearize(deadline).await?;
+        Ok(owner())
+    }
+}
+
+fn child(job: v1::JobSpec, tenant: &str, context: &mut Context) -> Result<JobSpec, Violation> {
+    let names = [
+        ("id", !job.id.is_empty()),
+        ("idempotency_key", !job.idempotency_key.is_empty()),
+    ];
+    validate::absent(&names, "absent: a job succeeds once, so its children come once")?;
+    let other = !job.tenant.is_empty() && job.tenant != tenant;
+    validate::absent(&[("tenant", other)], "absent: a child has the tenant of its parent")?;
+    validate::job_spec(job, context)
+}
+
+fn refused(error: &Error) -> AttemptOutcome {
+    let why = JobError {
+        class: CHILD_REFUSED.into(),
+        message: error.to_string().into(),
+    };
+    match error {
+        // The next attempt would bring the same.
+        Error::Invalid(_) => AttemptOutcome::Failed {
+            error: why,
+            retryable: false,
+            retry_after: 0,
+        },
+        _ => AttemptOutcome::Snoozed { delay: 0, why },
+    }
+}

@@ -1,0 +1,37 @@
+//! What a running job says of itself, by a call of its own.
+
+use muster_core::NoteReply;
+use muster_proto::v1;
+
+use crate::api::Api;
+use crate::caller::Caller;
+use crate::errors::Error;
+use crate::{convert, validate};
+
+impl Api {
+    pub(crate) async fn heartbeat(
+        &self,
+        caller: Caller,
+        request: v1::HeartbeatRequest,
+    ) -> Result<v1::HeartbeatResponse, Error> {
+        let note = validate::note(request.note.unwrap_or_default())?;
+        let (job, lease) = (note.job, note.lease);
+        let mut notes = vec![note];
+        caller.access.drop_foreign_notes(&mut notes);
+        // A job of somebody else is as if it did not run.
+        let Some(note) = notes.pop() else {
+            return Err(Error::LeaseLost { job, lease });
+        };
+        // A bare sign of life may be answered from this node's state alone.
+        self.linearize(caller.deadline).await?;
+        let answer = tokio::time::timeout_at(caller.deadline, self.node().hear(note)).await;
+        match answer.map_err(|_| Error::Unknown("the log did not answer in time".to_owned()))? {
+            Some(NoteReply::Taken { cancel_asked, until }) => Ok(v1::HeartbeatResponse {
+                cancel_asked,
+                time_left: (until != 0).then(|| convert::millis(until.saturating_sub(self.raft().clock()))),
+            }),
+            Some(NoteReply::LeaseLost) => Err(Error::LeaseLost { job, lease }),
+            None => Err(Error::Stopping),
+        }
+    }
+}

@@ -1,0 +1,314 @@
+//! Graphs of jobs as callers describe them.
+
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, HashMap};
+
+use muster_core::ranges::{WORKFLOW_EDGES_MAX, WORKFLOW_JOBS_MAX};
+use muster_core::{JobId, JobSpec, Need, Parent, WorkflowJob};
+use muster_proto::v1;
+
+use crate::bounds::JOBS_BYTES_MAX;
+use crate::errors::Violation;
+use crate::errors::reason::Reason;
+use crate::validate::{self, Context, required, shown};
+
+/// Names of a circle that an error shows.
+const CIRCLE_MAX: usize = 10;
+
+/// The jobs by position, parents before their children, and where each stood in the call.
+pub(super) struct Graph {
+    pub(super) jobs: Vec<JobSpec>,
+    pub(super) given: Vec<usize>,
+}
+
+/// Jobs of the workflow with this id. `tenant`: whose it is.
+pub(super) fn graph(
+    given: Vec<v1::WorkflowJob>,
+    id: JobId,
+    tenant: &str,
+    context: &mut Context,
+) -> Result<Graph, Violation> {
+    check_size(&given)?;
+    let parents = parents(&given)?;
+    let order = order(&given, &parents)?;
+    let mut position_of = vec![0; given.len()];
+    for (position, at) in (0..).zip(&order) {
+        position_of[*at] = position;
+    }
+    let mut given: Vec<Option<v1::WorkflowJob>> = given.into_iter().map(Some).collect();
+    let mut jobs = Vec::with_capacity(order.len());
+    for (position, at) in (0..).zip(&order) {
+        let Some(job) = given[*at].take() else { continue };
+        let mut edges: Vec<Parent> = parents[*at]
+            .iter()
+            .map(|(parent, need)| Parent {
+                position: position_of[*parent],
+                need: *need,
+            })
+            .collect();
+        edges.sort_unstable();
+        let path = |violation: Violation| violation.within(&format!("jobs[{at}].job"));
+        let mut spec = spec(job.job.unwrap_or_default(), id.member(position), tenant, context).map_err(path)?;
+        spec.extras.get_or_insert_default().member = Some(Box::new(WorkflowJob {
+            workflow: id,
+            position,
+            name: job.name.into(),
+            parents: edges,
+        }));
+        jobs.push(spec);
+    }
+    Ok(Graph { jobs, given: order })
+}
+
+fn check_size(given: &[v1::WorkflowJob]) -> Result<(), Violation> {
+    if given.is_empty() {
+        return Err(required("jobs", "1 to 10000 jobs"));
+    }
+    validate::count("jobs", given.len(), WORKFLOW_JOBS_MAX)?;
+    let payloads = given.iter().filter_map(|job| job.job.as_ref()?.payload.as_ref());
+    let bytes: usize = payloads.map(|payload| payload.data.len()).sum();
+    if bytes > JOBS_BYTES_MAX {
+        let (given, allowed) = (
+            format!("{bytes} bytes of payloads together"),
+            format!("at most {JOBS_BYTES_MAX} bytes"),
+        );
+        return Err(Violation::new(Reason::RequestTooLarge, "jobs", given, allowed));
+    }
+    let edges = given.iter().map(|job| job.after.len()).sum();
+    validate::count("jobs.after", edges, WORKFLOW_EDGES_MAX)
+}
+
+fn spec(mut job: v1::JobSpec, id: JobId, tenant: &str, context: &mut Context) -> Result<JobSpec, Violation> {
+    let given = [
+        ("id", !job.id.is_empty(), "absent: the id of the workflow tells it"),
+        (
+            "idempotency_key",
+            !job.idempotency_key.is_empty(),
+            "absent: a repeat is known by the id of the workflow",
+        ),
+        ("unique", job.unique.is_some(), "absent in a workflow"),
+        ("batch", !job.batch.is_empty(), "absent in a workflow"),
+        (
+            "tenant",
+            !job.tenant.is_empty() && job.tenant != tenant,
+            "absent: a workflow belongs to the tenant of the call",
+        ),
+    ];
+    if let Some((field, _, allowed)) = given.into_iter().find(|(_, given, _)| *given) {
+        return Err(Violation::new(Reason::FieldsExclusive, field, "given", allowed));
+    }
+    job.id = id.to_string();
+    validate::job_spec(job, context)
+}
+
+/// For each job where its parents stand in the call.
+fn parents(given: &[v1::WorkflowJob]) -> Result<Vec<Vec<(usize, Need)>>, Violation> {
+    let mut names: HashMap<&str, usize> = HashMap::with_capacity(given.len());
+    for (at, job) in given.iter().enumerate() {
+        let field = || format!("jobs[{at}].name");
+        validate::name("name", &job.name).map_err(|violation| violation.within(&format!("jobs[{at}]")))?;
+        if let Some(first) = names.insert(&job.name, at) {
+            let value = format!("{}, as jobs[{first}]", shown(&job.name));
+            return Err(Violation::new(Reason::Duplicate, field(), value, "each name once"));
+        }
+    }
+    let mut all = Vec::with_capacity(given.len());
+    for (at, job) in given.iter().enumerate() {
+        let mut own: Vec<(usize, Need)> = Vec::with_capacity(job.after.len());
+        for (number, parent) in job.after.iter().enumerate() {
+            let wrong = |reason, field, value: String, allowed: &str| {
+                Violation::new(reason, format!("jobs[{at}].after[{number}].{field}"), value, allowed)
+            };
+            let Some(position) = names.get(parent.name.as_str()) else {
+                let allowed = "the name of a job of this workflow";
+                return Err(wrong(Reason::GraphInvalid, "name", shown(&parent.name), allowed));
+            };
+            let need = match v1::ParentNeed::try_from(parent.need) {
+                Ok(v1::ParentNeed::Unspecified | v1::ParentNeed::Succeeded) => Need::Succeeded,
+                Ok(v1::ParentNeed::Ended) => Need::Ended,
+                Ok(v1::ParentNeed::Failed) => Need::Failed,
+                Err(_) => {
+                    let allowed = "1 (succeeded), 2 (ended) or 3 (failed)";
+                    return Err(wrong(Reason::EnumInvalid, "need", parent.need.to_string(), allowed));
+                }
+            };
+            own.push((*position, need));
+        }
+        own.sort_unstable_by_key(|(parent, _)| *parent);
+        if let Some(pair) = own.windows(2).find(|pair| pair[0].0 == pair[1].0) {
+            let value = format!("{} twice", shown(&given[pair[0].0].name));
+            let field = format!("jobs[{at}].after");
+            return Err(Violation::new(Reason::Duplicate, field, value, "each parent once"));
+        }
+        all.push(own);
+    }
+    Ok(all)
+}
+
+/// Parents before their children, else as in the call (Kahn, Topological sorting of large networks, CACM 1962).
+fn order(given: &[v1::WorkflowJob], parents: &[Vec<(usize, Need)>]) -> Result<Vec<usize>, Violation> {
+    let mut waits: Vec<usize> = parents.iter().map(Vec::len).collect();
+    let mut children: Vec<Vec<usize>> = vec![Vec::new(); given.len()];
+    for (child, parents) in parents.iter().enumerate() {
+        for (parent, _) in parents {
+            children[*parent].push(child);
+        }
+    }
+    let free = waits.iter().enumerate().filter(|(_, waits)| **waits == 0);
+    let mut free: BinaryHeap<Reverse<usize>> = free.map(|(at, _)| Reverse(at)).collect();
+    let mut order = Vec::with_capacity(given.len());
+    while let Some(Reverse(at)) = free.pop() {
+        order.push(at);
+        for child in &children[at] {
+            waits[*child] -= 1;
+            if waits[*child] == 0 {
+                free.push(Reverse(*child));
+            }
+        }
+    }
+    if order.len() == given.len() {
+        return Ok(order);
+    }
+    let circle = circle(&waits, parents);
+    let names: Vec<&str> = circle
+        .iter()
+        .take(CIRCLE_MAX)
+        .map(|at| given[*at].name.as_str())
+        .collect();
+    let more = if circle.len() > CIRCLE_MAX { " …" } else { "" };
+    let field = format!("jobs[{}].after", circle.first().copied().unwrap_or_default());
+    let value = format!("a circle: {}{more}", names.join(" after "));
+    Err(Violation::new(
+        Reason::GraphInvalid,
+        field,
+        value,
+        "parents that do not wait for their children",
+    ))
+}
+
+/// Jobs that wait for each other, with the first one at both ends. Each that could not be put in order has a parent that could not either.
+fn circle(waits: &[usize], parents: &[Vec<(usize, Need)>]) -> Vec<usize> {
+    let mut seen = vec![false; waits.len()];
+    let mut path = Vec::new();
+    let mut at = waits.iter().position(|waits| *waits > 0);
+    while let Some(job) = at {
+        path.push(job);
+        if std::mem::replace(&mut seen[job], true) {
+            let begin = path.iter().position(|before| *before == job).unwrap_or_default();
+            return path.split_off(begin);
+        }
+        at = parents[job]
+            .iter()
+            .map(|(parent, _)| *parent)
+            .find(|parent| waits[*parent] > 0);
+    }
+    path
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `"c: a b?"`: c is after a, which is to succeed, and after b, which is to end; with `!` it is to fail.
+    fn described(lines: &[&str]) -> Vec<v1::WorkflowJob> {
+        let parent = |text: &str| {
+            let need = match text.chars().last() {
+                Some('?') => v1::ParentNeed::Ended,
+                Some('!') => v1::ParentNeed::Failed,
+                _ => v1::ParentNeed::Unspecified,
+            };
+            v1::WorkflowParent {
+                name: text.trim_end_matches(['?', '!']).to_owned(),
+                need: need.into(),
+            }
+        };
+        let job = |line: &&str| {
+            let (name, after) = line.split_once(':').unwrap_or((line, ""));
+            v1::WorkflowJob {
+                name: name.to_owned(),
+                job: Some(v1::JobSpec {
+                    kind: "work".to_owned(),
+                    ..v1::JobSpec::default()
+                }),
+                after: after.split_whitespace().map(parent).collect(),
+            }
+        };
+        lines.iter().map(job).collect()
+    }
+
+    fn read(given: Vec<v1::WorkflowJob>) -> Result<Graph, Violation> {
+        let mut context = Context::new(0, 0);
+        context.serve(&"acme".into(), 100);
+        graph(
+            given,
+            JobId(0x0190_0000_0000_7000_8000_0000_0000_0000),
+            "acme",
+            &mut context,
+        )
+    }
+
+    #[test]
+    fn parents_come_before_their_children() {
+        let graph = read(described(&["d: b? c", "a", "b: a", "c: a!"])).expect("a graph");
+        let told = graph.jobs.iter().map(|spec| {
+            let member = spec.member().expect("of a workflow");
+            let parents = member.parents.iter().map(|parent| (parent.position, parent.need));
+            (member.name.to_string(), parents.collect::<Vec<_>>())
+        });
+        let expected = [
+            ("a", vec![]),
+            ("b", vec![(0, Need::Succeeded)]),
+            ("c", vec![(0, Need::Failed)]),
+            ("d", vec![(1, Need::Ended), (2, Need::Succeeded)]),
+        ];
+        assert_eq!(
+            told.collect::<Vec<_>>(),
+            expected.map(|(name, parents)| (name.to_owned(), parents))
+        );
+        assert_eq!(graph.given, [1, 2, 3, 0]);
+        let ids: Vec<JobId> = graph.jobs.iter().map(|spec| spec.id).collect();
+        assert!(ids.is_sorted_by(|a, b| a.0 + 1 == b.0), "{ids:?}");
+    }
+
+    #[test]
+    fn what_is_no_graph_is_refused_with_field_and_value() {
+        let refused = |lines: &[&str]| read(described(lines)).err().expect("refused").to_string();
+        for (lines, told) in [
+            (
+                &["a: b", "b: c", "c: b"][..],
+                "jobs[1].after is a circle: b after c after b",
+            ),
+            (&["a: a"], "jobs[0].after is a circle: a after a"),
+            (&["a", "b: x"], "jobs[1].after[0].name is \"x\""),
+            (&["a", "a"], "jobs[1].name is \"a\", as jobs[0]"),
+            (&["a", "b: a a?"], "jobs[1].after is \"a\" twice"),
+            (&["a b"], "jobs[0].name is \"a b\""),
+            (&[], "jobs is empty"),
+        ] {
+            let refused = refused(lines);
+            assert!(refused.starts_with(told), "{refused}");
+        }
+        let many = vec!["a"; WORKFLOW_JOBS_MAX + 1];
+        assert!(refused(&many).starts_with("jobs is a list of 10001"));
+    }
+
+    #[test]
+    fn jobs_have_no_names_that_others_may_have() {
+        let with = |change: fn(&mut v1::JobSpec)| {
+            let mut given = described(&["a"]);
+            given[0].job.iter_mut().for_each(change);
+            read(given).map(drop).map_err(|violation| violation.field)
+        };
+        assert_eq!(with(|job| job.tenant = "acme".to_owned()), Ok(()));
+        assert_eq!(
+            with(|job| job.tenant = "shop".to_owned()),
+            Err("jobs[0].job.tenant".to_owned())
+        );
+        assert_eq!(with(|job| job.id = "x".to_owned()), Err("jobs[0].job.id".to_owned()));
+        assert_eq!(
+            with(|job| job.unique = Some(v1::Unique::default())),
+            Err("jobs[0].job.unique".to_owned())
+        );
+        assert_eq!(with(|job| job.kind = String::new()), Err("jobs[0].job.kind".to_owned()));
+    }
+}

@@ -1,0 +1,70 @@
+//! Where jobs come from, in answers and in filters.
+
+use muster_core::{JobFilter, Origin};
+use muster_proto::v1;
+
+use crate::bounds::METADATA_BYTES_MAX;
+use crate::convert::groups::{OTHER, group_name};
+use crate::errors::Error;
+use crate::errors::Violation;
+use crate::errors::reason::Reason;
+use crate::validate;
+use muster_core::{GroupId, Name, OTHER_GROUP};
+
+/// A filter of the fields that have these names.
+pub(crate) fn filter(batch: &str, parent: &str, origin: i32) -> Result<JobFilter, Violation> {
+    let origin = match v1::JobOrigin::try_from(origin) {
+        Ok(v1::JobOrigin::Unspecified) => None,
+        Ok(v1::JobOrigin::Api) => Some(Origin::Api),
+        Ok(v1::JobOrigin::Redrive) => Some(Origin::Redrive),
+        Ok(v1::JobOrigin::Cancel) => Some(Origin::Cancel),
+        Ok(v1::JobOrigin::Schedule) => Some(Origin::Schedule),
+        Ok(v1::JobOrigin::Parent) => Some(Origin::Parent),
+        Ok(v1::JobOrigin::Callback) => Some(Origin::Callback),
+        Ok(v1::JobOrigin::Event) => Some(Origin::Event),
+        Err(_) => {
+            return Err(Violation::new(
+                Reason::EnumInvalid,
+                "origin",
+                origin.to_string(),
+                "1 (api) to 7 (event)",
+            ));
+        }
+    };
+    Ok(JobFilter {
+        batch: validate::optional_id("batch", batch)?,
+        parent: validate::optional_id("parent", parent)?,
+        origin,
+        ..JobFilter::default()
+    })
+}
+
+/// The group of that name; empty: 0.
+pub(crate) fn group_id(field: &str, name: &str) -> Result<GroupId, Violation> {
+    match name {
+        "" => return Ok(0),
+        OTHER => return Ok(OTHER_GROUP),
+        _ => {}
+    }
+    let id = GroupId::from_str_radix(name, 16)
+        .ok()
+        .filter(|id| group_name(*id) == name.to_ascii_lowercase());
+    id.ok_or_else(|| {
+        let allowed = "the id of a group, as `muster dead groups` prints it";
+        Violation::new(Reason::IdInvalid, field, validate::shown(name), allowed)
+    })
+}
+
+/// A text by which jobs are found, if one is given.
+pub(crate) fn optional_text(field: &str, value: &str) -> Result<Option<Name>, Error> {
+    let text = validate::text(field, value, METADATA_BYTES_MAX)?;
+    Ok(Some(text).filter(|text| !text.is_empty()))
+}
+
+/// A name, if one is given.
+pub(crate) fn optional_name(field: &str, value: &str) -> Result<Option<Name>, Error> {
+    if value.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(validate::name(field, value)?))
+}

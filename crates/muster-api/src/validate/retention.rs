@@ -1,0 +1,40 @@
+//! Validates retention rules.
+
+use muster_core::Keep;
+use muster_core::ranges::{KEEP_RULES_MAX, KEPT};
+use muster_proto::v1;
+
+use crate::errors::Violation;
+use crate::validate;
+
+/// Rules of retention, which are still to be checked. `path`: of the message that has them.
+pub(crate) fn keeps(path: &str, retention: &v1::Retention) -> Result<Vec<Keep>, Violation> {
+    validate::count(&format!("{path}retention.rules"), retention.rules.len(), KEEP_RULES_MAX)?;
+    let rules = retention.rules.iter().enumerate();
+    let keeps = rules.map(|(position, rule)| {
+        keep(rule).map_err(|violation| violation.within(&format!("{path}retention.rules[{position}]")))
+    });
+    keeps.collect()
+}
+
+fn keep(rule: &v1::RetentionRule) -> Result<Keep, Violation> {
+    let state = match rule.state {
+        0 => None,
+        state => validate::states(&[state])
+            .map_err(|violation| Violation {
+                field: "state".to_owned(),
+                ..violation
+            })?
+            .pop(),
+    };
+    let name = |field, given: &str| match given {
+        "" => Ok("".into()),
+        given => validate::name(field, given),
+    };
+    Ok(Keep {
+        queue: name("queue", &rule.queue)?,
+        kind: name("kind", &rule.kind)?,
+        state,
+        time: validate::span("time", rule.time.as_ref(), *KEPT.start(), *KEPT.end(), 0)?,
+    })
+}

@@ -1,0 +1,81 @@
+//! `muster admin …`: on a node's machine, through the socket in its data directory.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use muster_client::{Client, Grant, Role};
+use muster_server::ADMIN_SOCKET;
+
+use crate::commands::Run;
+use crate::commands::keys;
+use crate::commands::offline::ConfigFile;
+use crate::failure::Failure;
+use crate::input::global::Global;
+use crate::output::Output;
+
+/// What an administrator does on a node's machine.
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// Make the first key of an administrator and print it; needs no key itself. Also when all keys are lost
+    Init(InitArgs),
+}
+
+/// `muster admin init`
+#[derive(Args, Debug)]
+pub struct InitArgs {
+    #[command(flatten)]
+    config: ConfigFile,
+    /// The node on this machine [default: the first one that runs here]
+    #[arg(long)]
+    node: Option<u64>,
+    /// Whose key it is, for people; at most 128 bytes
+    #[arg(long, default_value = "admin")]
+    name: String,
+}
+
+const ACTION: &str = "make the first key";
+
+pub(super) async fn run(global: Global, verb: Verb) -> Result<(), Failure> {
+    let Verb::Init(args) = verb;
+    let client = Client::builder()
+        .socket(socket(&args)?)
+        .deadline(global.deadline())
+        .connect_lazy()
+        .map_err(|error| Failure::new(ACTION, error))?;
+    let run = Run {
+        client,
+        access: global.access()?,
+        output: Output::new(global.output),
+        global,
+    };
+    let grant = Grant {
+        tenant: "*".to_owned(),
+        role: Some(Role::ClusterAdmin),
+    };
+    keys::create(&run, &args.name, &[grant], None).await
+}
+
+/// The socket of a node that runs here.
+fn socket(args: &InitArgs) -> Result<PathBuf, Failure> {
+    let config = args.config.load(ACTION)?;
+    let wanted = config
+        .nodes
+        .iter()
+        .filter(|node| args.node.is_none_or(|id| id == node.id));
+    let sockets: Vec<PathBuf> = wanted.map(|node| node.data.join(ADMIN_SOCKET)).collect();
+    let open = sockets
+        .iter()
+        .find(|socket| std::os::unix::net::UnixStream::connect(socket).is_ok());
+    open.cloned().ok_or_else(|| {
+        let places: Vec<String> = sockets.iter().map(|socket| socket.display().to_string()).collect();
+        let message = format!(
+            "no node answers at {}: start one on this machine, and run this as its user or as root",
+            if places.is_empty() {
+                "any socket".to_owned()
+            } else {
+                places.join(", ")
+            }
+        );
+        Failure::usage(ACTION, message)
+    })
+}

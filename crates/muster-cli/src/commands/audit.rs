@@ -1,0 +1,345 @@
+//! `muster audit …`
+
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
+
+use clap::{Args, Subcommand, ValueEnum};
+use muster_client::{AuditChecked, AuditInfo, AuditRecord, AuditSearch};
+use serde_json::json;
+
+use crate::commands::Run;
+use crate::failure::Failure;
+use crate::input::parse;
+use crate::output::human;
+use crate::output::lines::Lines;
+
+/// Records per call while all are read.
+const PAGE: u32 = 1_000;
+
+/// What to do with the audit log.
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// List who did what, the newest first: settings, cancels, redrives, purges, payloads shown, and calls that were denied
+    List {
+        #[command(flatten)]
+        which: Which,
+        /// At most so many
+        #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
+        limit: u32,
+    },
+    /// Write all of it down, the oldest first
+    Export {
+        /// A new file [default: standard output]
+        file: Option<PathBuf>,
+        #[command(flatten)]
+        which: Which,
+        /// Lines of JSON, or a table for spreadsheets
+        #[arg(long, value_enum, default_value = "jsonl")]
+        format: ExportFormat,
+    },
+    /// Check that no record was changed or taken out
+    Verify {
+        /// A record that was written down elsewhere: its number and hash, as an earlier `verify` printed them
+        #[arg(long, value_parser = known, value_name = "NUMBER:HASH")]
+        known: Option<(u64, String)>,
+    },
+    /// Which records there are, and how long they are kept
+    Show,
+    /// Change how long records are kept, e.g. --keep 365d; what is not given stays
+    #[command(group(clap::ArgGroup::new("change").required(true).multiple(true).args(["keep", "bytes_max"])))]
+    Set {
+        /// 1d to 3650d
+        #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
+        keep: Option<Duration>,
+        /// The oldest ones leave when there are more, e.g. 2GiB
+        #[arg(long, allow_negative_numbers = true, value_parser = parse::bytes, value_name = "SIZE")]
+        bytes_max: Option<u64>,
+    },
+}
+
+/// Some records. With --tenant: those about that tenant.
+#[derive(Args, Debug)]
+pub struct Which {
+    /// By this key, by its name or id
+    #[arg(long, value_name = "KEY")]
+    by: Option<String>,
+    /// Of this call, e.g. PauseQueue
+    #[arg(long, value_name = "CALL")]
+    action: Option<String>,
+    /// About this queue, kind, job, node …
+    #[arg(long)]
+    object: Option<String>,
+    /// From an instant on, like 2026-01-31T08:00:00Z, or so long ago, e.g. 2h
+    #[arg(long, value_parser = parse::past)]
+    after: Option<SystemTime>,
+    /// Before an instant, likewise
+    #[arg(long, value_parser = parse::past)]
+    before: Option<SystemTime>,
+}
+
+impl Which {
+    fn search(self, run: &Run) -> AuditSearch {
+        AuditSearch {
+            tenant: run.global.tenant.clone().unwrap_or_default(),
+            caller: self.by.unwrap_or_default(),
+            action: self.action.unwrap_or_default(),
+            object: self.object.unwrap_or_default(),
+            from: self.after,
+            before: self.before,
+            ..AuditSearch::default()
+        }
+    }
+}
+
+/// How records are written down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum ExportFormat {
+    /// An object a line.
+    Jsonl,
+    /// A record a line.
+    Csv,
+}
+
+fn known(text: &str) -> Result<(u64, String), String> {
+    let parts = text.split_once(':').and_then(|(number, hash)| {
+        let is_hash = hash.len() == 64 && hash.bytes().all(|byte| byte.is_ascii_hexdigit());
+        Some((
+            number.parse().ok().filter(|number| *number > 0 && is_hash)?,
+            hash.to_ascii_lowercase(),
+        ))
+    });
+    parts.ok_or_else(|| "allowed is the number of a record, a colon, and its 64 digits".to_owned())
+}
+
+pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
+    match verb {
+        Verb::List { which, limit } => list(run, which.search(run), limit).await,
+        Verb::Export { file, which, format } => {
+            let mut lines = Lines::open("export the audit log", file.as_deref())?;
+            export(run, which.search(run), format, &mut lines).await?;
+            lines.finish()
+        }
+        Verb::Verify { known } => verify(run, known).await,
+        Verb::Show => {
+            let info = run.client.audit_log().await;
+            show(run, &info.map_err(|error| Failure::new("show the audit log", error))?);
+            Ok(())
+        }
+        Verb::Set { keep, bytes_max } => {
+            let info = run.client.set_audit(keep, bytes_max).await.map_err(|error| {
+                Failure::new("change how long the audit log is kept", error).if_unknown("repeating the command is safe")
+            });
+            show(run, &info?);
+            Ok(())
+        }
+    }
+}
+
+async fn list(run: &Run, mut search: AuditSearch, limit: u32) -> Result<(), Failure> {
+    let mut records: Vec<AuditRecord> = Vec::new();
+    loop {
+        search.page_size = (limit - records.len() as u32).min(PAGE);
+        let page = run.client.audit(&search).await;
+        let page = page.map_err(|error| Failure::new("list the audit log", error))?;
+        records.extend(page.records);
+        search.after = page.next;
+        if page.next == 0 || records.len() as u32 >= limit {
+            break;
+        }
+    }
+    let rows = records.iter().map(row).collect();
+    run.output.rows(json!(records), &HEADINGS, rows);
+    Ok(())
+}
+
+async fn export(run: &Run, mut search: AuditSearch, format: ExportFormat, lines: &mut Lines) -> Result<(), Failure> {
+    (search.oldest_first, search.page_size) = (true, PAGE);
+    if format == ExportFormat::Csv {
+        lines.write(&COLUMNS.join(","))?;
+    }
+    loop {
+        let page = run.client.audit(&search).await;
+        let page = page.map_err(|error| Failure::new("read the audit log", error))?;
+        for record in &page.records {
+            lines.write(&match format {
+                ExportFormat::Jsonl => json!(record).to_string(),
+                ExportFormat::Csv => csv(record),
+            })?;
+        }
+        search.after = page.next;
+        if page.next == 0 || lines.is_closed() {
+            return Ok(());
+        }
+    }
+}
+
+async fn verify(run: &Run, known: Option<(u64, String)>) -> Result<(), Failure> {
+    let failed = |error| Failure::new("verify the audit log", error);
+    let wrong = |what: String| Failure::undone("verify the audit log", what);
+    let info = run.client.audit_log().await.map_err(failed)?;
+    let mut checked: Option<AuditChecked> = None;
+    loop {
+        let part = run.client.verify_audit(checked.as_ref()).await.map_err(failed)?;
+        if !part.fault.is_empty() {
+            return Err(wrong(part.fault));
+        }
+        let more = part.more;
+        checked = Some(part);
+        if !more {
+            break;
+        }
+    }
+    let AuditChecked { number, hash, .. } = checked.unwrap_or_default();
+    if let Some((known, expected)) = known {
+        let search = AuditSearch {
+            oldest_first: true,
+            page_size: 1,
+            after: known - 1,
+            ..AuditSearch::default()
+        };
+        let found = run.client.audit(&search).await.map_err(failed)?.records.pop();
+        match found.filter(|record| record.number == known) {
+            Some(record) if record.hash == expected => {}
+            Some(_) => return Err(wrong(format!("record {known} is not the one that you know"))),
+            None => {
+                return Err(wrong(format!(
+                    "record {known} is not there; the oldest one is {}",
+                    info.first
+                )));
+            }
+        }
+    }
+    let count = (number + 1).saturating_sub(info.first);
+    let value = json!({ "records": count, "last": number, "hash": hash });
+    let text = format!(
+        "{} records follow on each other. Write down the last one elsewhere:\n{number}:{hash}",
+        human::count(count)
+    );
+    run.output.text(value, &text);
+    Ok(())
+}
+
+fn show(run: &Run, info: &AuditInfo) {
+    let keep = info.keep.unwrap_or_default();
+    let value = json!({
+        "first": info.first,
+        "last": info.last,
+        "hash": info.hash,
+        "keep_seconds": keep.as_secs(),
+        "bytes_max": info.bytes_max,
+        "bytes": info.bytes,
+    });
+    let text = format!(
+        "records    {}, up to number {}\nkeep       {}\nbytes max  {}\nbytes      {}",
+        human::count((info.last + 1).saturating_sub(info.first)),
+        info.last,
+        human::duration(keep),
+        human::size(info.bytes_max),
+        human::size(info.bytes)
+    );
+    run.output.text(value, &text);
+}
+
+const HEADINGS: [&str; 7] = ["TIME", "BY", "FROM", "ACTION", "TENANT", "OBJECT", "OUTCOME"];
+
+fn row(record: &AuditRecord) -> Vec<String> {
+    let or_dash = |text: &str| human::shorten(if text.is_empty() { "-" } else { text }, 50);
+    let outcome = if record.refused.is_empty() {
+        "done"
+    } else {
+        &record.refused
+    };
+    vec![
+        time(record),
+        or_dash(&record.caller),
+        or_dash(&record.address),
+        or_dash(&record.action),
+        or_dash(&record.tenant),
+        or_dash(&record.object),
+        match record.count {
+            0 | 1 => outcome.to_owned(),
+            count => format!("{outcome}, {} times", human::count(count.into())),
+        },
+    ]
+}
+
+fn time(record: &AuditRecord) -> String {
+    record.at.and_then(crate::output::json::rfc3339).unwrap_or_default()
+}
+
+const COLUMNS: [&str; 14] = [
+    "number",
+    "at",
+    "caller",
+    "key_id",
+    "address",
+    "action",
+    "tenant",
+    "object",
+    "refused",
+    "count",
+    "request",
+    "request_id",
+    "log_index",
+    "hash",
+];
+
+fn csv(record: &AuditRecord) -> String {
+    let cells: [&str; 14] = [
+        &record.number.to_string(),
+        &time(record),
+        &record.caller,
+        &record.key_id,
+        &record.address,
+        &record.action,
+        &record.tenant,
+        &record.object,
+        &record.refused,
+        &record.count.to_string(),
+        &record.request,
+        &record.request_id,
+        &record.log_index.to_string(),
+        &record.hash,
+    ];
+    cells.map(cell).join(",")
+}
+
+/// As RFC 4180 has it. What a spreadsheet would take for a formula stays text.
+fn cell(text: &str) -> String {
+    let text = if text.starts_with(['=', '+', '-', '@', '\t', '\r']) {
+        format!("'{text}")
+    } else {
+        text.to_owned()
+    };
+    if text.contains(['"', ',', '\n', '\r']) {
+        format!("\"{}\"", text.replace('"', "\"\""))
+    } else {
+        text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cells_stay_text() {
+        for (text, expected) in [
+            ("mail", "mail"),
+            ("a,b", "\"a,b\""),
+            ("say \"hi\"", "\"say \"\"hi\"\"\""),
+            ("=1+1", "'=1+1"),
+        ] {
+            assert_eq!(cell(text), expected);
+        }
+    }
+
+    #[test]
+    fn a_known_record_is_a_number_and_a_hash() {
+        let hash = "0A".repeat(32);
+        assert_eq!(known(&format!("17:{hash}")), Ok((17, "0a".repeat(32))));
+        for wrong in ["", "17", "17:00", &format!("0:{hash}"), &format!("x:{hash}")] {
+            assert!(known(wrong).is_err(), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! `muster batch add`: a job for each line of a file.
+
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use muster_client::{JobId, RawJob};
+use serde::de::IgnoredAny;
+use serde_json::json;
+
+use crate::commands::Run;
+use crate::commands::batches;
+use crate::commands::jobs::{EnqueueArgs, template};
+use crate::failure::Failure;
+use crate::output::human;
+
+/// Jobs that are under way at once.
+const AT_ONCE: usize = 5_000;
+/// Of the file. It is read whole, so that a mistake in its last line adds no job.
+const BYTES_MAX: u64 = 1 << 30;
+
+/// Jobs that differ in their payloads alone.
+#[derive(Args, Debug)]
+#[command(mut_args(hide_single))]
+pub struct AddArgs {
+    /// The batch
+    #[arg(value_name = "BATCH")]
+    into: JobId,
+    /// File with a JSON payload on each line, or - for standard input
+    #[arg(long, value_name = "FILE|-", conflicts_with_all = SINGLE)]
+    payloads: PathBuf,
+    /// Seal the batch when all are in
+    #[arg(long)]
+    seal: bool,
+    #[command(flatten)]
+    job: EnqueueArgs,
+}
+
+/// Options that make sense for a single job only.
+const SINGLE: [&str; 5] = ["payload", "content_type", "key", "batch", "wait"];
+
+fn hide_single(arg: clap::Arg) -> clap::Arg {
+    if SINGLE.contains(&arg.get_id().as_str()) {
+        arg.hide(true)
+    } else {
+        arg
+    }
+}
+
+fn read(path: &Path) -> std::io::Result<String> {
+    let source: Box<dyn Read> = if path == Path::new("-") {
+        Box::new(std::io::stdin())
+    } else {
+        Box::new(std::fs::File::open(path)?)
+    };
+    let mut bytes = Vec::new();
+    if source.take(BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > BYTES_MAX {
+        return Err(std::io::Error::other("it is larger than 1 GiB; add it in parts"));
+    }
+    Ok(muster_text::file::decode(&bytes)
+        .map_err(std::io::Error::other)?
+        .into_owned())
+}
+
+/// The lines that are not empty, with their numbers.
+fn payloads(text: &str) -> Result<Vec<(u64, &str)>, String> {
+    let lines = (1..)
+        .zip(text.lines().map(str::trim))
+        .filter(|(_, line)| !line.is_empty());
+    let checked = lines.map(|(number, line)| match serde_json::from_str::<IgnoredAny>(line) {
+        Ok(_) => Ok((number, line)),
+        Err(error) => Err(format!(
+            "line {number} is not JSON, from column {}; no job was added",
+            error.column()
+        )),
+    });
+    checked.collect()
+}
+
+pub(crate) async fn run(run: &Run, mut args: AddArgs) -> Result<(), Failure> {
+    // The ids follow from this one and the line, so that a repeat adds only what is missing.
+    let (batch, first) = (args.into, args.job.id.take().unwrap_or_default());
+    let (job, options) = template(args.job)?;
+    let unreadable = |why: String| Failure::usage(format!("read {}", args.payloads.display()), why);
+    let text = read(&args.payloads).map_err(|error| unreadable(error.to_string()))?;
+    let lines = payloads(&text).map_err(unreadable)?;
+    let mut added = 0;
+    for part in lines.chunks(AT_ONCE) {
+        let described = part.iter().map(|(number, line)| {
+            let job = RawJob {
+                payload: line.as_bytes().to_vec().into(),
+                content_type: "application/json".to_owned(),
+                ..job.clone()
+            };
+            (job, options.clone().batch(batch).id(first.plus(*number)))
+        });
+        let described: Vec<_> = described.collect();
+        let outcomes = run.client.enqueue_many_raw(described).await;
+        added += outcomes.iter().flatten().filter(|job| !job.existed).count() as u64;
+        let refused = part
+            .iter()
+            .zip(outcomes)
+            .find_map(|((number, _), outcome)| Some((number, outcome.err()?)));
+        if let Some((number, error)) = refused {
+            let advice = format!(
+                "{} jobs were added; the same command with --id {first} adds only the rest",
+                human::count(added)
+            );
+            let failure = Failure::new(format!("add line {number} to batch {batch}"), error);
+            return Err(if added > 0 {
+                failure.advise(advice)
+            } else {
+                failure.if_unknown(advice)
+            });
+        }
+    }
+    if args.seal {
+        batches::seal(run, batch).await?;
+    }
+    let sealed = if args.seal { "; the batch is sealed" } else { "" };
+    let value = json!({ "id": batch, "added": added, "existed": lines.len() as u64 - added, "sealed": args.seal });
+    run.output
+        .text(value, &format!("jobs added: {}{sealed}", human::count(added)));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_keep_their_numbers_and_a_wrong_one_is_named() {
+        assert_eq!(payloads("1\r\n\r\n {\"a\": 2}"), Ok(vec![(1, "1"), (3, "{\"a\": 2}")]));
+        assert!(payloads("1\n\nada\n").unwrap_err().starts_with("line 3 is not JSON"));
+    }
+}

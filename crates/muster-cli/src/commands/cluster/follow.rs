@@ -1,0 +1,237 @@
+//! How a change goes: a line for each step, or one moving line on a terminal. It goes on without this command.
+
+use std::io::IsTerminal;
+use std::time::{Duration, Instant, SystemTime};
+
+use indicatif::{ProgressBar, ProgressStyle};
+use muster_client::{ClusterStatus, MembershipChange};
+
+use super::Run;
+use crate::failure::Failure;
+use crate::input::global::Format;
+use crate::output::human;
+use crate::views::cluster;
+
+/// Between two looks.
+const LOOK: Duration = Duration::from_millis(200);
+/// After so long every node that answers has heard of a change, and a new leader has been elected.
+const LAG: Duration = Duration::from_secs(3);
+
+/// Tells people how it goes.
+struct Teller<'a> {
+    run: &'a Run,
+    bar: Option<ProgressBar>,
+    said: String,
+    /// When there was a leader last.
+    led_at: Instant,
+}
+
+impl<'a> Teller<'a> {
+    fn new(run: &'a Run) -> Self {
+        let moving = run.output.format == Format::Table && std::io::stderr().is_terminal();
+        let bar = moving.then(|| {
+            let bar = ProgressBar::new_spinner();
+            if let Ok(style) = ProgressStyle::with_template("{spinner} {elapsed} {msg}") {
+                bar.set_style(style);
+            }
+            bar.enable_steady_tick(Duration::from_millis(100));
+            bar
+        });
+        Self {
+            run,
+            bar,
+            said: String::new(),
+            led_at: Instant::now(),
+        }
+    }
+
+    fn say(&mut self, text: &str) {
+        if let Some(bar) = &self.bar {
+            bar.set_message(text.to_owned());
+            return;
+        }
+        // Lines that differ in a number alone would only fill the screen.
+        let begin = text.split(',').next().unwrap_or_default();
+        if !begin.is_empty() && begin != self.said {
+            begin.clone_into(&mut self.said);
+            self.run.output.remark(text);
+        }
+    }
+
+    /// Whether the cluster stands still. Said only when it lasts: a change of leader is part of many changes.
+    fn stands_still(&mut self, status: Option<&ClusterStatus>) -> bool {
+        let why = match status {
+            Some(status) if status.leader_id.is_some() => {
+                self.led_at = Instant::now();
+                return false;
+            }
+            Some(_) => "waiting for a leader, which takes a majority of the nodes: see `muster cluster status`",
+            None => "waiting for a node to answer",
+        };
+        if self.led_at.elapsed() >= LAG {
+            self.say(why);
+        }
+        true
+    }
+}
+
+impl Drop for Teller<'_> {
+    fn drop(&mut self) {
+        if let Some(bar) = &self.bar {
+            bar.finish_and_clear();
+        }
+    }
+}
+
+async fn look(run: &Run) -> Option<ClusterStatus> {
+    // A change of leader is part of many changes; the next look finds the new one.
+    run.client.cluster_status().await.ok()
+}
+
+/// Waits until a change is through, and shows what came of it.
+pub(super) async fn change(run: &Run, action: &str, id: u64) -> Result<(), Failure> {
+    let change = until_over(run, id).await;
+    show(run, &change);
+    if change.is_done() {
+        return Ok(());
+    }
+    Err(Failure::undone(action, undone(&change)))
+}
+
+/// Waits until a change is over, whatever comes of it.
+pub(super) async fn end(run: &Run, action: &str, id: u64) -> Result<(), Failure> {
+    let change = until_over(run, id).await;
+    show(run, &change);
+    if change.is_done() {
+        return Err(Failure::undone(
+            action,
+            "it had gone too far and was completed".to_owned(),
+        ));
+    }
+    Ok(())
+}
+
+async fn until_over(run: &Run, id: u64) -> MembershipChange {
+    let mut teller = Teller::new(run);
+    loop {
+        let status = look(run).await;
+        let stands_still = teller.stands_still(status.as_ref());
+        if let Some(status) = status {
+            if let Some(ended) = status.last_change.clone().filter(|ended| ended.id == id) {
+                return ended;
+            }
+            let mut changes = status.change.iter().chain(&status.last_change);
+            if changes.any(|change| change.id > id) {
+                // Another one came since, so this one is over, and only the last is remembered.
+                return MembershipChange {
+                    id,
+                    outcome: "over",
+                    ..MembershipChange::default()
+                };
+            }
+            if let Some(change) = status.change.filter(|change| change.id == id && !stands_still) {
+                teller.say(&change.stage);
+            }
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+}
+
+/// Waits for a new node: until it shows its token, and then until it belongs. Ends when its token is good no longer.
+pub(super) async fn join(run: &Run, action: &str, node: u64, expires_at: Option<SystemTime>) -> Result<(), Failure> {
+    let Some(id) = begun(run, node).await else {
+        let expired = expires_at.is_some_and(|at| SystemTime::now() >= at);
+        let why = if expired { "expired" } else { "was revoked" };
+        let text = format!("its token {why} before node {node} showed it; to try again, repeat the command");
+        return Err(Failure::undone(action, text));
+    };
+    if id == 0 {
+        run.output.text(
+            serde_json::json!({ "node_id": node }),
+            &format!("node {node} is a member"),
+        );
+        return Ok(());
+    }
+    change(run, action, id).await
+}
+
+/// The change with which a node joins, once it has begun; 0: it is over, and the node is a member. `None`: its token is good no longer.
+async fn begun(run: &Run, node: u64) -> Option<u64> {
+    let mut teller = Teller::new(run);
+    let mut useless_since: Option<Instant> = None;
+    loop {
+        // Asked before the status: a token that was used in between shows there.
+        let tokens = run.client.join_tokens().await.ok();
+        let status = look(run).await;
+        if let Some(status) = &status {
+            let ours = |change: &&MembershipChange| {
+                change.node_id == node && (change.change.starts_with("add") || change.change.starts_with("replace"))
+            };
+            if let Some(change) = status.change.iter().chain(&status.last_change).find(ours) {
+                return Some(change.id);
+            }
+            if status.members.iter().any(|member| member.node_id == node) {
+                return Some(0);
+            }
+        }
+        match tokens {
+            // The node that told the status may lag a little.
+            Some(tokens) if tokens.iter().all(|token| token.node_id != node) => {
+                if useless_since.get_or_insert_with(Instant::now).elapsed() >= LAG {
+                    return None;
+                }
+            }
+            _ => useless_since = None,
+        }
+        if !teller.stands_still(status.as_ref()) {
+            teller.say(&format!("waiting for node {node} to show its token"));
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+}
+
+/// Waits until a drained node neither leads nor holds worker sessions.
+pub(super) async fn drain(run: &Run, action: &str, node: u64) -> Result<(), Failure> {
+    let mut teller = Teller::new(run);
+    loop {
+        let status = look(run).await;
+        if !teller.stands_still(status.as_ref())
+            && let Some(status) = status
+        {
+            let Some(member) = status.members.iter().find(|member| member.node_id == node) else {
+                return Err(Failure::undone(action, format!("node {node} is no member any more")));
+            };
+            if !member.drained {
+                return Err(Failure::undone(action, "somebody ended the drain".to_owned()));
+            }
+            match (member.role, member.worker_sessions) {
+                ("leader", _) => teller.say("handing over the lead"),
+                (_, 0) => return Ok(()),
+                (_, sessions) => teller.say(&format!("waiting for worker sessions to leave, {sessions} are left")),
+            }
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+}
+
+fn undone(change: &MembershipChange) -> String {
+    if change.outcome == "undone" {
+        format!("it was undone: {}", change.reason)
+    } else {
+        "it is over, and what came of it is not remembered; see `muster cluster status`".to_owned()
+    }
+}
+
+fn show(run: &Run, change: &MembershipChange) {
+    let took = match (change.begun_at, change.ended_at) {
+        (Some(from), Some(to)) => to.duration_since(from).ok(),
+        _ => None,
+    };
+    let took = took
+        .map(|took| format!(" in {}", human::duration(took)))
+        .unwrap_or_default();
+    run.output.text(
+        cluster::scripts::change(change),
+        &format!("{}: {}{took}", change.change, change.outcome),
+    );
+}

@@ -1,0 +1,43 @@
+//! `muster cluster upgrade`.
+
+use clap::Args;
+
+use crate::commands::Run;
+use crate::failure::Failure;
+use crate::input::global::Format;
+use crate::views::cluster;
+
+/// Options of `upgrade`.
+#[derive(Debug, Args)]
+pub struct UpgradeArgs {
+    /// The feature level to switch to [default: the highest that all nodes understand]
+    #[arg(long, value_name = "LEVEL", value_parser = clap::value_parser!(u32).range(1..))]
+    to: Option<u32>,
+    /// Show what each node understands, and change nothing
+    #[arg(long)]
+    check: bool,
+}
+
+/// Shows what the nodes understand, then switches.
+pub(super) async fn run(run: &Run, args: UpgradeArgs) -> Result<(), Failure> {
+    let failed = |error| Failure::new("raise the feature level", error);
+    let before = run.client.upgrade_info().await.map_err(failed)?;
+    if args.check || run.output.format == Format::Table {
+        run.output.rows(
+            cluster::scripts::upgrade(&before),
+            &cluster::LEVELS,
+            cluster::levels(&before),
+        );
+    }
+    if args.check {
+        return Ok(());
+    }
+    let (was, level) = run.client.upgrade(args.to).await.map_err(failed)?;
+    let text = if was == level {
+        format!("feature level {level} is in force, as it was\n")
+    } else {
+        format!("feature level {level} is in force; it was {was}\n")
+    };
+    run.output.text(cluster::scripts::upgraded(was, level), &text);
+    Ok(())
+}

@@ -1,0 +1,281 @@
+//! `muster dead …`
+
+use std::fmt::Write as _;
+use std::time::{Duration, SystemTime};
+
+use clap::{Args, Subcommand};
+use muster_client::{DeadGroup, JobSearch, NewRedrive, RateLimit, RedriveInfo};
+use serde_json::{Value, json};
+
+use crate::commands::jobs;
+use crate::commands::{Run, Stale, history};
+use crate::failure::Failure;
+use crate::input::parse;
+use crate::input::payload;
+use crate::output::human;
+use crate::output::json;
+
+/// What to do with dead jobs.
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// What jobs died of: groups of the same kind and error, the largest first
+    Groups,
+    /// List the jobs of a group, newest first
+    List {
+        /// The group, as `muster dead groups` prints it
+        #[arg(long)]
+        group: String,
+        /// Largest number of jobs to list
+        #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
+        limit: u32,
+        #[command(flatten)]
+        stale: Stale,
+    },
+    /// Retry the jobs of a group: each gets one new job with all its attempts. The cluster goes on with it when this command is gone
+    Redrive(Redrive),
+    /// List such retries, under way or ended lately
+    Redrives,
+    /// End one before it is through; what it has revived goes on
+    Stop {
+        /// Its id, as `muster dead redrives` prints it
+        id: String,
+    },
+    /// Delete the jobs of a group, but for those that hold up their ordering keys; this cannot be undone
+    Discard {
+        /// The group, as `muster dead groups` prints it
+        #[arg(long)]
+        group: String,
+        /// Only say how many there are
+        #[arg(long)]
+        dry_run: bool,
+    },
+}
+
+/// Which dead jobs to retry, and how.
+#[derive(Args, Debug)]
+pub struct Redrive {
+    /// The group, as `muster dead groups` prints it
+    #[arg(long)]
+    group: String,
+    /// How fast, e.g. 50/s or 600/m [default: as fast as it goes]
+    #[arg(long, value_parser = parse::rate)]
+    rate: Option<RateLimit>,
+    /// Retry only this many, the newest first, to see whether they succeed
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+    limit: Option<u64>,
+    /// Give them this payload instead of theirs: JSON text, @FILE for a file, or - for standard input
+    #[arg(long, short = 'p', value_name = "JSON|@FILE|-", conflicts_with = "merge")]
+    payload: Option<String>,
+    /// Change their payloads: fields of this JSON object take the place of theirs, null removes one (RFC 7396)
+    #[arg(long, value_name = "JSON", value_parser = object)]
+    merge: Option<String>,
+    /// Only say how many there are
+    #[arg(long)]
+    dry_run: bool,
+    /// Return when it has begun
+    #[arg(long)]
+    no_wait: bool,
+}
+
+/// Between two looks at a redrive.
+const LOOK: Duration = Duration::from_millis(300);
+
+const REDRIVES: [&str; 7] = ["ID", "GROUP", "BEGUN", "STATE", "REVIVED", "NOT REVIVED", "WAITS FOR"];
+const GROUPS: [&str; 6] = ["GROUP", "JOBS", "FIRST", "LAST", "KIND", "LAST ERROR"];
+/// Longest error text in the table.
+const ERROR_CHARS: usize = 80;
+
+pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
+    match verb {
+        Verb::Groups => groups(run).await,
+        Verb::List { group, limit, stale } => jobs::list(run, of(group), limit, stale).await,
+        Verb::Redrive(which) => redrive(run, which).await,
+        Verb::Redrives => {
+            let redrives = run.client.redrives().await;
+            let redrives = redrives.map_err(|error| Failure::new("list the redrives", error))?;
+            let now = SystemTime::now();
+            let value = redrives.iter().map(redrive_json).collect::<Value>();
+            let rows = redrives.iter().map(|redrive| redrive_row(redrive, now)).collect();
+            run.output.rows(value, &REDRIVES, rows);
+            Ok(())
+        }
+        Verb::Stop { id } => {
+            let stopped = run.client.stop_redrive(&id).await;
+            stopped.map_err(|error| {
+                Failure::new(format!("stop redrive {id}"), error).if_unknown("repeating the command is safe")
+            })?;
+            let redrive = find(run, &id).await?;
+            run.output.text(redrive_json(&redrive), &said(&redrive));
+            Ok(())
+        }
+        Verb::Discard { group, dry_run } => history::purge(run, &of(group), dry_run).await,
+    }
+}
+
+/// Read here, so that a dry run refuses it too.
+fn object(text: &str) -> Result<String, String> {
+    let read = serde_json::from_str::<serde_json::Map<String, Value>>(text);
+    read.map(|_| text.to_owned())
+        .map_err(|error| format!("it is no JSON object: {error}"))
+}
+
+fn of(group: String) -> JobSearch {
+    let mut jobs = JobSearch::default();
+    jobs.group = Some(group);
+    jobs
+}
+
+async fn redrive(run: &Run, which: Redrive) -> Result<(), Failure> {
+    let mut jobs = of(which.group);
+    let payload = which.payload.as_deref();
+    let payload = payload
+        .map(|payload| payload::read("any", Some(payload), None))
+        .transpose()?;
+    if which.dry_run {
+        let count = run.client.count_history(&jobs).await;
+        let count = count.map_err(|error| Failure::new("count the jobs to redrive", error))?;
+        let count = which.limit.map_or(count, |limit| count.min(limit));
+        let value = json!({ "jobs": count, "redriven": false });
+        run.output
+            .text(value, &format!("up to {} jobs would be revived", human::count(count)));
+        return Ok(());
+    }
+    if payload.is_some() {
+        // With a keyring it is encrypted for one kind.
+        jobs.kind = kind(run, jobs.group.as_deref()).await?;
+    }
+    let redrive = NewRedrive {
+        jobs,
+        rate: which.rate,
+        limit: which.limit.unwrap_or_default(),
+        payload: payload.map(|payload| (payload.payload, payload.content_type)),
+        merge_json: which.merge,
+    };
+    let begun = run.client.start_redrive(&redrive).await;
+    let id = begun.map_err(|error| {
+        Failure::new("redrive the group", error).if_unknown("see `muster dead redrives`; repeating it is safe")
+    })?;
+    if !which.no_wait {
+        run.output.remark(&format!(
+            "redrive {id} has begun; it continues if you interrupt this command"
+        ));
+    }
+    loop {
+        let redrive = find(run, &id).await?;
+        if redrive.ended_at.is_some() || which.no_wait {
+            run.output.text(redrive_json(&redrive), &said(&redrive));
+            return Ok(());
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+}
+
+/// The kind of a group's jobs, unless it has several.
+async fn kind(run: &Run, group: Option<&str>) -> Result<Option<String>, Failure> {
+    let found = run.client.dead_groups().await;
+    let found = found.map_err(|error| Failure::new("list the groups of dead jobs", error))?;
+    let group = found
+        .groups
+        .into_iter()
+        .find(|found| Some(&*found.id) == group && found.id != "other");
+    Ok(group.map(|group| group.kind))
+}
+
+async fn find(run: &Run, id: &str) -> Result<RedriveInfo, Failure> {
+    let redrives = run.client.redrives().await;
+    let redrives = redrives.map_err(|error| Failure::new(format!("look at redrive {id}"), error))?;
+    let found = redrives.into_iter().find(|redrive| redrive.id == id);
+    found.ok_or_else(|| Failure::usage("look at the redrive", format!("{id} is forgotten")))
+}
+
+fn state(redrive: &RedriveInfo) -> &'static str {
+    match redrive.ended_at {
+        None => "under way",
+        Some(_) if redrive.stopped => "stopped",
+        Some(_) => "done",
+    }
+}
+
+fn said(redrive: &RedriveInfo) -> String {
+    let mut text = format!(
+        "redrive {} is {}: {} jobs are revived",
+        redrive.id,
+        state(redrive),
+        human::count(redrive.revived)
+    );
+    if redrive.not_revived > 0 {
+        let _ = write!(
+            text,
+            ", {} could not be; `muster job redrive ID` says why",
+            human::count(redrive.not_revived)
+        );
+    }
+    text
+}
+
+fn redrive_row(redrive: &RedriveInfo, now: SystemTime) -> Vec<String> {
+    vec![
+        redrive.id.clone(),
+        redrive.group.clone().unwrap_or_default(),
+        human::relative(redrive.begun_at, now),
+        state(redrive).to_owned(),
+        human::count(redrive.revived),
+        human::count(redrive.not_revived),
+        human::shorten(&redrive.waits, ERROR_CHARS),
+    ]
+}
+
+fn redrive_json(redrive: &RedriveInfo) -> Value {
+    json!({
+        "id": redrive.id,
+        "group": redrive.group,
+        "state": state(redrive).replace(' ', "_"),
+        "revived": redrive.revived,
+        "not_revived": redrive.not_revived,
+        "waits": redrive.waits,
+        "begun_at": redrive.begun_at.and_then(json::rfc3339),
+        "ended_at": redrive.ended_at.and_then(json::rfc3339),
+    })
+}
+
+async fn groups(run: &Run) -> Result<(), Failure> {
+    let found = run.client.dead_groups().await;
+    let found = found.map_err(|error| Failure::new("list the groups of dead jobs", error))?;
+    let now = SystemTime::now();
+    let value = found.groups.iter().map(group_json).collect::<Value>();
+    let rows = found.groups.iter().map(|group| row(group, now)).collect();
+    run.output.rows(value, &GROUPS, rows);
+    if found.more_groups > 0 {
+        let (groups, jobs) = (human::count(found.more_groups), human::count(found.more_jobs));
+        run.output.remark(&format!("{groups} more groups have {jobs} jobs"));
+    }
+    if found.incomplete {
+        run.output
+            .remark("there are too many groups to count; some are missing");
+    }
+    Ok(())
+}
+
+fn row(group: &DeadGroup, now: SystemTime) -> Vec<String> {
+    vec![
+        group.id.clone(),
+        human::count(group.jobs),
+        human::relative(group.first_at, now),
+        human::relative(group.last_at, now),
+        group.kind.clone(),
+        human::shorten(&group.failure.to_string(), ERROR_CHARS),
+    ]
+}
+
+fn group_json(group: &DeadGroup) -> Value {
+    json!({
+        "group": group.id,
+        "jobs": group.jobs,
+        "first_at": group.first_at.and_then(json::rfc3339),
+        "last_at": group.last_at.and_then(json::rfc3339),
+        "kind": group.kind,
+        "error": { "class": group.failure.class, "message": group.failure.message },
+        "common_message": group.common_message,
+        "last_job_id": group.last_job,
+    })
+}

@@ -1,0 +1,87 @@
+//! `muster event rule …`
+
+use std::time::SystemTime;
+
+use clap::Subcommand;
+use muster_client::{EventRule, EventRuleInfo};
+use serde_json::json;
+
+use crate::commands::Run;
+use crate::commands::jobs::{EnqueueArgs, template};
+use crate::failure::Failure;
+use crate::input::parse;
+use crate::output::human;
+use crate::output::table;
+
+const HEADINGS: [&str; 7] = ["RULE", "EVENT", "FILTER", "KIND", "QUEUE", "MATCHED", "LAST"];
+
+/// What to do with rules.
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// Make a rule, or replace the one of this name: each such event brings a job with the event's payload
+    Set {
+        /// Name of the rule
+        name: String,
+        /// Name of the events, e.g. order.paid
+        #[arg(long, value_name = "EVENT")]
+        on: String,
+        /// Only events with this metadata, e.g. 'region=eu-*'; repeat it for several
+        #[arg(long, value_name = "KEY=VALUE", value_parser = parse::label)]
+        filter: Vec<(String, String)>,
+        #[command(flatten)]
+        job: Box<EnqueueArgs>,
+    },
+    /// List the tenant's rules, and how many events each has fitted
+    List,
+    /// Delete a rule; jobs that it has made stay
+    Delete {
+        /// Name of the rule
+        name: String,
+    },
+}
+
+pub(crate) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
+    let failed = |action: &str, error| Failure::new(action, error).if_unknown("see `muster event rule list`");
+    match verb {
+        Verb::Set { name, on, filter, job } => {
+            let failed = |error| failed(&format!("set rule {name:?}"), error);
+            let (job, options) = template(*job)?;
+            let rule = EventRule::raw(&name, &on, job, options).map_err(failed)?;
+            let rule = filter
+                .into_iter()
+                .fold(rule, |rule, (key, value)| rule.filter(key, value));
+            run.client.set_event_rule(rule).await.map_err(failed)?;
+            run.output.text(json!({ "name": name }), &format!("rule {name} is set"));
+        }
+        Verb::List => {
+            let rules = run
+                .client
+                .event_rules()
+                .await
+                .map_err(|error| Failure::new("list the event rules", error))?;
+            run.output
+                .rows(json!(rules), &HEADINGS, rules.iter().map(row).collect());
+        }
+        Verb::Delete { name } => {
+            run.client
+                .delete_event_rule(&name)
+                .await
+                .map_err(|error| failed(&format!("delete rule {name:?}"), error))?;
+            run.output
+                .text(json!({ "name": name }), &format!("rule {name} is deleted"));
+        }
+    }
+    Ok(())
+}
+
+fn row(rule: &EventRuleInfo) -> Vec<String> {
+    vec![
+        rule.name.clone(),
+        rule.event.clone(),
+        human::shorten(&table::pairs(&rule.filter), 60),
+        rule.job.kind.clone(),
+        rule.job.queue.clone(),
+        human::count(rule.matched),
+        human::relative(rule.matched_at, SystemTime::now()),
+    ]
+}

@@ -1,0 +1,220 @@
+//! `muster job cancel` and `muster job cancel-grace`.
+
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use clap::Args;
+use futures::future::join_all;
+use muster_client::{CancelOutcome, Cancelled, JobId, JobInfo, JobSearch, JobState, LimitLevel, ListJobs};
+use serde_json::{Value, json};
+
+use crate::commands::jobs::live;
+use crate::commands::jobs::wait;
+use crate::commands::{Run, names};
+use crate::failure::Failure;
+use crate::input::parse;
+use crate::output::human;
+
+/// Which jobs to cancel, and how.
+#[derive(Args, Debug)]
+pub struct CancelArgs {
+    /// The jobs
+    #[arg(required_unless_present_any = ["queue", "kind", "state", "tag", "correlation_id"])]
+    #[arg(conflicts_with_all = ["queue", "kind", "state", "tag", "correlation_id"])]
+    ids: Vec<JobId>,
+    /// All of this queue
+    #[arg(long)]
+    queue: Option<String>,
+    /// All of this kind
+    #[arg(long)]
+    kind: Option<String>,
+    /// All in one of these states, e.g. available,scheduled
+    #[arg(long, value_delimiter = ',')]
+    state: Vec<JobState>,
+    /// All with this tag
+    #[arg(long)]
+    tag: Option<String>,
+    /// All with this correlation id
+    #[arg(long, value_name = "ID")]
+    correlation_id: Option<String>,
+    /// Take running jobs from their workers after this time, e.g. 10s [default: as their kind or queue says, else never]
+    #[arg(long, value_parser = parse::duration)]
+    grace: Option<Duration>,
+    /// Wait until the jobs have ended, and say how it came out; exit code 7 if one has not ended within --timeout
+    #[arg(long, requires = "ids")]
+    wait: bool,
+    /// Only count the jobs
+    #[arg(long, conflicts_with = "ids")]
+    dry_run: bool,
+}
+
+/// How long running jobs of a queue or kind have after a cancel.
+#[derive(Args, Debug)]
+pub struct GraceArgs {
+    /// How long, e.g. 10s; none: as long as their attempts may take [default: show all]
+    #[arg(value_parser = time_or_none, requires = "of")]
+    grace: Option<Time>,
+    /// Of this queue
+    #[arg(long, group = "of", requires = "grace")]
+    queue: Option<String>,
+    /// Of this kind; that comes before the one of its queue
+    #[arg(long, group = "of", requires = "grace")]
+    kind: Option<String>,
+}
+
+/// A length of time, or the word `none`.
+#[derive(Clone, Copy, Debug)]
+struct Time(Option<Duration>);
+
+fn time_or_none(text: &str) -> Result<Time, String> {
+    match text {
+        "none" => Ok(Time(None)),
+        text => parse::duration(text).map(|time| Time(Some(time))),
+    }
+}
+
+pub(crate) async fn run(run: &Run, args: CancelArgs) -> Result<(), Failure> {
+    if !args.ids.is_empty() {
+        return by_id(run, &args).await;
+    }
+    let mut filter = JobSearch::default();
+    (filter.queue, filter.kind, filter.states) = (args.queue, args.kind, live(args.state));
+    (filter.tag, filter.correlation_id) = (args.tag, args.correlation_id);
+    let mut done = Cancelled::default();
+    let result = match filter.states.is_empty() {
+        true => Ok(()),
+        false if args.dry_run => run.client.count_cancel(&filter).await.map(|counted| done = counted),
+        false => run.client.cancel_where(&filter, args.grace, &mut done).await,
+    };
+    let (ended, running) = (human::count(done.cancelled), human::count(done.running));
+    let mut text = if args.dry_run {
+        format!("{ended} jobs would be cancelled")
+    } else {
+        format!("{ended} jobs are cancelled")
+    };
+    if done.running > 0 {
+        let told = if args.dry_run {
+            "would be told"
+        } else {
+            "are being told"
+        };
+        let _ = write!(text, "; {running} run, their workers {told}");
+    }
+    let mut value = json!({ "cancelled": done.cancelled, "running": done.running });
+    if args.dry_run {
+        value["dry_run"] = true.into();
+    }
+    run.output.text(value, &text);
+    if result.is_ok() && done.cancelled + done.running == 0 {
+        let filter = ListJobs {
+            queue: filter.queue,
+            kind: filter.kind,
+            ..ListJobs::default()
+        };
+        names::tell_similar(run, &filter).await;
+    }
+    result.map_err(|error| Failure::new("cancel jobs by filter", error).if_unknown("repeating the command is safe"))
+}
+
+/// Goes through all ids, then reports the first failure.
+async fn by_id(run: &Run, args: &CancelArgs) -> Result<(), Failure> {
+    let mut first = None;
+    let mut done = Vec::new();
+    for id in &args.ids {
+        let cancelled = match args.grace {
+            Some(grace) => run.client.cancel_within(*id, grace).await,
+            None => run.client.cancel(*id).await,
+        };
+        match cancelled {
+            Ok(state) => done.push((*id, state, None)),
+            Err(error) => {
+                let failure =
+                    Failure::new(format!("cancel job {id}"), error).if_unknown("repeating the command is safe");
+                first.get_or_insert(failure);
+            }
+        }
+    }
+    if args.wait {
+        let ends = join_all(done.iter().map(|(id, ..)| wait::until_ended(run, *id))).await;
+        for ((id, state, outcome), ended) in done.iter_mut().zip(ends) {
+            match ended {
+                Ok(job) => (*state, *outcome) = (job.state, outcome_of(&job)),
+                Err(error) => {
+                    let failure = Failure::new(format!("wait for job {id}"), error).of_job(*id);
+                    first.get_or_insert(failure);
+                }
+            }
+        }
+    }
+    let value = |(id, state, outcome): &(JobId, JobState, Option<CancelOutcome>)| {
+        let mut value = json!({ "id": id.to_string(), "state": state.as_str() });
+        if args.wait {
+            value["outcome"] = outcome.map(CancelOutcome::as_str).into();
+        }
+        value
+    };
+    let row = |(id, state, outcome): &(JobId, JobState, Option<CancelOutcome>)| {
+        vec![id.to_string(), state.to_string(), note(*state, *outcome).to_owned()]
+    };
+    run.output.rows(
+        done.iter().map(value).collect::<Value>(),
+        &["ID", "STATE", "NOTE"],
+        done.iter().map(row).collect(),
+    );
+    first.map_or(Ok(()), Err)
+}
+
+/// A job that had succeeded before the cancel has succeeded all the same.
+fn outcome_of(job: &JobInfo) -> Option<CancelOutcome> {
+    let succeeded = (job.state == JobState::Succeeded).then_some(CancelOutcome::Succeeded);
+    job.cancel_outcome.or(succeeded)
+}
+
+fn note(state: JobState, outcome: Option<CancelOutcome>) -> &'static str {
+    match (outcome, state) {
+        (Some(CancelOutcome::Succeeded), _) => "it was done before the cancel could stop it",
+        (Some(CancelOutcome::Unknown), _) => "nobody said how far its last attempt came: muster job get",
+        (None, JobState::Running) => "its worker is being told: muster job wait",
+        _ => "",
+    }
+}
+
+pub(crate) async fn grace(run: &Run, args: GraceArgs) -> Result<(), Failure> {
+    let Some(Time(grace)) = args.grace else {
+        return list(run).await;
+    };
+    let (level, name) = match (args.queue, args.kind) {
+        (Some(queue), _) => (LimitLevel::Queue, queue),
+        (None, kind) => (LimitLevel::Kind, kind.unwrap_or_default()),
+    };
+    let action = format!("set how long running jobs of {level} {name:?} have after a cancel");
+    let set = run.client.set_cancel_grace(level, &name, grace).await;
+    set.map_err(|error| Failure::new(action, error).if_unknown("repeating the command is safe"))?;
+    let text = match grace {
+        Some(grace) => format!(
+            "running jobs of {level} {name} have {} after a cancel",
+            human::duration(grace)
+        ),
+        None => format!("{level} {name} sets no time for cancelled jobs any more"),
+    };
+    run.output.text(json!(row(level, &name, grace)), &text);
+    names::tell_if_unused(run, level, &name).await;
+    Ok(())
+}
+
+async fn list(run: &Run) -> Result<(), Failure> {
+    let graces = run.client.cancel_graces().await;
+    let graces = graces.map_err(|error| Failure::new("list the times that cancelled jobs have", error))?;
+    let value = graces.iter().map(|set| row(set.level, &set.name, Some(set.grace)));
+    let rows = graces
+        .iter()
+        .map(|set| vec![set.level.to_string(), set.name.clone(), human::duration(set.grace)]);
+    run.output
+        .rows(value.collect::<Value>(), &["LEVEL", "NAME", "GRACE"], rows.collect());
+    Ok(())
+}
+
+pub(crate) fn row(level: LimitLevel, name: &str, grace: Option<Duration>) -> Value {
+    let grace = grace.map(|grace| u64::try_from(grace.as_millis()).unwrap_or(u64::MAX));
+    json!({ "level": level.to_string(), "name": name, "grace_ms": grace })
+}

@@ -1,0 +1,171 @@
+//! `muster job logs`
+
+use std::collections::HashMap;
+
+use futures::StreamExt;
+use muster_client::{AttemptInfo, JobId, JobInfo, LogLine};
+use serde_json::{Value, json};
+
+use crate::commands::Run;
+use crate::failure::Failure;
+use crate::output::json::instant;
+use crate::views::jobs::timeline;
+
+/// What was shown already: by fence of the attempt, so many of its lines.
+#[derive(Default)]
+struct Seen(HashMap<u64, u64>);
+
+/// Lines of one attempt that were not shown yet.
+struct News<'a> {
+    attempt: &'a AttemptInfo,
+    /// So many before them are gone.
+    left_out: u64,
+    lines: &'a [LogLine],
+}
+
+impl Seen {
+    /// `number`: only of the attempts with this number.
+    fn news<'a>(&mut self, job: &'a JobInfo, number: Option<u32>) -> Vec<News<'a>> {
+        let wanted = |attempt: &&AttemptInfo| number.is_none_or(|number| attempt.number == number);
+        let mut news = Vec::new();
+        for attempt in job.attempt_history.iter().filter(wanted) {
+            let seen = self.0.entry(attempt.fence).or_default();
+            let known = usize::try_from(seen.saturating_sub(attempt.log_left_out)).unwrap_or(usize::MAX);
+            let lines = attempt.log.get(known..).unwrap_or_default();
+            let left_out = attempt.log_left_out.saturating_sub(*seen);
+            if !lines.is_empty() || left_out > 0 {
+                *seen = attempt.log_left_out.saturating_add(attempt.log.len() as u64);
+                news.push(News {
+                    attempt,
+                    left_out,
+                    lines,
+                });
+            }
+        }
+        news
+    }
+}
+
+impl News<'_> {
+    fn json(&self) -> Value {
+        json!({
+            "attempt": self.attempt.number,
+            "fence": self.attempt.fence,
+            "left_out": self.left_out,
+            "lines": self.lines.iter().map(timeline::log_line).collect::<Value>(),
+        })
+    }
+
+    /// `2026-03-05T10:14:02.120Z  attempt 1  page 3 is long`.
+    fn text(&self) -> String {
+        let number = self.attempt.number;
+        let gone = (self.left_out > 0).then(|| timeline::left_out(self.left_out));
+        let gone = gone.map(|gone| format!("{:24}  attempt {number}  {gone}", ""));
+        let lines = self.lines.iter().map(|line| {
+            let at = instant(line.at).unwrap_or_default();
+            format!("{at:24}  attempt {number}  {}", timeline::log_text(line))
+        });
+        gone.into_iter().chain(lines).collect::<Vec<_>>().join("\n")
+    }
+}
+
+pub(crate) async fn run(run: &Run, id: JobId, follow: bool, number: Option<u32>) -> Result<(), Failure> {
+    let action = format!("show the log of job {id}");
+    if follow {
+        return tail(run, id, number, &action).await;
+    }
+    let job = run.client.get(id).await;
+    let job = job.map_err(|error| Failure::new(&action, error))?;
+    if let Some(number) = number {
+        check(&job, number).map_err(|message| Failure::usage(&action, message))?;
+    }
+    let news = Seen::default().news(&job, number);
+    if news.is_empty() {
+        run.output.remark("nothing was logged, or it is not kept any more");
+    }
+    let value: Value = news.iter().map(News::json).collect();
+    let text: Vec<String> = news.iter().map(News::text).collect();
+    if !text.is_empty() || run.output.format == crate::input::global::Format::Json {
+        run.output.text(value, &text.join("\n"));
+    }
+    Ok(())
+}
+
+/// Shows what comes until the job ends, or the wanted attempt is over.
+async fn tail(run: &Run, id: JobId, number: Option<u32>, action: &str) -> Result<(), Failure> {
+    let mut seen = Seen::default();
+    let mut changes = Box::pin(run.client.watch(id));
+    while let Some(change) = changes.next().await {
+        let job = change.map_err(|error| Failure::new(action, error))?;
+        for news in seen.news(&job, number) {
+            run.output.text(news.json(), &news.text());
+        }
+        if muster_print::reader_is_gone() || number.is_some_and(|number| job.attempts > number) {
+            return Ok(());
+        }
+    }
+    Ok(())
+}
+
+fn check(job: &JobInfo, number: u32) -> Result<(), String> {
+    let mut known = job.attempt_history.iter().map(|attempt| attempt.number);
+    if known.any(|known| known == number) {
+        return Ok(());
+    }
+    let last = job.attempt_history.last().map_or(0, |attempt| attempt.number);
+    Err(match last {
+        0 => format!("--attempt {number}: the job has not started yet"),
+        last if number > last => format!("--attempt {number}: its last attempt is {last}"),
+        _ => format!("--attempt {number}: it is not kept any more"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::views::jobs::tests::dead_job;
+
+    fn attempt(number: u32, left_out: u64, texts: &[&str]) -> AttemptInfo {
+        let mut attempt = AttemptInfo::default();
+        attempt.number = number;
+        attempt.fence = u64::from(number) << 24;
+        attempt.log_left_out = left_out;
+        let line = |text: &&str| LogLine {
+            at: None,
+            text: (*text).to_owned(),
+        };
+        attempt.log = texts.iter().map(line).collect();
+        attempt
+    }
+
+    #[test]
+    fn each_line_is_shown_once() {
+        let mut job = dead_job();
+        let mut seen = Seen::default();
+        let mut shown = |job: &JobInfo, number| {
+            let news = seen.news(job, number);
+            let text: Vec<String> = news.iter().map(News::text).collect();
+            text.join("\n").replace(&format!("{:24}  ", ""), "")
+        };
+        job.attempt_history = vec![attempt(1, 0, &["a", "b"])];
+        assert_eq!(shown(&job, None), "attempt 1  a\nattempt 1  b");
+        assert_eq!(shown(&job, None), "");
+        job.attempt_history = vec![attempt(1, 5, &["f\u{1b}[31m"]), attempt(2, 0, &["g"])];
+        let expected = "attempt 1  (3 lines left out)\nattempt 1  f\\u{1b}[31m\nattempt 2  g";
+        assert_eq!(shown(&job, None), expected);
+        job.attempt_history.push(attempt(3, 0, &["h"]));
+        assert_eq!(shown(&job, Some(2)), "");
+        assert_eq!(shown(&job, Some(3)), "attempt 3  h");
+    }
+
+    #[test]
+    fn an_attempt_that_is_not_there_is_refused() {
+        let mut job = dead_job();
+        job.attempt_history.clear();
+        assert_eq!(check(&job, 1).unwrap_err(), "--attempt 1: the job has not started yet");
+        job.attempt_history = vec![attempt(1, 0, &[]), attempt(9, 0, &[])];
+        assert_eq!(check(&job, 10).unwrap_err(), "--attempt 10: its last attempt is 9");
+        assert_eq!(check(&job, 3).unwrap_err(), "--attempt 3: it is not kept any more");
+        assert_eq!(check(&job, 9), Ok(()));
+    }
+}

@@ -1,0 +1,670 @@
+//! `muster job …`
+
+pub(crate) mod cancel;
+pub(crate) mod logs;
+pub(crate) mod operate;
+pub(crate) mod redrive;
+pub(crate) mod wait;
+
+use std::fmt::Write as _;
+use std::time::{Duration, SystemTime};
+
+use clap::{Args, Subcommand};
+use futures::StreamExt;
+use muster_client::{
+    Backoff, Enqueue, JobId, JobInfo, JobSearch, JobState, ListJobs, OrderingPolicy, Origin, Priority, RawJob,
+};
+use muster_server::ranges;
+use serde_json::{Value, json};
+
+use crate::commands::{Run, Stale, names};
+use crate::exit;
+use crate::failure::Failure;
+use crate::input::backoff;
+use crate::input::global::Format;
+use crate::input::parse;
+use crate::input::payload;
+use crate::input::unique::UniqueArgs;
+use crate::output::human;
+use crate::output::json::Json;
+use crate::views::events::WaitArgs;
+use crate::views::jobs;
+use crate::views::jobs::explain;
+use crate::views::kinds;
+
+/// Jobs asked for in one call.
+pub(super) const PAGE_MAX: u32 = 1_000;
+/// Jobs redriven at the same time: each waits for a majority.
+pub(super) const AT_ONCE: usize = 64;
+
+/// What to do with jobs.
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// Enqueue a job; success means that a majority of the nodes has it on disk
+    Enqueue(Box<EnqueueArgs>),
+    /// Show a job, also one that has ended
+    Get {
+        /// The job
+        id: JobId,
+        /// Write its payload to standard output, byte for byte, and nothing else
+        #[arg(long, conflicts_with = "result")]
+        payload: bool,
+        /// Write its result to standard output, byte for byte, and nothing else
+        #[arg(long)]
+        result: bool,
+        #[command(flatten)]
+        stale: Stale,
+    },
+    /// Say why a job does not run, what to do about it, and when it starts if that is known
+    Explain {
+        /// The job
+        id: JobId,
+        #[command(flatten)]
+        stale: Stale,
+    },
+    /// List jobs that no connected worker accepts, and what the workers lack
+    Unroutable,
+    /// List the tenant's jobs: first live ones, then ended ones, each newest first
+    List {
+        /// Only jobs in one of these states, e.g. dead,retrying
+        #[arg(long, value_delimiter = ',')]
+        state: Vec<JobState>,
+        /// Only jobs of this queue
+        #[arg(long)]
+        queue: Option<String>,
+        /// Only jobs of this kind
+        #[arg(long)]
+        kind: Option<String>,
+        /// With this tag
+        #[arg(long)]
+        tag: Option<String>,
+        /// With this correlation id
+        #[arg(long, value_name = "ID")]
+        correlation_id: Option<String>,
+        /// Of this batch, or of one within it
+        #[arg(long, value_name = "ID")]
+        batch: Option<JobId>,
+        /// Made by this job
+        #[arg(long, value_name = "ID")]
+        parent: Option<JobId>,
+        /// Made by: api, schedule, event, parent, callback, cancel or redrive
+        #[arg(long)]
+        origin: Option<Origin>,
+        /// Only running jobs that run for over ten times as long as others of their kind
+        #[arg(long, conflicts_with_all = ["state", "ended_after", "ended_before"])]
+        stuck: bool,
+        /// Ended at this instant or later, e.g. 2026-01-31T08:00:00Z, or at most so long ago, e.g. 2h
+        #[arg(long, value_parser = parse::past)]
+        ended_after: Option<SystemTime>,
+        /// Ended before this instant, or longer ago
+        #[arg(long, value_parser = parse::past)]
+        ended_before: Option<SystemTime>,
+        /// Largest number of jobs to list
+        #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
+        limit: u32,
+        #[command(flatten)]
+        stale: Stale,
+    },
+    /// Wait until a job has ended; exit code 6 if it did not succeed, 7 if it has not ended within --timeout
+    Wait {
+        /// The job
+        id: JobId,
+    },
+    /// Cancel jobs, by id or by filter: waiting ones end at once, workers are told to stop running ones
+    Cancel(cancel::CancelArgs),
+    /// Show or set how long running jobs of a queue or kind have after a cancel
+    CancelGrace(cancel::GraceArgs),
+    /// Change the priority of live jobs, by id or by filter
+    SetPriority {
+        /// critical, high, normal, low or bulk
+        priority: Priority,
+        #[command(flatten)]
+        which: Which,
+    },
+    /// Run waiting jobs now, by id or by filter: delay, start time and backoff are skipped; limits, order and pauses hold
+    RunNow(operate::RunNowArgs),
+    /// Delete ended jobs: they leave the history at once
+    Delete {
+        /// The jobs
+        #[arg(required = true)]
+        ids: Vec<JobId>,
+    },
+    /// Retry dead, cancelled or expired jobs, by id or by filter: each gets one new job with all its attempts
+    Redrive {
+        #[command(flatten)]
+        which: Dead,
+    },
+    /// Show a job and each change until it ends; without an id, each change of all jobs, or of those that a filter fits
+    Watch {
+        /// The job
+        #[arg(conflicts_with_all = ["queue", "kind", "state", "tag", "correlation_id"])]
+        id: Option<JobId>,
+        #[command(flatten)]
+        filter: operate::Filter,
+    },
+    /// Show what the job's handler logged: of each attempt the latest 16 KiB
+    Logs {
+        /// The job
+        id: JobId,
+        /// Go on with what it logs until the job ends
+        #[arg(long, short = 'f')]
+        follow: bool,
+        /// Only of the attempt with this number
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+        attempt: Option<u32>,
+    },
+}
+
+/// Live jobs, by id or by filter.
+#[derive(Args, Debug)]
+#[group(required = true, multiple = true)]
+pub struct Which {
+    /// The jobs
+    #[arg(conflicts_with_all = ["queue", "kind", "state"])]
+    ids: Vec<JobId>,
+    /// All of this queue
+    #[arg(long)]
+    queue: Option<String>,
+    /// All of this kind
+    #[arg(long)]
+    kind: Option<String>,
+    /// All in one of these states, e.g. available,scheduled
+    #[arg(long, value_delimiter = ',')]
+    state: Vec<JobState>,
+}
+
+impl Which {
+    /// The ids, and the filter that counts when there are none.
+    fn split(self) -> (Vec<JobId>, ListJobs) {
+        let filter = ListJobs {
+            queue: self.queue,
+            kind: self.kind,
+            states: self.state,
+            ..ListJobs::default()
+        };
+        (self.ids, filter)
+    }
+}
+
+/// Jobs that ended without success, by id or by filter.
+#[derive(Args, Debug)]
+#[group(required = true, multiple = true)]
+pub struct Dead {
+    /// The job
+    #[arg(conflicts_with_all = ["queue", "kind", "state", "tag", "correlation_id", "limit"])]
+    pub(super) id: Option<JobId>,
+    /// Id for the new job; needed only to retry the same job a second time
+    #[arg(long, requires = "id")]
+    pub(super) new_id: Option<JobId>,
+    /// All of this queue
+    #[arg(long)]
+    pub(super) queue: Option<String>,
+    /// All of this kind
+    #[arg(long)]
+    pub(super) kind: Option<String>,
+    /// All in one of these states: dead, cancelled, expired [default: dead]
+    #[arg(long, value_delimiter = ',', value_parser = parse::revivable)]
+    pub(super) state: Vec<JobState>,
+    /// All with this tag
+    #[arg(long)]
+    pub(super) tag: Option<String>,
+    /// All with this correlation id
+    #[arg(long, value_name = "ID")]
+    pub(super) correlation_id: Option<String>,
+    /// Retry only this many, the newest first, to see whether they succeed
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+    pub(super) limit: Option<u64>,
+}
+
+/// A job as described on the command line.
+#[derive(Args, Debug)]
+pub struct EnqueueArgs {
+    /// Name of the handler
+    kind: String,
+    /// JSON text, @FILE for a file, or - for standard input
+    #[arg(long, short = 'p', value_name = "JSON|@FILE|-")]
+    payload: Option<String>,
+    /// Media type of the payload [default: detected]
+    #[arg(long)]
+    content_type: Option<String>,
+    /// Version of the payload's schema
+    #[arg(long, default_value_t = 1)]
+    schema_version: u32,
+    /// The queue
+    #[arg(long, short = 'q', default_value = "default")]
+    queue: String,
+    /// critical, high, normal, low or bulk [default: normal]
+    #[arg(long)]
+    priority: Option<Priority>,
+    /// Start no sooner than after this time, e.g. 5s, 1h30m
+    #[arg(long, value_parser = parse::duration, conflicts_with = "run_at")]
+    delay: Option<Duration>,
+    /// Start no sooner than at this instant, e.g. 2026-01-31T08:00:00Z
+    #[arg(long, value_parser = parse::instant)]
+    run_at: Option<SystemTime>,
+    /// Id of the job, a UUID; to repeat a call safely, give the id of the first one [default: a new one]
+    #[arg(long)]
+    pub(super) id: Option<JobId>,
+    /// Idempotency key: within 24 h, a second job with the same key returns the first one instead
+    #[arg(long)]
+    key: Option<String>,
+    /// Attempts that may fail or time out before the job is dead [default: 20]
+    #[arg(long)]
+    max_attempts: Option<u32>,
+    /// Attempts that may end with a vanished worker before the job is dead [default: 3]
+    #[arg(long)]
+    max_crashes: Option<u32>,
+    /// Wait between attempts: 10s, linear:2s:1m or exponential:2s:1h:20% [default: the last one]
+    #[arg(long, value_parser = backoff::parse)]
+    backoff: Option<Backoff>,
+    /// Time limit for one attempt [default: 10m]
+    #[arg(long, value_parser = parse::duration)]
+    attempt_timeout: Option<Duration>,
+    /// Expire the job if it has not started this long after it became available [default: never]
+    #[arg(long, value_parser = parse::duration)]
+    expires_in: Option<Duration>,
+    /// Take the job from a worker that says nothing of it for this long [default: never]
+    #[arg(long, value_parser = parse::duration)]
+    heartbeat_timeout: Option<Duration>,
+    /// End the job this long after it was accepted, wherever it stands [default: never]
+    #[arg(long, value_parser = parse::duration)]
+    deadline: Option<Duration>,
+    /// A limit key, e.g. stripe:acct_7, or '3*stripe:acct_7' if a start takes three tokens; repeat it for several
+    #[arg(long, value_name = "[COST*]KEY", value_parser = parse::limit_key)]
+    limit_key: Vec<(String, u32)>,
+    /// Tokens that each start takes of the rates of cluster, tenant, queue and kind, up to 1,000,000 [default: 1]
+    #[arg(long, allow_negative_numbers = true, value_parser = parse::number(ranges::COST))]
+    cost: Option<u32>,
+    /// Slots of its worker that an attempt takes, up to 256 [default: 1]
+    #[arg(long, allow_negative_numbers = true, value_parser = parse::number(ranges::SLOTS))]
+    slots: Option<u32>,
+    /// A label that the worker must have, e.g. gpu=a100; repeat it for several
+    #[arg(long, value_name = "KEY=VALUE", value_parser = parse::label)]
+    require: Vec<(String, String)>,
+    /// A label that the worker should have if possible; repeat it for several
+    #[arg(long, value_name = "KEY=VALUE", value_parser = parse::label)]
+    prefer: Vec<(String, String)>,
+    /// A tag by which the job is found (`job list --tag`), without commas; repeat it, up to 16
+    #[arg(long, value_parser = parse::tag)]
+    tag: Vec<String>,
+    /// What it has in common with jobs that belong to it, by which they are found
+    #[arg(long, value_name = "ID")]
+    correlation_id: Option<String>,
+    /// Jobs of a queue with the same key run one at a time, in the order in which they were accepted
+    #[arg(long)]
+    ordering_key: Option<String>,
+    /// Kind of a job that is enqueued if this one ends as cancelled
+    #[arg(long, value_name = "KIND")]
+    on_cancel: Option<String>,
+    /// Payload of that job, like --payload [default: none]
+    #[arg(long, value_name = "JSON|@FILE", requires = "on_cancel")]
+    on_cancel_payload: Option<String>,
+    /// If this job dies, the jobs behind it continue (skip-dead) or wait (strict)
+    #[arg(long, requires = "ordering_key", value_name = "POLICY", value_parser = parse::ordering, default_value = "skip-dead")]
+    ordering: OrderingPolicy,
+    #[command(flatten)]
+    unique: UniqueArgs,
+    /// The open batch that it comes into
+    #[arg(long, value_name = "ID")]
+    batch: Option<JobId>,
+    #[command(flatten)]
+    event: WaitArgs,
+    /// Wait until the job has ended, and show it on standard error; exit code 6 if it did not succeed, 7 if its end was not seen
+    /// within --timeout
+    #[arg(long)]
+    wait: bool,
+}
+
+pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
+    match verb {
+        Verb::Enqueue(args) => enqueue(run, *args).await,
+        Verb::Get {
+            id,
+            payload,
+            result,
+            stale,
+        } => {
+            let failed = |error| Failure::new(format!("get job {id}"), error);
+            let (job, stale) = if stale.stale {
+                let (job, stale) = run.client.stale().get(id).await.map_err(failed)?.split();
+                (job, Some(stale))
+            } else {
+                (run.client.get(id).await.map_err(failed)?, None)
+            };
+            let page = || jobs::page(&job, SystemTime::now());
+            match stale {
+                _ if (payload || result) && job.data_withheld => {
+                    return Err(Failure::local("read the job's data", jobs::WITHHELD, exit::FAILED));
+                }
+                _ if payload && job.payload.is_empty() && job.payload_stored > 0 => {
+                    let message = "the object store in which it lies does not have it, or does not answer; the log of the node says why";
+                    return Err(Failure::local("fetch the payload", message, exit::FAILED));
+                }
+                _ if payload => muster_print::bytes(plain(&job.payload, job.payload_key())?),
+                _ if result => muster_print::bytes(plain(&job.result, job.result_key())?),
+                None => run.output.text(jobs::json(&job, true), &page()),
+                Some(stale) => run.output.stale_text(jobs::json(&job, true), &page(), &stale),
+            }
+            Ok(())
+        }
+        Verb::Explain { id, stale } => explain(run, id, stale).await,
+        Verb::Unroutable => {
+            let failed = |error| Failure::new("list the jobs that no worker accepts", error);
+            let groups = run.client.unroutable().await.map_err(failed)?;
+            let value = groups.iter().map(kinds::unroutable_json).collect::<Value>();
+            let rows = groups.iter().map(kinds::unroutable_row).collect();
+            run.output.rows(value, &kinds::UNROUTABLE, rows);
+            Ok(())
+        }
+        Verb::List {
+            state,
+            queue,
+            kind,
+            tag,
+            correlation_id,
+            batch,
+            parent,
+            origin,
+            stuck,
+            ended_after,
+            ended_before,
+            limit,
+            stale,
+        } => {
+            let mut filter = JobSearch::default();
+            (filter.queue, filter.kind, filter.states) = (queue, kind, state);
+            (filter.ended_from, filter.ended_before) = (ended_after, ended_before);
+            (filter.tag, filter.correlation_id) = (tag, correlation_id);
+            filter.suspected_stuck = stuck;
+            (filter.batch, filter.parent, filter.origin) = (batch, parent, origin);
+            list(run, filter, limit, stale).await
+        }
+        Verb::Wait { id } => {
+            let action = format!("wait for job {id}");
+            let ended = wait::until_ended(run, id).await;
+            let job = ended.map_err(|error| Failure::new(&action, error).of_job(id))?;
+            run.output
+                .text(jobs::json(&job, true), &jobs::page(&job, SystemTime::now()));
+            wait::succeeded(action, id, job.state, job.failure)
+        }
+        Verb::Cancel(args) => cancel::run(run, args).await,
+        Verb::CancelGrace(args) => cancel::grace(run, args).await,
+        Verb::SetPriority { priority, which } => {
+            let (ids, filter) = which.split();
+            set_priority(run, priority, &ids, filter).await
+        }
+        Verb::Redrive { which } => redrive::run(run, which).await,
+        Verb::RunNow(args) => operate::run_now(run, args).await,
+        Verb::Delete { ids } => operate::delete(run, &ids).await,
+        Verb::Watch { id: Some(id), .. } => watch(run, id).await,
+        Verb::Watch { id: None, filter } => operate::watch(run, filter).await,
+        Verb::Logs { id, follow, attempt } => Box::pin(logs::run(run, id, follow, attempt)).await,
+    }
+}
+
+/// Bytes that are to be written as they are. `key`: they are encrypted with this one.
+fn plain<'a>(bytes: &'a [u8], key: Option<&str>) -> Result<&'a [u8], Failure> {
+    key.map_or(Ok(bytes), |key| {
+        let message = format!("it is encrypted with key {key}; give a keyring that has it with --keyring");
+        Err(Failure::usage("write it", message))
+    })
+}
+
+async fn explain(run: &Run, id: JobId, stale: Stale) -> Result<(), Failure> {
+    let failed = |error| Failure::new(format!("explain job {id}"), error);
+    let now = SystemTime::now();
+    if stale.stale {
+        let found = run.client.stale().explain(id).await.map_err(failed)?;
+        let page = explain::page(&found.value, now);
+        run.output.stale_text(explain::json(&found.value), &page, &found);
+        return Ok(());
+    }
+    let explained = run.client.explain(id).await.map_err(failed)?;
+    run.output
+        .text(explain::json(&explained), &explain::page(&explained, now));
+    Ok(())
+}
+
+async fn enqueue(run: &Run, args: EnqueueArgs) -> Result<(), Failure> {
+    // Minted here, so that an unknown outcome can be repeated under the same id.
+    let id = args.id.unwrap_or_default();
+    let wait_for_end = args.wait;
+    let action = format!("enqueue a job of kind {:?}", args.kind);
+    let (job, options) = described(id, args)?;
+    let enqueued = run.client.enqueue_raw(job, options).await.map_err(|error| {
+        Failure::new(action, error)
+            .if_unknown(format!("it may have been accepted; repeat it safely with --id {id}"))
+            .of_job(id)
+    })?;
+    if enqueued.existed {
+        run.output.remark("accepted before, under this id, key or unique key:");
+    }
+    // People and `$(…)` get the id at once and nothing else. Scripts get one value: the job at its end if they wait for that.
+    if !wait_for_end || run.output.format == Format::Table {
+        run.output.text(jobs::enqueued(&enqueued), &enqueued.id.to_string());
+    }
+    if !wait_for_end {
+        return Ok(());
+    }
+    let id = enqueued.id;
+    let action = format!("wait for job {id}");
+    let ended = wait::until_ended(run, id).await;
+    let job = match ended {
+        Ok(job) => job,
+        // A repeat of a job that has left the history: how it ended is all that is known.
+        Err(error) if error.is_not_found() && enqueued.state.is_terminal() => {
+            match run.output.format {
+                Format::Json => run.output.text(jobs::enqueued(&enqueued), ""),
+                Format::Table => run
+                    .output
+                    .remark(&format!("it is {}, and has left the history", enqueued.state)),
+            }
+            return wait::succeeded(action, id, enqueued.state, None);
+        }
+        Err(error) => return Err(Failure::new(&action, error).accepted(id)),
+    };
+    match run.output.format {
+        Format::Json => run.output.text(jobs::json(&job, true), ""),
+        Format::Table => run.output.remark(&jobs::page(&job, SystemTime::now())),
+    }
+    wait::succeeded(action, id, job.state, job.failure)
+}
+
+/// A job of a schedule, workflow, batch or rule. It gets its id from there, and nobody waits for it.
+pub(super) fn template(args: EnqueueArgs) -> Result<(RawJob, Enqueue), Failure> {
+    if args.id.is_some() || args.wait {
+        let message = "--id and --wait are for a single job that is enqueued now";
+        return Err(Failure::usage("describe the job", message));
+    }
+    described(JobId::default(), args)
+}
+
+fn described(id: JobId, args: EnqueueArgs) -> Result<(RawJob, Enqueue), Failure> {
+    let mut job = payload::read(&args.kind, args.payload.as_deref(), args.content_type.clone())?;
+    job.schema_version = args.schema_version;
+    let Some(kind) = &args.on_cancel else {
+        return Ok((job, options(id, args)));
+    };
+    let next = payload::read(kind, args.on_cancel_payload.as_deref(), None)?;
+    let its_own = Enqueue::new().queue(args.queue.clone());
+    Ok((job, options(id, args).on_cancel_raw(next, its_own)))
+}
+
+fn options(id: JobId, args: EnqueueArgs) -> Enqueue {
+    // What is not given is left to the job's kind and queue.
+    let mut options = Enqueue::new().id(id).queue(args.queue);
+    if let Some(priority) = args.priority {
+        options = options.priority(priority);
+    }
+    if let Some(delay) = args.delay {
+        options = options.delay(delay);
+    }
+    if let Some(at) = args.run_at {
+        options = options.run_at(at);
+    }
+    if let Some(key) = args.key {
+        options = options.idempotency_key(key);
+    }
+    if let Some(attempts) = args.max_attempts {
+        options = options.max_attempts(attempts);
+    }
+    if let Some(crashes) = args.max_crashes {
+        options = options.max_crashes(crashes);
+    }
+    if let Some(backoff) = args.backoff {
+        options = options.backoff(backoff);
+    }
+    if let Some(timeout) = args.attempt_timeout {
+        options = options.attempt_timeout(timeout);
+    }
+    if let Some(after) = args.expires_in {
+        options = options.expires_in(after);
+    }
+    if let Some(timeout) = args.heartbeat_timeout {
+        options = options.heartbeat_timeout(timeout);
+    }
+    if let Some(deadline) = args.deadline {
+        options = options.job_deadline(deadline);
+    }
+    for (key, cost) in args.limit_key {
+        options = options.limit_key_costing(key, cost);
+    }
+    if let Some(cost) = args.cost {
+        options = options.cost(cost);
+    }
+    if let Some(slots) = args.slots {
+        options = options.slots(slots);
+    }
+    for (key, value) in args.require {
+        options = options.required_label(key, value);
+    }
+    for (key, value) in args.prefer {
+        options = options.preferred_label(key, value);
+    }
+    for tag in args.tag {
+        options = options.tag(tag);
+    }
+    if let Some(id) = args.correlation_id {
+        options = options.correlation_id(id);
+    }
+    if let Some(key) = args.ordering_key {
+        options = options.ordered(key, args.ordering);
+    }
+    if let Some(batch) = args.batch {
+        options = options.batch(batch);
+    }
+    args.event.add_to(args.unique.add_to(options))
+}
+
+pub(super) async fn list(run: &Run, mut filter: JobSearch, limit: u32, stale: Stale) -> Result<(), Failure> {
+    let failed = |error| Failure::new(format!("list the jobs of tenant {:?}", run.client.tenant()), error);
+    let mut jobs: Vec<JobInfo> = Vec::new();
+    // Of the page that may be the oldest.
+    let mut oldest = None;
+    let mut more;
+    loop {
+        filter.page_size = (limit - jobs.len() as u32).min(PAGE_MAX);
+        let page = if stale.stale {
+            let (page, of_page) = run.client.stale().search(&filter).await.map_err(failed)?.split();
+            if oldest
+                .as_ref()
+                .is_none_or(|oldest: &muster_client::Stale<()>| of_page.is_older_than(oldest))
+            {
+                oldest = Some(of_page);
+            }
+            page
+        } else {
+            run.client.search(&filter).await.map_err(failed)?
+        };
+        jobs.extend(page.jobs);
+        more = page.next.is_some();
+        filter.page = page.next;
+        if !more || jobs.len() as u32 >= limit {
+            break;
+        }
+    }
+    let now = SystemTime::now();
+    let value = jobs.iter().map(|job| jobs::json(job, false)).collect::<Json>();
+    let rows = jobs.iter().map(|job| jobs::row(job, now)).collect();
+    run.output.rows_of(value, &jobs::HEADINGS, rows, oldest.as_ref());
+    if jobs.is_empty() && oldest.is_none() {
+        let filter = ListJobs {
+            queue: filter.queue,
+            kind: filter.kind,
+            ..ListJobs::default()
+        };
+        names::tell_similar(run, &filter).await;
+    }
+    if more {
+        run.output.remark(&format!(
+            "there are more than {limit}: raise --limit or narrow the filter"
+        ));
+    }
+    Ok(())
+}
+
+/// The states asked for, or all, without those of ended jobs. None left means no job, while a filter without states means all.
+pub(super) fn live(mut states: Vec<JobState>) -> Vec<JobState> {
+    if states.is_empty() {
+        states = JobState::ALL.to_vec();
+    }
+    states.retain(|state| !state.is_terminal());
+    states
+}
+
+async fn set_priority(run: &Run, priority: Priority, ids: &[JobId], filter: ListJobs) -> Result<(), Failure> {
+    let changed = if ids.is_empty() {
+        run.client.set_priority_where(&filter, priority).await
+    } else {
+        run.client.set_priority(ids, priority).await
+    };
+    let changed = changed.map_err(|error| {
+        Failure::new(format!("set priority {priority}"), error).if_unknown("repeating the command is safe")
+    })?;
+    let mut text = format!("{} jobs have priority {priority} now", human::count(changed.changed));
+    if !changed.not_live.is_empty() {
+        let gone = changed.not_live.join(", ");
+        let _ = write!(text, "; ended, or not of this tenant: {gone}");
+    }
+    let value = json!({
+        "priority": priority.as_str(),
+        "changed": changed.changed,
+        "not_live": changed.not_live,
+    });
+    run.output.text(value, &text);
+    if changed.changed == 0 {
+        names::tell_similar(run, &filter).await;
+    }
+    Ok(())
+}
+
+async fn watch(run: &Run, id: JobId) -> Result<(), Failure> {
+    let action = || format!("watch job {id}");
+    let mut changes = Box::pin(run.client.watch(id));
+    while let Some(change) = changes.next().await {
+        let job = change.map_err(|error| Failure::new(action(), error))?;
+        run.output
+            .text(jobs::json(&job, false), &jobs::change(&job, SystemTime::now()));
+        if job.state.is_terminal() {
+            return wait::succeeded(action(), id, job.state, job.failure);
+        }
+        if muster_print::reader_is_gone() {
+            return Ok(());
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_live_jobs_are_cancelled() {
+        assert_eq!(live(vec![JobState::Dead, JobState::Running]), [JobState::Running]);
+        assert!(live(vec![JobState::Dead, JobState::Succeeded]).is_empty());
+        let all = live(Vec::new());
+        assert_eq!(all.len(), 5);
+        assert!(!all.iter().any(|state| state.is_terminal()));
+    }
+}

@@ -1,0 +1,182 @@
+//! What operators do by hand: `muster job run-now`, `muster job delete`, `muster job watch` of many jobs, `muster worker drain`.
+
+use std::time::SystemTime;
+
+use clap::Args;
+use futures::StreamExt;
+use muster_client::{ChangedJobs, Error, JobEvent, JobId, JobSearch, JobState, ListJobs, WorkerInfo};
+use serde_json::{Value, json};
+
+use crate::commands::{Run, names};
+use crate::exit;
+use crate::failure::Failure;
+use crate::output::human;
+use crate::views::jobs;
+
+/// Jobs by what they have in common: all that is given must match.
+#[derive(Args, Debug)]
+pub struct Filter {
+    /// All of this queue
+    #[arg(long)]
+    queue: Option<String>,
+    /// All of this kind
+    #[arg(long)]
+    kind: Option<String>,
+    /// All in one of these states, e.g. scheduled,retrying
+    #[arg(long, value_delimiter = ',')]
+    state: Vec<JobState>,
+    /// All with this tag
+    #[arg(long)]
+    tag: Option<String>,
+    /// All with this correlation id
+    #[arg(long, value_name = "ID")]
+    correlation_id: Option<String>,
+}
+
+impl Filter {
+    pub(crate) fn search(self) -> JobSearch {
+        let mut jobs = JobSearch::default();
+        (jobs.queue, jobs.kind, jobs.states) = (self.queue, self.kind, self.state);
+        (jobs.tag, jobs.correlation_id) = (self.tag, self.correlation_id);
+        jobs
+    }
+}
+
+/// Which waiting jobs to run now.
+#[derive(Args, Debug)]
+pub struct RunNowArgs {
+    /// The jobs
+    #[arg(required_unless_present_any = ["queue", "kind", "state", "tag", "correlation_id"])]
+    #[arg(conflicts_with_all = ["queue", "kind", "state", "tag", "correlation_id"])]
+    ids: Vec<JobId>,
+    #[command(flatten)]
+    filter: Filter,
+    /// Only count the jobs
+    #[arg(long, conflicts_with = "ids")]
+    dry_run: bool,
+}
+
+pub(crate) async fn run_now(run: &Run, args: RunNowArgs) -> Result<(), Failure> {
+    if !args.ids.is_empty() {
+        let done = run.client.run_now(&args.ids).await;
+        let done = done.map_err(|error| Failure::new("run jobs now", error).if_unknown("repeating it is safe"))?;
+        return told(run, "run", "may start now", done);
+    }
+    let filter = args.filter.search();
+    let mut done = ChangedJobs::default();
+    let result = if args.dry_run {
+        run.client
+            .count_run_now(&filter)
+            .await
+            .map(|count| done.changed = count)
+    } else {
+        run.client.run_now_where(&filter, &mut done).await
+    };
+    let said = if args.dry_run { "would start" } else { "may start" };
+    let mut value = json!({ "changed": done.changed });
+    if args.dry_run {
+        value["dry_run"] = true.into();
+    }
+    run.output
+        .text(value, &format!("{} jobs {said} now", human::count(done.changed)));
+    if result.is_ok() && done.changed == 0 {
+        let filter = ListJobs {
+            queue: filter.queue,
+            kind: filter.kind,
+            ..ListJobs::default()
+        };
+        names::tell_similar(run, &filter).await;
+    }
+    result.map_err(|error| Failure::new("run jobs now by filter", error).if_unknown("repeating the command is safe"))
+}
+
+pub(crate) async fn delete(run: &Run, ids: &[JobId]) -> Result<(), Failure> {
+    let done = run.client.delete_jobs(ids).await;
+    let done = done.map_err(|error| Failure::new("delete jobs", error).if_unknown("repeating the command is safe"))?;
+    told(run, "delete", "are deleted", done)
+}
+
+/// Says what was done, and why the rest was not. The first refusal is the command's.
+fn told(run: &Run, verb: &str, said: &str, done: ChangedJobs) -> Result<(), Failure> {
+    let refused = done
+        .refused
+        .iter()
+        .map(|job| json!({ "id": job.id, "reason": job.why.reason, "message": job.why.message }));
+    let value = json!({ "changed": done.changed, "refused": refused.collect::<Value>() });
+    run.output
+        .text(value, &format!("{} jobs {said}", human::count(done.changed)));
+    let mut refused = done.refused.into_iter();
+    let first = refused.next();
+    for job in refused {
+        run.output.remark(&job.why.message);
+    }
+    first.map_or(Ok(()), |job| {
+        Err(Failure::new(format!("{verb} job {}", job.id), Error::NotDone(job.why)))
+    })
+}
+
+/// Shows each change of the jobs that fit, until somebody ends it.
+pub(crate) async fn watch(run: &Run, filter: Filter) -> Result<(), Failure> {
+    let failed = |error| Failure::new("watch jobs", error);
+    let mut events = Box::pin(run.client.watch_jobs(&filter.search()).await.map_err(failed)?);
+    while let Some(event) = events.next().await {
+        match event.map_err(failed)? {
+            JobEvent::Changed(job) => {
+                let line = jobs::change_of(&job, SystemTime::now());
+                run.output.text(jobs::json(&job, false), &line);
+            }
+            _ => run.output.text(
+                json!({ "missed": true }),
+                "some changes are missing here: muster job list shows how the jobs stand",
+            ),
+        }
+        if muster_print::reader_is_gone() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// `given`: the session or the name of a worker.
+pub(crate) async fn drain(run: &Run, given: &str) -> Result<(), Failure> {
+    let action = || format!("drain worker {given}");
+    let workers = run.client.workers().await;
+    let workers = workers.map_err(|error| Failure::new(action(), error))?;
+    let worker = chosen(&workers, given).map_err(|(message, code)| Failure::local(action(), message, code))?;
+    let running = run.client.drain_worker(&worker.session_id).await;
+    let running = running.map_err(|error| Failure::new(action(), error).if_unknown("repeating the command is safe"))?;
+    let value = json!({ "session_id": worker.session_id, "name": worker.name, "running": running });
+    let text = match running {
+        0 => format!("worker {} gets no more jobs", worker.name),
+        1 => format!("worker {} gets no more jobs; 1 still runs", worker.name),
+        more => format!(
+            "worker {} gets no more jobs; {} still run",
+            worker.name,
+            human::count(more.into())
+        ),
+    };
+    run.output.text(value, &text);
+    Ok(())
+}
+
+/// The worker that is meant, or why none is, and the exit code for that.
+fn chosen<'a>(workers: &'a [WorkerInfo], given: &str) -> Result<&'a WorkerInfo, (String, u8)> {
+    let by_session = workers.iter().find(|worker| worker.session_id == given);
+    let mut named = workers.iter().filter(|worker| worker.name == given);
+    match (by_session, named.next(), named.next()) {
+        (Some(worker), ..) | (None, Some(worker), None) => Ok(worker),
+        (None, None, _) => Err((
+            "no connected worker has this name or session: muster worker list".to_owned(),
+            exit::NOT_FOUND,
+        )),
+        (None, Some(_), Some(_)) => {
+            let all = workers.iter().filter(|worker| worker.name == given);
+            let sessions: Vec<_> = all.map(|worker| worker.session_id.as_str()).collect();
+            let message = format!(
+                "several workers have this name; give the session of one: {}",
+                sessions.join(", ")
+            );
+            Err((message, exit::USAGE))
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! Waiting for the end of a job, with a word about why it takes long.
+
+use std::convert::Infallible;
+use std::time::{Duration, SystemTime};
+
+use muster_client::{Error, JobFailure, JobId, JobInfo, JobState};
+
+use crate::commands::Run;
+use crate::failure::Failure;
+use crate::input::global::Format;
+use crate::views::jobs::explain;
+
+/// Without `--timeout`: as good as for ever.
+const FOR_EVER: Duration = Duration::from_hours(365 * 24);
+/// Most jobs have started by then.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// Between two looks at why the job does not run.
+const LOOK: Duration = Duration::from_secs(10);
+
+/// The job at its end.
+pub(crate) async fn until_ended(run: &Run, id: JobId) -> Result<JobInfo, Error> {
+    let ended = run.client.wait(id, run.global.timeout.unwrap_or(FOR_EVER));
+    if run.output.format == Format::Json {
+        return ended.await;
+    }
+    tokio::select! {
+        ended = ended => ended,
+        never = tell_why(run, id) => match never {},
+    }
+}
+
+/// Says what the job waits for, or who runs it, and again when that is something else.
+async fn tell_why(run: &Run, id: JobId) -> Infallible {
+    let mut told = None;
+    let mut pause = PATIENCE;
+    loop {
+        tokio::time::sleep(pause).await;
+        pause = LOOK;
+        // The wait itself fails for good if nobody answers.
+        let Ok(explained) = run.client.explain(id).await else {
+            continue;
+        };
+        let cause = explained.reasons.first().map(std::mem::discriminant);
+        let standing = Some((explained.job.state, cause));
+        if standing != told
+            && let Some(text) = explain::standing(&explained, SystemTime::now())
+        {
+            told = standing;
+            run.output.remark(&format!("job {id} {text}"));
+        }
+    }
+}
+
+/// A failure unless the job has succeeded.
+pub(crate) fn succeeded(
+    action: String,
+    id: JobId,
+    state: JobState,
+    failure: Option<JobFailure>,
+) -> Result<(), Failure> {
+    match state {
+        JobState::Succeeded => Ok(()),
+        state => {
+            let ended = Error::JobEnded {
+                id: id.to_string(),
+                state,
+                failure,
+            };
+            Err(Failure::new(action, ended).of_job(id))
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! `muster key …`
+
+use std::time::{Duration, SystemTime};
+
+use clap::Subcommand;
+use muster_client::{Grant, KeyInfo, Role};
+use serde_json::json;
+
+use crate::commands::Run;
+use crate::failure::Failure;
+use crate::input::parse;
+use crate::output::human;
+
+/// What to do with API keys.
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// Make a key and print it: it is shown this once
+    Create {
+        /// What its holder may do in the tenant: viewer, producer, worker, operator, tenant-admin, auditor; or cluster-admin
+        #[arg(long, value_parser = role, required_unless_present = "grant")]
+        role: Option<Role>,
+        /// In all tenants, those to come as well
+        #[arg(long, requires = "role")]
+        all_tenants: bool,
+        /// A role in one tenant, e.g. shop=producer; repeat it for several tenants
+        #[arg(long, value_parser = grant, value_name = "TENANT=ROLE", conflicts_with = "role")]
+        grant: Vec<Grant>,
+        /// Whose key it is, for people; at most 128 bytes
+        #[arg(long)]
+        name: Option<String>,
+        /// When it becomes useless, e.g. 90d [default: never]
+        #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
+        expires: Option<Duration>,
+    },
+    /// Keys with a role in the tenant, without their secrets
+    List {
+        /// Of all tenants
+        #[arg(long)]
+        all_tenants: bool,
+    },
+    /// Make a key useless at once
+    Revoke {
+        /// Its id, as `muster key list` shows it
+        id: String,
+    },
+}
+
+fn role(text: &str) -> Result<Role, String> {
+    Role::parse(text).ok_or_else(|| {
+        "allowed are viewer, producer, worker, operator, tenant-admin, cluster-admin and auditor".to_owned()
+    })
+}
+
+fn grant(text: &str) -> Result<Grant, String> {
+    let (tenant, named) = text.split_once('=').ok_or("allowed is TENANT=ROLE")?;
+    Ok(Grant {
+        tenant: tenant.to_owned(),
+        role: Some(role(named)?),
+    })
+}
+
+pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
+    match verb {
+        Verb::Create {
+            role,
+            all_tenants,
+            mut grant,
+            name,
+            expires,
+        } => {
+            let is_for_all = all_tenants || role == Some(Role::ClusterAdmin);
+            grant.extend(role.map(|role| Grant {
+                tenant: if is_for_all { "*" } else { "" }.to_owned(),
+                role: Some(role),
+            }));
+            create(run, &name.unwrap_or_default(), &grant, expires).await
+        }
+        Verb::List { all_tenants } => {
+            let keys = run.client.keys(all_tenants).await;
+            let keys = keys.map_err(|error| Failure::new("list the keys", error))?;
+            let now = SystemTime::now();
+            let rows = keys.iter().map(|key| row(key, now)).collect();
+            run.output.rows(json!(keys), &KEYS, rows);
+            Ok(())
+        }
+        Verb::Revoke { id } => {
+            let revoked = run.client.revoke_key(&id).await;
+            revoked.map_err(|error| Failure::new("revoke a key", error).if_unknown("repeating the command is safe"))?;
+            run.output.text(json!({ "id": id }), &format!("key {id} is revoked"));
+            Ok(())
+        }
+    }
+}
+
+/// Makes a key and prints it.
+pub(super) async fn create(run: &Run, name: &str, grants: &[Grant], ttl: Option<Duration>) -> Result<(), Failure> {
+    let made = run.client.create_key(name, grants, ttl).await;
+    let (secret, info) = made.map_err(|error| {
+        Failure::new("make a key", error).if_unknown("repeating the command is safe: it makes another key")
+    })?;
+    run.output.text(json!({ "secret": secret, "key": info }), &secret);
+    Ok(())
+}
+
+const KEYS: [&str; 6] = ["ID", "NAME", "ROLES", "CREATED", "EXPIRES", "USED"];
+
+fn row(key: &KeyInfo, now: SystemTime) -> Vec<String> {
+    let role = |grant: &Grant| format!("{}={}", grant.tenant, grant.role.map_or("?", Role::as_str));
+    let roles: Vec<String> = key.grants.iter().map(role).collect();
+    vec![
+        key.id.clone(),
+        human::shorten(&key.name, 40),
+        roles.join(" "),
+        human::relative(key.created_at, now),
+        key.expires_at
+            .map_or_else(|| "never".to_owned(), |at| human::relative(Some(at), now)),
+        human::relative(key.used_at, now),
+    ]
+}

@@ -1,0 +1,105 @@
+//! `muster kind …`
+
+use clap::Subcommand;
+use muster_client::LimitLevel;
+use serde_json::{Value, json};
+
+use crate::commands::{Run, names};
+use crate::failure::Failure;
+use crate::input::defaults::{self, DefaultsArgs};
+use crate::output::table;
+use crate::views::kinds;
+
+/// What to do with kinds of jobs.
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// List the tenant's kinds that have had jobs or have settings
+    List,
+    /// Start no more jobs of a kind, in any queue; running ones finish
+    Pause {
+        /// The kind; need not have jobs
+        kind: String,
+        /// Why, for the next operator; at most 1 KiB
+        #[arg(long, default_value = "")]
+        note: String,
+    },
+    /// Start jobs of a paused kind again
+    Resume {
+        /// The kind
+        kind: String,
+    },
+    /// Show a kind with the options that it gives to its jobs
+    Get {
+        /// The kind; need not have jobs
+        kind: String,
+    },
+    /// Set options for jobs that do not say them themselves, in any queue
+    Set {
+        /// The kind; need not have jobs
+        kind: String,
+        #[command(flatten)]
+        defaults: Box<DefaultsArgs>,
+    },
+}
+
+pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
+    match verb {
+        Verb::List => {
+            let failed = |error| Failure::new(format!("list the kinds of tenant {:?}", run.client.tenant()), error);
+            let kinds = run.client.kinds().await.map_err(failed)?;
+            let value = kinds.iter().map(kinds::json).collect::<Value>();
+            run.output
+                .rows(value, &kinds::KINDS, kinds.iter().map(kinds::row).collect());
+        }
+        Verb::Pause { kind, note } => {
+            let action = format!("pause kind {kind:?}");
+            run.client
+                .pause_kind(&kind, &note)
+                .await
+                .map_err(|error| again(action, error))?;
+            run.output.text(
+                json!({ "name": kind, "paused": true, "note": note }),
+                &format!("kind {kind} is paused"),
+            );
+            names::tell_if_unused(run, LimitLevel::Kind, &kind).await;
+        }
+        Verb::Resume { kind } => {
+            let action = format!("resume kind {kind:?}");
+            run.client
+                .resume_kind(&kind)
+                .await
+                .map_err(|error| again(action, error))?;
+            run.output.text(
+                json!({ "name": kind, "paused": false }),
+                &format!("kind {kind} is open"),
+            );
+            names::tell_if_unused(run, LimitLevel::Kind, &kind).await;
+        }
+        Verb::Get { kind } => {
+            let failed = |error| Failure::new(format!("get kind {kind:?}"), error);
+            let found = run.client.get_kind(&kind).await.map_err(failed)?;
+            let more = [
+                ("note", found.note.clone()),
+                ("defaults", defaults::text(&found.defaults)),
+            ];
+            let page = table::settings(&kinds::KINDS, kinds::row(&found), more);
+            run.output.text(kinds::json(&found), &page);
+            names::tell_if_unused(run, LimitLevel::Kind, &kind).await;
+        }
+        Verb::Set { kind, defaults } => {
+            let (set, clear) = defaults.split();
+            let action = format!("set what kind {kind:?} gives its jobs");
+            let defaults = run.client.set_kind_defaults(&kind, &set, &clear).await;
+            let defaults = defaults.map_err(|error| again(action, error))?;
+            let text = defaults::told(&format!("kind {kind}"), &defaults);
+            run.output
+                .text(json!({ "name": kind, "defaults": defaults::json(&defaults) }), &text);
+            names::tell_if_unused(run, LimitLevel::Kind, &kind).await;
+        }
+    }
+    Ok(())
+}
+
+fn again(action: String, error: muster_client::Error) -> Failure {
+    Failure::new(action, error).if_unknown("repeating the command is safe")
+}

@@ -1,0 +1,213 @@
+//! `muster limit …`
+
+use std::time::SystemTime;
+
+use clap::{Args, Subcommand};
+use muster_client::{Limit, LimitLevel, LimitSelector, LimiterInfo, RateLimit};
+use muster_server::ranges;
+use serde_json::{Value, json};
+
+use crate::commands::{Run, names};
+use crate::failure::Failure;
+use crate::input::parse;
+use crate::views::limits;
+
+/// What to do with limits.
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// Set a rule, or replace the one with the same level and patterns; it applies at once
+    ///
+    /// Every name that the rule matches has a limiter of its own: `limit set key '*' --concurrency 5` lets five jobs of
+    /// each key run. Of the rules that match a name the most specific one applies, and it alone.
+    Set {
+        #[command(flatten)]
+        what: What,
+        #[command(flatten)]
+        limits: Limits,
+    },
+    /// List the limits that apply to the tenant, and how far each is used
+    List {
+        /// List the limits of all tenants
+        #[arg(long)]
+        all_tenants: bool,
+    },
+    /// Show which limit applies to a name, what is left of it, which jobs run and wait, and when the next may start
+    Explain {
+        /// cluster, tenant, queue, kind or key
+        level: LimitLevel,
+        /// The queue, kind or key; none for cluster and tenant
+        #[arg(required_if_eq_any([("level", "queue"), ("level", "kind"), ("level", "key")]))]
+        name: Option<String>,
+    },
+    /// Delete a limit; the next most specific one then applies
+    Delete {
+        #[command(flatten)]
+        what: What,
+    },
+    /// Open a limit key that workers reported as throttled, before its time
+    Open {
+        /// The key
+        key: String,
+    },
+}
+
+/// What a rule is for.
+#[derive(Args, Debug)]
+pub struct What {
+    /// cluster, tenant, queue, kind or key
+    level: LimitLevel,
+    /// A queue, kind or key, or the beginning of some and a `*`; none for cluster and tenant
+    #[arg(required_if_eq_any([("level", "queue"), ("level", "kind"), ("level", "key")]))]
+    names: Option<String>,
+    /// For these tenants: a name, or the beginning of names and a `*` [default: --tenant]
+    #[arg(long, value_name = "PATTERN")]
+    tenants: Option<String>,
+}
+
+impl What {
+    fn selector(self) -> LimitSelector {
+        LimitSelector {
+            level: self.level,
+            tenants: self.tenants.unwrap_or_default(),
+            names: self.names.unwrap_or_default(),
+        }
+    }
+}
+
+/// Rate and concurrency.
+#[derive(Args, Debug)]
+#[group(required = true, multiple = true)]
+pub struct Limits {
+    /// Most tokens per period, e.g. 100/s, 30/m, 5/10s; a job takes one unless it says otherwise
+    #[arg(long, allow_hyphen_values = true, value_parser = parse::rate, value_name = "COUNT/PERIOD")]
+    rate: Option<RateLimit>,
+    /// Tokens at once after a quiet time [default: the count of --rate]
+    #[arg(long, requires = "rate", allow_negative_numbers = true)]
+    #[arg(value_parser = parse::number(ranges::RATE_COUNT))]
+    burst: Option<u32>,
+    /// Most jobs running at once, up to 1,000,000
+    #[arg(long, allow_negative_numbers = true, value_parser = parse::number(ranges::CONCURRENCY))]
+    concurrency: Option<u32>,
+    /// No limit: exempts what the rule matches from broader rules
+    #[arg(long, conflicts_with_all = ["rate", "concurrency"])]
+    unlimited: bool,
+    /// Why, for the next operator; at most 1 KiB
+    #[arg(long, default_value = "")]
+    note: String,
+}
+
+pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
+    match verb {
+        Verb::Set { what, limits } => set(run, what, limits).await,
+        Verb::List { all_tenants } => {
+            let rules = run
+                .client
+                .limits(all_tenants)
+                .await
+                .map_err(|error| Failure::new("list the limits", error))?;
+            let value = rules.iter().map(limits::info_json).collect::<Value>();
+            run.output
+                .rows(value, &limits::RULES, rules.iter().map(limits::info_row).collect());
+            Ok(())
+        }
+        Verb::Explain { level, name } => {
+            let name = name.unwrap_or_default();
+            let action = format!("explain the limit of {}", named(level, &name));
+            let explained = run
+                .client
+                .explain_limit(level, &name)
+                .await
+                .map_err(|error| Failure::new(action, error))?;
+            show(run, level, &name, &explained);
+            if let LimitLevel::Queue | LimitLevel::Kind = level
+                && explained.running + explained.waiting == 0
+            {
+                names::tell_if_unused(run, level, &name).await;
+            }
+            Ok(())
+        }
+        Verb::Delete { what } => {
+            let selector = what.selector();
+            let what = limits::selector(&selector);
+            let action = format!("delete the limit of {what}");
+            run.client.delete_limit(&selector).await.map_err(|error| {
+                Failure::new(action, error)
+                    .if_unknown("repeat the command: \"there is no limit\" then means that it was done")
+            })?;
+            run.output.text(
+                json!({ "deleted": limits::selector_json(&selector) }),
+                &format!("the limit of {what} is gone"),
+            );
+            Ok(())
+        }
+        Verb::Open { key } => {
+            run.client
+                .open_limit_key(&key)
+                .await
+                .map_err(|error| again(format!("open limit key {key:?}"), error))?;
+            run.output
+                .text(json!({ "key": key, "open": true }), &format!("limit key {key} is open"));
+            let limiter = run.client.explain_limit(LimitLevel::Key, &key).await;
+            if limiter.is_ok_and(|limiter| limiter.running + limiter.waiting == 0) {
+                run.output
+                    .remark(&format!("no job with limit key {key} runs or could start now"));
+            }
+            Ok(())
+        }
+    }
+}
+
+async fn set(run: &Run, what: What, given: Limits) -> Result<(), Failure> {
+    let mut limit = Limit::new(what.selector());
+    limit.rate = given.rate.map(|rate| RateLimit {
+        burst: given.burst.unwrap_or(0),
+        ..rate
+    });
+    limit.concurrency = given.concurrency.unwrap_or(0);
+    limit.note = given.note;
+    let action = format!("set the limit of {}", limits::selector(&limit.selector));
+    let limit = run
+        .client
+        .set_limit(&limit)
+        .await
+        .map_err(|error| again(action, error))?;
+    // It is set, whatever becomes of this call.
+    let rules = run.client.limits(true).await.unwrap_or_default();
+    let mut text = limits::line(&limit);
+    for line in limits::beside(&limit, rules.iter().map(|rule| &rule.limit)) {
+        text.push_str("\n  ");
+        text.push_str(&line);
+    }
+    run.output.text(limits::json(&limit), &text);
+    let unused = rules
+        .iter()
+        .any(|rule| rule.limit.selector == limit.selector && rule.names == 0);
+    match limit.selector.level {
+        LimitLevel::Cluster | LimitLevel::Tenant => {}
+        level @ (LimitLevel::Queue | LimitLevel::Kind)
+            if limit.selector.tenants == run.client.tenant() && !limit.selector.names.ends_with('*') =>
+        {
+            names::tell_if_unused(run, level, &limit.selector.names).await;
+        }
+        _ if unused => run.output.remark("it applies to no jobs now"),
+        _ => {}
+    }
+    Ok(())
+}
+
+fn show(run: &Run, level: LimitLevel, name: &str, explained: &LimiterInfo) {
+    let page = limits::page(&named(level, name), explained, SystemTime::now());
+    run.output.text(limits::limiter_json(level, name, explained), &page);
+}
+
+fn named(level: LimitLevel, name: &str) -> String {
+    match level {
+        LimitLevel::Cluster => "the cluster".to_owned(),
+        LimitLevel::Tenant => "the tenant".to_owned(),
+        level => format!("{level} {name}"),
+    }
+}
+
+fn again(action: String, error: muster_client::Error) -> Failure {
+    Failure::new(action, error).if_unknown("repeating the command is safe")
+}

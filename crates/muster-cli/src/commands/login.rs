@@ -1,0 +1,188 @@
+//! `muster login` and `muster logout`: who one is to a cluster, by a key or by an identity provider.
+
+use std::io::{IsTerminal, Read};
+use std::path::PathBuf;
+
+use clap::Args;
+use muster_client::{Error, Reason};
+use muster_oidc::{Login, Session};
+use serde_json::json;
+
+use crate::exit;
+use crate::failure::Failure;
+use crate::input::context::{Context, Contexts, forget, keep_key, keep_login};
+use crate::input::global::{Access, Global, KEY};
+use crate::output::Output;
+
+/// `muster login`
+#[derive(Args, Debug)]
+pub struct LoginArgs {
+    /// Log in at the identity provider of the cluster, on any device with a browser
+    #[arg(long)]
+    oidc: bool,
+    #[command(flatten)]
+    pub(super) global: Global,
+}
+
+/// `muster logout`
+#[derive(Args, Debug)]
+pub struct LogoutArgs {
+    #[command(flatten)]
+    pub(super) global: Global,
+}
+
+const ACTION: &str = "log in";
+const LOGOUT: &str = "log out";
+
+fn failed(message: String) -> Failure {
+    Failure::local(ACTION, message, exit::FAILED)
+}
+
+/// Gets a key or a token, sees whether the cluster takes it, and keeps it for the context.
+pub(super) async fn run(args: LoginArgs) -> Result<(), Failure> {
+    let output = Output::new(args.global.output);
+    let mut contexts = Contexts::read().map_err(failed)?;
+    let name = args
+        .global
+        .context()
+        .map(str::to_owned)
+        .or_else(|| contexts.current.clone());
+    let name = name.ok_or_else(|| {
+        let message = "there is no context in use; name one with --context, or make it: muster context set prod --address https://HOST:7001";
+        Failure::usage(ACTION, message)
+    })?;
+    let context = contexts.get(&name).map_err(|error| Failure::usage(ACTION, error))?;
+    // What is kept already may be bad.
+    let access = Access(context.without_proof());
+    let (key_file, login, text) = if args.oidc {
+        let session = at_provider(&access, &args.global, output).await?;
+        try_it(&access, &name, &session.token, &args.global).await?;
+        let file = keep_login(&name, &session).map_err(failed)?;
+        (
+            None,
+            Some(file),
+            "you are logged in, and stay so as long as the identity provider lets you",
+        )
+    } else {
+        let key = read_key(&name).map_err(|error| Failure::usage(ACTION, error))?;
+        try_it(&access, &name, &key, &args.global).await?;
+        let file = keep_key(&name, &key).map_err(failed)?;
+        (Some(file), None, "the cluster takes the key")
+    };
+    let file: PathBuf = key_file.iter().chain(&login).cloned().collect();
+    contexts.named.insert(
+        name.clone(),
+        Context {
+            key_file,
+            login,
+            ..access.0
+        },
+    );
+    contexts.write().map_err(failed)?;
+    let text = format!("{text}; it is kept in {}", file.display());
+    output.text(json!({ "context": name, "key_file": file }), &text);
+    if std::env::var_os(KEY).is_some_and(|key| !key.is_empty()) {
+        output.remark(&format!("{KEY} is set and goes before what is kept: unset {KEY}"));
+    } else if contexts.current.as_ref() != Some(&name) {
+        output.remark(&format!("for all commands from now on: muster context use {name}"));
+    }
+    Ok(())
+}
+
+/// Forgets how one shows who one is: what a login kept is deleted, and a file of the user's own is named no more.
+pub(super) async fn end(args: LogoutArgs) -> Result<(), Failure> {
+    let failed = |message: String| Failure::local(LOGOUT, message, exit::FAILED);
+    let output = Output::new(args.global.output);
+    let mut contexts = Contexts::read().map_err(failed)?;
+    let name = args
+        .global
+        .context()
+        .map(str::to_owned)
+        .or_else(|| contexts.current.clone());
+    let name = name.ok_or_else(|| Failure::usage(LOGOUT, "there is no context in use; name one with --context"))?;
+    let context = contexts.get(&name).map_err(|error| Failure::usage(LOGOUT, error))?;
+    let had_proof = context.key_file.is_some() || context.login.is_some();
+    let without = context.without_proof();
+    contexts.named.insert(name.clone(), without);
+    contexts.write().map_err(failed)?;
+    let (session, had_secret) = forget(&name).map_err(failed)?;
+    let told = match &session {
+        Some(session) => session.end().await,
+        None => Ok(()),
+    };
+    let text = if had_proof || had_secret {
+        format!("you are logged out of {name}")
+    } else {
+        format!("you were not logged in to {name}")
+    };
+    output.text(
+        json!({ "context": name, "was_logged_in": had_proof || had_secret }),
+        &text,
+    );
+    if let Err(error) = told {
+        output.remark(&format!(
+            "the identity provider may still count the login as open ({error}); whoever copied it can use it until it ends there"
+        ));
+    }
+    if std::env::var_os(KEY).is_some_and(|key| !key.is_empty()) {
+        output.remark(&format!("{KEY} is set, and commands go on to use it: unset {KEY}"));
+    }
+    Ok(())
+}
+
+async fn try_it(access: &Access, name: &str, key: &str, global: &Global) -> Result<(), Failure> {
+    let client = access.client_with_key(key, global.deadline())?;
+    let answered = client.cluster_status().await;
+    answered
+        .map(drop)
+        .map_err(|error| Failure::new(format!("log in to {name}"), error))
+}
+
+/// Has the user log in where the cluster says.
+async fn at_provider(access: &Access, global: &Global, output: Output) -> Result<Session, Failure> {
+    if std::env::var_os(KEY).is_some_and(|key| !key.is_empty()) {
+        return Err(Failure::usage(
+            ACTION,
+            format!("{KEY} is set and goes before any login: unset {KEY}"),
+        ));
+    }
+    let asked = access.client(global.deadline())?.cluster_status().await;
+    let reason = match asked {
+        Ok(_) => return Err(Failure::usage(ACTION, "this cluster lets you in without a login")),
+        Err(Error::NotDone(reason)) if reason.reason == "KEY_REQUIRED" => reason,
+        Err(error) => return Err(Failure::new(ACTION, error)),
+    };
+    let Some((issuer, client_id)) = provider(&reason) else {
+        let message = "this cluster has no identity provider; ask for an API key, and give it to `muster login`";
+        return Err(Failure::usage(ACTION, message));
+    };
+    let login = Login::begin(issuer, client_id, access.0.ca.as_deref())
+        .await
+        .map_err(failed)?;
+    muster_print::remark(login.instruction());
+    let session = login.finish().await.map_err(failed)?;
+    output.remark("");
+    Ok(session)
+}
+
+fn provider(reason: &Reason) -> Option<(&str, &str)> {
+    Some((reason.facts.get("issuer")?, reason.facts.get("client_id")?))
+}
+
+/// From the terminal, which does not show it, or from standard input.
+fn read_key(name: &str) -> Result<String, String> {
+    let mut key = String::new();
+    if std::io::stdin().is_terminal() {
+        let asked = rpassword::prompt_password(format!("Key for {name}: "));
+        key = asked.map_err(|error| format!("the terminal cannot be read: {error}"))?;
+    } else {
+        // More is no key.
+        let read = std::io::stdin().take(16_384).read_to_string(&mut key);
+        read.map_err(|error| format!("standard input cannot be read: {error}"))?;
+    }
+    let key = key.trim();
+    if key.is_empty() {
+        return Err("no key was given: type it, or pipe it in".to_owned());
+    }
+    Ok(key.to_owned())
+}

@@ -1,0 +1,708 @@
+//! The commands: a file per noun.
+
+mod admin;
+mod audit;
+mod backup;
+pub(crate) mod batches;
+mod cluster;
+mod context;
+mod dead;
+pub(crate) mod events;
+mod history;
+pub(crate) mod jobs;
+mod keyring;
+pub(crate) mod keys;
+pub(crate) mod kinds;
+pub(crate) mod limits;
+mod login;
+mod names;
+pub(crate) mod offline;
+pub(crate) mod queues;
+pub(crate) mod schedules;
+mod stats;
+pub(crate) mod tenants;
+mod tls;
+mod top;
+pub(crate) mod workers;
+pub(crate) mod workflows;
+
+use clap::{Args, Subcommand};
+use clap_complete::Shell;
+
+use crate::exit;
+use crate::failure::Failure;
+use crate::input::global::{Access, Format, Global};
+use crate::output::Output;
+
+pub use context::ContextArgs;
+pub use login::{LoginArgs, LogoutArgs};
+pub use stats::StatsArgs;
+pub use top::TopArgs;
+
+/// The client commands.
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Enqueue, show, explain, wait for, cancel and retry jobs
+    Job(JobArgs),
+    /// See what jobs died of; retry or delete them by the group
+    Dead(DeadArgs),
+    /// List, pause, resume and weight queues; release ordering keys that a dead job holds
+    Queue(QueueArgs),
+    /// List, pause and resume kinds of jobs
+    Kind(KindArgs),
+    /// Run jobs again and again: at times of a zone's clocks, or at intervals
+    Schedule(ScheduleArgs),
+    /// Run graphs of jobs: each begins when those have ended that it waits for
+    Workflow(WorkflowArgs),
+    /// Count many jobs together, and run others when they have ended
+    Batch(BatchArgs),
+    /// Publish events, and set the rules that make jobs of them
+    Event(EventArgs),
+    /// Create, list and change tenants: weights, quotas, guaranteed slots; suspend, export and purge them
+    Tenant(TenantArgs),
+    /// Limit how many jobs start or run at once: in the cluster, a tenant, a queue, a kind, or for a key
+    Limit(LimitArgs),
+    /// Say how long ended jobs are kept; purge them
+    History(HistoryArgs),
+    /// Make, list and revoke API keys
+    Key(KeyArgs),
+    /// The first key of an administrator, on a node's machine
+    Admin(AdminArgs),
+    /// Who did what: list, export and verify the audit log
+    Audit(AuditArgs),
+    /// Show the cluster; add, replace, remove and drain nodes; upgrade
+    Cluster(ClusterArgs),
+    /// List connected workers
+    Worker(WorkerArgs),
+    /// Make, list, verify, restore and remove backups
+    Backup(BackupArgs),
+    /// What happened in the last day: throughput, failures, waits
+    Stats(StatsArgs),
+    /// The cluster live at your terminal: what needs attention, queues, jobs, workers, tenants
+    Top(TopArgs),
+    /// Keep clusters by name: where they are, and for which tenant you act there
+    Context(ContextArgs),
+    /// Log in to a cluster with your key, or at its identity provider
+    Login(LoginArgs),
+    /// Forget the key or the login that is kept for a cluster
+    Logout(LogoutArgs),
+    /// Make and rotate keys for secret payloads
+    Keyring(KeyringArgs),
+    /// Make and show the certificates of nodes and clients
+    Tls(TlsArgs),
+    /// Print a completion script, e.g. `muster completion bash > /etc/bash_completion.d/muster`
+    Completion {
+        /// For which shell
+        shell: Shell,
+    },
+}
+
+macro_rules! noun {
+    ($(#[$doc:meta])* $name:ident, $module:ident) => {
+        $(#[$doc])*
+        #[derive(Args, Debug)]
+        pub struct $name {
+            #[command(flatten)]
+            global: Global,
+            #[command(subcommand)]
+            verb: $module::Verb,
+        }
+    };
+}
+
+noun!(
+    /// `muster job …`
+    JobArgs,
+    jobs
+);
+noun!(
+    /// `muster dead …`
+    DeadArgs,
+    dead
+);
+noun!(
+    /// `muster queue …`
+    QueueArgs,
+    queues
+);
+noun!(
+    /// `muster kind …`
+    KindArgs,
+    kinds
+);
+noun!(
+    /// `muster schedule …`
+    ScheduleArgs,
+    schedules
+);
+noun!(
+    /// `muster workflow …`
+    WorkflowArgs,
+    workflows
+);
+noun!(
+    /// `muster batch …`
+    BatchArgs,
+    batches
+);
+noun!(
+    /// `muster event …`
+    EventArgs,
+    events
+);
+noun!(
+    /// `muster tenant …`
+    TenantArgs,
+    tenants
+);
+noun!(
+    /// `muster limit …`
+    LimitArgs,
+    limits
+);
+noun!(
+    /// `muster key …`
+    KeyArgs,
+    keys
+);
+noun!(
+    /// `muster admin …`
+    AdminArgs,
+    admin
+);
+noun!(
+    /// `muster audit …`
+    AuditArgs,
+    audit
+);
+noun!(
+    /// `muster history …`
+    HistoryArgs,
+    history
+);
+noun!(
+    /// `muster cluster …`
+    ClusterArgs,
+    cluster
+);
+noun!(
+    /// `muster tls …`
+    TlsArgs,
+    tls
+);
+noun!(
+    /// `muster worker …`
+    WorkerArgs,
+    workers
+);
+
+noun!(
+    /// `muster backup …`
+    BackupArgs,
+    backup
+);
+noun!(
+    /// `muster keyring …`
+    KeyringArgs,
+    keyring
+);
+
+/// For reads.
+#[derive(Args, Clone, Copy, Debug)]
+pub struct Stale {
+    /// Answer from the asked node alone, also without a leader; the answer says how old it may be
+    #[arg(long)]
+    stale: bool,
+}
+
+/// What a command needs besides its own arguments.
+pub(crate) struct Run {
+    client: muster_client::Client,
+    /// For clients of single nodes.
+    access: Access,
+    output: Output,
+    global: Global,
+}
+
+pub(crate) async fn run(command: Command, mut root: clap::Command) -> u8 {
+    let command = match command {
+        Command::Context(args) => return ended(args.output, context::run(args)),
+        Command::Completion { shell } => {
+            muster_print::bytes(&complete(shell, &mut root));
+            return exit::OK;
+        }
+        other => other,
+    };
+    let global = match &command {
+        Command::Job(args) => args.global.clone(),
+        Command::Dead(args) => args.global.clone(),
+        Command::Queue(args) => args.global.clone(),
+        Command::Kind(args) => args.global.clone(),
+        Command::Schedule(args) => args.global.clone(),
+        Command::Workflow(args) => args.global.clone(),
+        Command::Batch(args) => args.global.clone(),
+        Command::Event(args) => args.global.clone(),
+        Command::Tenant(args) => args.global.clone(),
+        Command::Limit(args) => args.global.clone(),
+        Command::Key(args) => args.global.clone(),
+        Command::Admin(args) => args.global.clone(),
+        Command::History(args) => args.global.clone(),
+        Command::Audit(args) => args.global.clone(),
+        Command::Cluster(args) => args.global.clone(),
+        Command::Worker(args) => args.global.clone(),
+        Command::Backup(args) => args.global.clone(),
+        Command::Keyring(args) => args.global.clone(),
+        Command::Tls(args) => args.global.clone(),
+        Command::Login(args) => args.global.clone(),
+        Command::Logout(args) => args.global.clone(),
+        Command::Stats(args) => args.global.clone(),
+        Command::Top(args) => args.global.clone(),
+        Command::Completion { .. } | Command::Context(_) => return exit::OK,
+    };
+    let format = global.output;
+    ended(format, Box::pin(call(command, global)).await)
+}
+
+fn ended(format: Format, outcome: Result<(), Failure>) -> u8 {
+    match outcome {
+        Ok(()) => exit::OK,
+        Err(failure) => {
+            muster_print::remark(failure.render(format));
+            failure.exit_code()
+        }
+    }
+}
+
+async fn call(command: Command, global: Global) -> Result<(), Failure> {
+    // What needs no cluster. The key that is kept for one may be a bad one, so a login makes its own client.
+    let command = match command {
+        Command::Keyring(args) => return keyring::run(Output::new(global.output), args.verb),
+        Command::Tls(args) => return tls::run(Output::new(global.output), args.verb),
+        Command::Login(args) => return Box::pin(login::run(args)).await,
+        Command::Logout(args) => return Box::pin(login::end(args)).await,
+        Command::Admin(args) => return admin::run(global, args.verb).await,
+        other => other,
+    };
+    let access = global.access()?.renewed().await?;
+    let access = access.with_tenant(global.deadline()).await?;
+    let run = Run {
+        client: access.client(global.deadline())?,
+        access,
+        output: Output::new(global.output),
+        global,
+    };
+    match command {
+        Command::Job(args) => jobs::run(&run, args.verb).await,
+        Command::Dead(args) => dead::run(&run, args.verb).await,
+        Command::Queue(args) => queues::run(&run, args.verb).await,
+        Command::Kind(args) => kinds::run(&run, args.verb).await,
+        Command::Schedule(args) => schedules::run(&run, args.verb).await,
+        Command::Workflow(args) => workflows::run(&run, args.verb).await,
+        Command::Batch(args) => Box::pin(batches::run(&run, args.verb)).await,
+        Command::Event(args) => Box::pin(events::run(&run, args.verb)).await,
+        Command::Tenant(args) => tenants::run(&run, args.verb).await,
+        Command::Limit(args) => limits::run(&run, args.verb).await,
+        Command::Key(args) => keys::run(&run, args.verb).await,
+        Command::History(args) => history::run(&run, args.verb).await,
+        Command::Audit(args) => audit::run(&run, args.verb).await,
+        Command::Cluster(args) => cluster::run(&run, args.verb).await,
+        Command::Worker(args) => workers::run(&run, args.verb).await,
+        Command::Backup(args) => backup::run(&run, args.verb).await,
+        Command::Stats(args) => stats::run(&run, &args).await,
+        Command::Top(args) => top::run(&run, &args).await,
+        Command::Admin(_)
+        | Command::Completion { .. }
+        | Command::Context(_)
+        | Command::Keyring(_)
+        | Command::Login(_)
+        | Command::Logout(_)
+        | Command::Tls(_) => Ok(()),
+    }
+}
+
+fn complete(shell: Shell, root: &mut clap::Command) -> Vec<u8> {
+    let name = root.get_name().to_owned();
+    let mut script = Vec::new();
+    clap_complete::generate(shell, root, name, &mut script);
+    script
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use clap::{CommandFactory, FromArgMatches, Parser};
+
+    use super::*;
+
+    #[derive(Debug, Parser)]
+    struct Muster {
+        #[command(subcommand)]
+        command: Command,
+    }
+
+    /// As the binary does it.
+    fn parse<'a>(words: impl IntoIterator<Item = &'a str>) -> Result<Muster, clap::Error> {
+        let command = crate::refuse_empty(Muster::command());
+        let matches = command.try_get_matches_from(std::iter::once("muster").chain(words))?;
+        Muster::from_arg_matches(&matches)
+    }
+
+    #[test]
+    fn the_command_line_is_consistent() {
+        Muster::command().debug_assert();
+    }
+
+    #[test]
+    fn what_people_type_is_understood() {
+        let lines = [
+            "job enqueue mail",
+            "job enqueue mail --queue q --payload {} --delay 5s --priority high --key k --max-attempts 3 --wait",
+            "job enqueue mail --payload - --run-at 2026-01-31T08:00:00Z",
+            "job list --state dead,retrying --kind mail --limit 5 -o json",
+            "job get 0190a5d2-0000-7000-8000-000000000001 --address http://a:1,http://b:2 --tenant docs",
+            "job get 0190a5d2-0000-7000-8000-000000000001 --payload",
+            "job get 0190a5d2-0000-7000-8000-000000000001 --result --stale",
+            "job wait 0190a5d2-0000-7000-8000-000000000001 --timeout 1m",
+            "job cancel 0190a5d2-0000-7000-8000-000000000001 0190a5d2-0000-7000-8000-000000000002",
+            "job cancel --queue mail --kind send --state available,running -o json",
+            "job cancel --kind send",
+            "job redrive 0190a5d2-0000-7000-8000-000000000001",
+            "job redrive --queue mail --kind send --limit 10 -o json",
+            "job watch 0190a5d2-0000-7000-8000-000000000001",
+            "job logs 0190a5d2-0000-7000-8000-000000000001 --follow --attempt 2 -o json",
+            "job explain 0190a5d2-0000-7000-8000-000000000001",
+            "job explain 0190a5d2-0000-7000-8000-000000000001 --stale -o json",
+            "job unroutable -o json",
+            "job set-priority high 0190a5d2-0000-7000-8000-000000000001 0190a5d2-0000-7000-8000-000000000002",
+            "job set-priority bulk --queue mail --state available,retrying",
+            "tenant create docs --priority-order strict",
+            "tenant set docs --priority-order 10s",
+            "job enqueue mail --require gpu=a100 --require zone=1 --prefer disk=fast",
+            "schedule create nightly --cron @daily --zone Europe/Berlin report",
+            "schedule create poll --every 90s --overlap allow --catch-up all:3 fetch --queue q --payload {}",
+            "schedule create late --cron @hourly --except holidays --jitter 5m --catch-up last:2h fetch --limit-key 3*disk",
+            "schedule list -o json",
+            "schedule get nightly",
+            "schedule preview nightly --count 3",
+            "schedule preview --cron @daily --zone Europe/Berlin --after 2026-03-28T00:00:00Z",
+            "schedule pause nightly --note migration",
+            "schedule resume nightly",
+            "schedule trigger nightly",
+            "schedule backfill nightly --from 7d --until 1d --dry-run",
+            "schedule apply schedules.toml --dry-run --prune",
+            "schedule delete nightly",
+            "schedule calendar set holidays 2026-12-25 2026-12-26",
+            "schedule calendar list",
+            "schedule calendar delete holidays",
+            "kind list",
+            "dead groups -o json",
+            "dead list --group 0123456789abcdef --limit 5",
+            "dead discard --group other --dry-run",
+            "dead redrive --group other --rate 50/s --limit 10 --no-wait",
+            "dead redrive --group 0123456789abcdef --merge {} -o json",
+            "dead redrives -o json",
+            "dead stop 0123456789abcdef",
+            "kind pause mail --note bug",
+            "kind resume mail",
+            "queue list",
+            "queue pause mail --note migration",
+            "queue weight mail 300",
+            "queue weight mail --none",
+            "job enqueue mail --slots 4",
+            "queue resume mail",
+            "job enqueue mail --limit-key stripe:acct_7 --limit-key 3*disk --cost 2 --ordering-key account:7 --ordering strict",
+            "queue held mail",
+            "queue release mail account:7",
+            "tenant create docs --weight 300 --payload-max 2MiB",
+            "tenant set docs --weight 100",
+            "tenant set docs --jobs-max 1000 --bytes-max 2GiB --enqueue-rate 100/s --enqueue-burst 20",
+            "tenant set docs --jobs-max none --bytes-max none --enqueue-rate none --enqueue-burst none",
+            "tenant show docs --stale",
+            "limit set key stripe:* --rate 100/s --burst 20 --concurrency 5 --note contract",
+            "limit set tenant --concurrency 5 --tenants *",
+            "limit set cluster --rate 30/m",
+            "limit set key vip --unlimited",
+            "limit list --all-tenants -o json",
+            "limit explain queue mail",
+            "limit explain cluster",
+            "limit delete key stripe:* --tenants acme",
+            "limit open stripe:acct_7",
+            "tenant list",
+            "tenant suspend docs --note unpaid --cancel-running",
+            "tenant resume docs",
+            "tenant export docs docs.jsonl --without-payloads",
+            "tenant purge docs --yes",
+            "job list --stale",
+            "queue list --stale -o json",
+            "key create --tenant shop --role producer --name ci --expires 90d",
+            "key create --grant shop=producer --grant docs=viewer",
+            "key create --role operator --all-tenants -o json",
+            "key list --all-tenants",
+            "key revoke 00000000abc",
+            "admin init --config c.toml --node 1 --name ada",
+            "tenant keep docs succeeded=1h mail:any=forever",
+            "job enqueue mail --tag urgent --tag eu --correlation-id order-7",
+            "job list --tag urgent --ended-after 2h",
+            "history show",
+            "audit list --by ada --action PauseQueue --object mail --after 2h --limit 5 -o json",
+            "audit export audit.csv --format csv --before 1d --tenant shop",
+            "audit verify",
+            "audit set --keep 365d --bytes-max 2GiB",
+            "history purge --kind send --state dead,succeeded --ended-before 7d --dry-run",
+            "history purge --all",
+            "history set --keep any=1h,mail:dead=forever --disk-percent none --bytes-max 20GiB",
+            "cluster status",
+            "stats --since 1h --tenant docs -o json",
+            "stats --all-tenants --stale",
+            "top --every 500ms -t docs",
+            "cluster recover --config c.toml --node 1 --lost 2,3",
+            "cluster recover --node 1 --inspect",
+            "cluster recover --node 1 --lost 2,3,5 --survivor 4=7.2.1000 --dry-run",
+            "keyring create keys.json",
+            "keyring rotate keys.json -o json",
+            "job get 0190a5d2-0000-7000-8000-000000000001 --keyring keys.json",
+            "backup create",
+            "backup status -o json",
+            "backup keygen backup.key",
+            "backup keygen restore.key --encryption",
+            "backup verify --decrypt-key restore.key --decrypt-key old.key",
+            "backup list --url /backups --any-signer",
+            "backup verify 00000000000000000042-abcdef01 --verify-key backup.pub",
+            "backup restore --config c.toml --node 1 --at 2026-01-31T08:00:00Z",
+            "backup restore --all-nodes --at 12345 --unsigned",
+            "backup restore --node 2 --at 9 --cluster-id 0a --begin-index 99",
+            "backup prune --keep 3 --keep-for 2d --dry-run",
+            "cluster add 4 --api 127.0.0.1:7004 --peer 127.0.0.1:7104 --learner --ttl 1h",
+            "cluster add 4 --api 127.0.0.1:7004 --peer 127.0.0.1:7104 --metrics 127.0.0.1:7204",
+            "cluster replace 3 4 --api 127.0.0.1:7004 --peer 127.0.0.1:7104 --no-wait",
+            "cluster remove 4",
+            "cluster promote 4 --no-wait",
+            "cluster demote 4",
+            "cluster set-address 4 --peer 127.0.0.1:7114",
+            "cluster set-address 4 --api 127.0.0.1:7014",
+            "cluster abort --reason slow",
+            "cluster drain 2 --note disk",
+            "cluster undrain 2",
+            "cluster transfer-leader 3",
+            "cluster token create --node 4 --ttl 5m",
+            "cluster token list",
+            "cluster token revoke --node 4",
+            "cluster upgrade",
+            "cluster upgrade --to 2",
+            "cluster upgrade --check",
+            "worker list",
+            "worker drain press-1 -o json",
+            "job run-now 0190a5d2-0000-7000-8000-000000000001 0190a5d2-0000-7000-8000-000000000002",
+            "job run-now --queue mail --state retrying --dry-run",
+            "job delete 0190a5d2-0000-7000-8000-000000000001",
+            "job watch",
+            "job watch --queue mail --tag vip --correlation-id order-7 -o json",
+            "job redrive --state cancelled,expired --tag vip",
+            "context set prod --address https://10.0.0.1:7001,https://10.0.0.2:7001 --ca ca.pem --key-file a.key --tenant docs",
+            "context set prod --certificate a.pem --certificate-key a.key",
+            "context use prod",
+            "context list -o json",
+            "context remove prod",
+            "login --context prod",
+            "login --oidc",
+            "cluster status --context prod --ca ca.pem --key-file prod.key",
+            "tls init --dir certificates",
+            "tls issue 2 --host 10.0.0.2,jobs.example --host localhost --days 30",
+            "tls issue --client billing",
+            "tls show tls/ca.pem tls/node-1.pem -o json",
+            "completion fish",
+        ];
+        for line in lines {
+            assert!(parse(line.split(' ')).is_ok(), "{line}");
+        }
+    }
+
+    #[test]
+    fn mistakes_are_refused() {
+        let lines = [
+            "job enqueue",
+            "schedule create nightly --cron @daily",
+            "schedule create nightly --cron @daily --every 5s report",
+            "schedule create nightly --every 5s --overlap twice report",
+            "schedule create nightly --every 5s --catch-up all report",
+            "schedule preview",
+            "schedule preview nightly --every 5s",
+            "schedule backfill nightly",
+            "job enqueue mail --delay 5",
+            "job enqueue mail --delay 5s --run-at 2026-01-31T08:00:00Z",
+            "job enqueue mail --priority urgent",
+            "job get not-an-id",
+            "job logs 0190a5d2-0000-7000-8000-000000000001 --attempt 0",
+            "job list --state asleep",
+            "job list --limit 0",
+            "tenant set docs",
+            "tenant set docs --enqueue-burst 5",
+            "tenant set docs --jobs-max 0",
+            "job enqueue mail --ordering strict",
+            "job enqueue mail --limit-key 0*disk",
+            "job enqueue mail --cost 0",
+            "limit set key",
+            "limit set key k",
+            "limit set key k --concurrency 0",
+            "limit set key k --rate 5/s --unlimited",
+            "limit set key k --burst 5",
+            "limit set galaxy --concurrency 5",
+            "limit open",
+            "tenant create docs --weight 0",
+            "queue pause",
+            "queue pause ",
+            "job enqueue ",
+            "queue weight mail",
+            "queue weight mail 0",
+            "queue weight mail 5 --none",
+            "job enqueue mail --slots 0",
+            "kind pause",
+            "kind set mail",
+            "queue set mail --max-attempts 0",
+            "queue set --priority low",
+            "job cancel",
+            "job cancel --queue",
+            "job cancel --queue=",
+            "job cancel --kind=",
+            "job cancel --state=",
+            "job cancel --state asleep",
+            "job cancel 0190a5d2-0000-7000-8000-000000000001 --kind send",
+            "job run-now",
+            "job run-now --queue=",
+            "job run-now 0190a5d2-0000-7000-8000-000000000001 --dry-run",
+            "job delete",
+            "job watch 0190a5d2-0000-7000-8000-000000000001 --queue mail",
+            "job redrive --state succeeded",
+            "worker drain",
+            "job redrive",
+            "job redrive --queue=",
+            "job redrive --new-id 0190a5d2-0000-7000-8000-000000000001",
+            "job redrive 0190a5d2-0000-7000-8000-000000000001 --kind send",
+            "job set-priority high",
+            "job set-priority high --queue=",
+            "job set-priority urgent --queue mail",
+            "job set-priority high 0190a5d2-0000-7000-8000-000000000001 --queue mail",
+            "tenant set docs --priority-order random",
+            "job enqueue mail --require gpu",
+            "job enqueue mail --tag a,b",
+            "history purge",
+            "audit set",
+            "audit verify --known 17",
+            "audit list --limit 0",
+            "history purge --all --kind send",
+            "history purge --ended-before yesterday",
+            "history set",
+            "history set --keep running=1h",
+            "history set --keep=",
+            "cluster add 4",
+            "cluster add 4 --api localhost:7004 --peer 127.0.0.1:7104",
+            "cluster remove",
+            "cluster set-address 4",
+            "cluster token create",
+            "cluster upgrade --to 0",
+            "key create",
+            "key create --role king",
+            "key create --grant shop",
+            "key create --role viewer --grant shop=viewer",
+            "key revoke",
+            "completion tcsh",
+            "top --every 0s",
+            "context set",
+            "context set ../prod --address a:1",
+            "context set prod --certificate a.pem",
+            "context use",
+            "tls issue",
+            "tls issue 2",
+            "tls issue 2 --client billing",
+            "tls issue --client ../ca",
+            "tls issue 2 --host a --days 0",
+            "tls show",
+            "cluster recover --node 1",
+            "cluster recover --node 1 --lost 2 --survivor 3",
+            "backup restore",
+            "backup restore --node 1 --all-nodes",
+            "backup restore --node 1 --at yesterday",
+            "backup verify --any-signer --unsigned",
+            "backup keygen",
+        ];
+        for line in lines {
+            assert!(parse(line.split(' ')).is_err(), "{line}");
+        }
+    }
+
+    #[test]
+    fn numbers_out_of_range_are_told_with_their_option_and_what_is_allowed() {
+        let lines = [
+            ("limit set key k --concurrency -1", "--concurrency", "1..=1000000"),
+            (
+                "limit set key k --concurrency 4294967295",
+                "--concurrency",
+                "1..=1000000",
+            ),
+            ("limit set key k --rate 5/s --burst -1", "--burst", "1..=1000000000"),
+            ("tenant set docs --weight -1", "--weight", "1..=10000"),
+            (
+                "tenant set docs --guaranteed-slots -1",
+                "--guaranteed-slots",
+                "0..=1000000",
+            ),
+            (
+                "tenant set docs --enqueue-rate 5/s --enqueue-burst -1",
+                "--enqueue-burst",
+                "1..=1000000000",
+            ),
+            ("tenant set docs --jobs-max -1", "--jobs-max", "a number from 1"),
+            ("tenant set docs --bytes-max -1", "--bytes-max", "a size like"),
+            ("tenant set docs --payload-max -1", "--payload-max", "like 512KiB"),
+            ("queue weight mail -1", "WEIGHT", "1..=10000"),
+            ("limit set key k --rate -5/s", "--rate", "1 to 1000000000"),
+            (
+                "tenant set docs --enqueue-rate -5/s",
+                "--enqueue-rate",
+                "1 to 1000000000",
+            ),
+            ("history set --disk-percent 91", "--disk-percent", "1 to 90"),
+            ("job enqueue mail --cost -1", "--cost", "1..=1000000"),
+            ("job enqueue mail --slots -1", "--slots", "1..=256"),
+        ];
+        for (line, option, allowed) in lines {
+            let error = parse(line.split(' ')).unwrap_err().to_string();
+            // The first line: usage and hints that follow name options as well.
+            let told = error.lines().next().unwrap_or_default();
+            assert!(told.contains(option) && told.contains(allowed), "{line}: {error}");
+        }
+    }
+
+    /// `--key "$ORDER"` without such a variable must not mean that there is no key.
+    #[test]
+    fn no_option_takes_an_empty_value_unless_that_means_nothing_else() {
+        fn check(command: &clap::Command, path: &[&str], taken: &mut BTreeSet<String>) {
+            for option in command.get_arguments().filter_map(clap::Arg::get_long) {
+                let empty = format!("--{option}=");
+                let parsed = parse(path.iter().copied().chain([empty.as_str()]));
+                let told = parsed.err().map(|error| error.to_string()).unwrap_or_default();
+                // The first line: usage and hints that follow name options as well.
+                if !told.lines().next().unwrap_or_default().contains(&format!("--{option}")) {
+                    taken.insert(option.to_owned());
+                }
+            }
+            for below in command.get_subcommands() {
+                check(below, &[path, &[below.get_name()]].concat(), taken);
+            }
+        }
+        let mut taken = BTreeSet::new();
+        check(&Muster::command(), &[], &mut taken);
+        // Those that can come from the environment are judged by whoever connects; notes may be empty.
+        let expected = ["address", "context", "note", "reason", "tenant"];
+        assert_eq!(taken, BTreeSet::from(expected.map(str::to_owned)));
+    }
+
+    #[test]
+    fn completion_scripts_know_the_commands() {
+        for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
+            let script = String::from_utf8(complete(shell, &mut Muster::command())).unwrap();
+            assert!(script.contains("redrive") && script.contains("explain"), "{shell}");
+        }
+    }
+}

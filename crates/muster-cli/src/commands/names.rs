@@ -1,0 +1,102 @@
+//! Names that need not exist. Where one has no jobs, it may be a slip of the keyboard: `queue pause Mail` pauses no mail.
+
+use muster_client::{LimitLevel, ListJobs};
+
+use crate::commands::Run;
+use crate::input::global::Format;
+
+/// Similar names that are shown.
+const SHOWN: usize = 3;
+
+/// After a setting: says so if the queue or kind has no live jobs.
+pub(super) async fn tell_if_unused(run: &Run, level: LimitLevel, name: &str) {
+    if run.output.format == Format::Json {
+        return;
+    }
+    let mut live = of(level, name);
+    live.states = crate::commands::jobs::live(Vec::new());
+    live.page_size = 1;
+    // The setting is made, whatever becomes of this look.
+    let Ok(page) = run.client.list(&live).await else { return };
+    if page.jobs.is_empty() && page.next.is_none() {
+        let similar = similar(name, &known(run, level).await);
+        run.output.remark(&format!("{level} {name} has no jobs now{similar}"));
+    }
+}
+
+/// After a search by filter that found nothing: names that may have been meant.
+pub(super) async fn tell_similar(run: &Run, filter: &ListJobs) {
+    if run.output.format == Format::Json {
+        return;
+    }
+    for (level, name) in [(LimitLevel::Queue, &filter.queue), (LimitLevel::Kind, &filter.kind)] {
+        let Some(name) = name else { continue };
+        let similar = similar(name, &known(run, level).await);
+        if !similar.is_empty() {
+            run.output.remark(&format!("{level} {name} has no such jobs{similar}"));
+        }
+    }
+}
+
+fn of(level: LimitLevel, name: &str) -> ListJobs {
+    let name = Some(name.to_owned());
+    match level {
+        LimitLevel::Queue => ListJobs {
+            queue: name,
+            ..ListJobs::default()
+        },
+        _ => ListJobs {
+            kind: name,
+            ..ListJobs::default()
+        },
+    }
+}
+
+/// Names of queues or kinds that are there.
+async fn known(run: &Run, level: LimitLevel) -> Vec<String> {
+    if level == LimitLevel::Queue {
+        let queues = run.client.queues().await.unwrap_or_default();
+        return queues.into_iter().map(|queue| queue.name).collect();
+    }
+    let kinds = run.client.kinds().await.unwrap_or_default();
+    kinds.into_iter().map(|kind| kind.name).collect()
+}
+
+/// `; similar names: mail, mails`, or nothing.
+fn similar(name: &str, known: &[String]) -> String {
+    let plain = |name: &str| name.to_lowercase().replace(['-', '_', '.'], "");
+    let wanted = plain(name);
+    // One slip in short names, one in four letters of longer ones.
+    let slips = (wanted.chars().count() / 4).max(1);
+    let mut found: Vec<_> = known
+        .iter()
+        .filter(|other| *other != name)
+        .map(|other| (strsim::osa_distance(&wanted, &plain(other)), other.as_str()))
+        .filter(|(distance, _)| *distance <= slips)
+        .collect();
+    found.sort_unstable();
+    if found.is_empty() {
+        return String::new();
+    }
+    let names: Vec<_> = found.into_iter().take(SHOWN).map(|(_, other)| other).collect();
+    format!("; similar names: {}", names.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slips_are_recognised() {
+        let known = ["mail", "send-email", "imports", "a", "reports-eu"].map(str::to_owned);
+        let check = |name: &str, expected: &str| assert_eq!(similar(name, &known), expected, "{name:?}");
+        check("Mail", "; similar names: mail");
+        check("mial", "; similar names: mail");
+        check("send_email", "; similar names: send-email");
+        check("sendmail", "; similar names: send-email");
+        check("import", "; similar names: imports");
+        check("reports", "");
+        check("mail", "");
+        check("billing", "");
+    }
+}

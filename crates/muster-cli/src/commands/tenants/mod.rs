@@ -1,0 +1,241 @@
+//! `muster tenant …`
+
+pub(crate) mod lifecycle;
+
+use std::cmp::Reverse;
+
+use clap::{ArgGroup, Args, Subcommand};
+use muster_client::{NewTenant, PriorityOrder, Quota, RateLimit, Retention, TenantChange, TenantInfo};
+use muster_server::ranges;
+use serde_json::Value;
+
+use crate::commands::{Run, Stale};
+use crate::failure::Failure;
+use crate::input::parse;
+use crate::input::retention;
+use crate::views::tenants;
+
+/// What to do with tenants.
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// Create a tenant; what is not given has its default
+    Create {
+        /// [A-Za-z0-9._-]{1,128}; not beginning with `_`
+        name: String,
+        #[command(flatten)]
+        settings: Settings,
+    },
+    /// List all tenants, those with the most bytes of live jobs first
+    List {
+        #[command(flatten)]
+        stale: Stale,
+    },
+    /// Show a tenant's settings, counts, and how full its quota is
+    Show {
+        /// The tenant
+        name: String,
+        #[command(flatten)]
+        stale: Stale,
+    },
+    /// Say how long the tenant's ended jobs are kept, instead of `muster history set`; it counts for jobs that end from now on
+    Keep {
+        /// The tenant
+        name: String,
+        /// All rules: [QUEUE/][KIND:]STATE=TIME, e.g. succeeded=1h mail:any=7d; none: the cluster's rules count again
+        #[arg(value_parser = retention::rule)]
+        rules: Vec<Retention>,
+    },
+    /// Accept and start nothing for a tenant any more; what runs goes on
+    Suspend {
+        /// The tenant
+        name: String,
+        /// Why; its callers are told
+        #[arg(long, default_value = "")]
+        note: String,
+        /// Ask running jobs to stop
+        #[arg(long)]
+        cancel_running: bool,
+    },
+    /// Let a suspended tenant go on
+    Resume {
+        /// The tenant
+        name: String,
+    },
+    /// Write down all that a tenant has: settings, queues, limits, and each job, live or ended, a line each
+    Export {
+        /// The tenant
+        name: String,
+        /// A new file, which its owner alone can read, or - for standard output
+        file: std::path::PathBuf,
+        /// Leave payloads and results out
+        #[arg(long)]
+        without_payloads: bool,
+    },
+    /// Remove a suspended tenant with its jobs, history, keys, limits and settings; this cannot be undone
+    Purge {
+        /// The tenant
+        name: String,
+        /// Do not ask
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Change a tenant's settings; what is not given stays
+    ///
+    /// A quota bounds what the tenant enqueues. A job over it is refused, with the time after which it may fit; jobs that are
+    /// there already stay. To bound running jobs, use a limit: `muster limit set tenant --concurrency 50 --tenant NAME`.
+    #[command(group(ArgGroup::new("change").required(true).multiple(true)
+        .args(["weight", "payload_max", "jobs_max", "bytes_max", "enqueue_rate", "priority_order", "guaranteed_slots", "schedules_max"])))]
+    Set {
+        /// The tenant
+        name: String,
+        #[command(flatten)]
+        settings: Settings,
+    },
+}
+
+/// Settings of a tenant.
+#[derive(Args, Debug)]
+pub struct Settings {
+    /// Share relative to other tenants, 1-10,000 [default: 100]
+    #[arg(long, allow_negative_numbers = true, value_parser = parse::number(ranges::WEIGHT))]
+    weight: Option<u32>,
+    /// Largest payload, up to 8MiB [default: 1MiB]
+    #[arg(long, allow_negative_numbers = true, value_parser = parse::size, value_name = "SIZE")]
+    payload_max: Option<u32>,
+    /// Quota: most live jobs, or none [default: none]
+    #[arg(long, allow_negative_numbers = true, value_parser = parse::bound, value_name = "JOBS")]
+    jobs_max: Option<u64>,
+    /// Quota: most bytes of live jobs, e.g. 512MiB, or none [default: none]
+    #[arg(long, allow_negative_numbers = true, value_parser = parse::bytes_bound, value_name = "SIZE")]
+    bytes_max: Option<u64>,
+    /// Quota: most jobs accepted per period, e.g. 100/s, or none [default: none]
+    #[arg(long, allow_hyphen_values = true, value_parser = parse::rate_bound, value_name = "COUNT/PERIOD")]
+    enqueue_rate: Option<RateLimit>,
+    /// Jobs accepted at once after a quiet time, or none [default: the count of --enqueue-rate]
+    #[arg(long, requires = "enqueue_rate", allow_negative_numbers = true, value_parser = parse::burst_bound, value_name = "JOBS")]
+    enqueue_burst: Option<u32>,
+    /// How jobs are ordered: strict, fifo, or how much waiting one priority level is worth [default: 30s]
+    #[arg(long, value_parser = parse::priority_order, value_name = "strict|fifo|DURATION")]
+    priority_order: Option<PriorityOrder>,
+    /// Slots of workers that it gets before all others while it has jobs for them, up to 1,000,000; 0 is none
+    /// [default: 0]
+    #[arg(long, allow_negative_numbers = true, value_name = "SLOTS")]
+    #[arg(value_parser = parse::number(ranges::GUARANTEED_SLOTS))]
+    guaranteed_slots: Option<u32>,
+    /// Quota: most schedules, up to 1,000,000 [default: 10,000]
+    #[arg(long, allow_negative_numbers = true, value_parser = parse::number(ranges::SCHEDULES), value_name = "SCHEDULES")]
+    schedules_max: Option<u32>,
+}
+
+impl Settings {
+    fn enqueue_rate(&self) -> Option<RateLimit> {
+        let rate = self.enqueue_rate?;
+        Some(RateLimit {
+            burst: self.enqueue_burst.unwrap_or(0),
+            ..rate
+        })
+    }
+}
+
+async fn bound_schedules(run: &Run, tenant: &str, most: Option<u32>) -> Result<(), Failure> {
+    let Some(most) = most else { return Ok(()) };
+    let set = run.client.set_tenant_schedules_max(tenant, most).await;
+    set.map_err(|error| {
+        Failure::new(format!("bound the schedules of tenant {tenant:?}"), error)
+            .if_unknown("repeating the command is safe")
+    })
+}
+
+pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
+    match verb {
+        Verb::Create { name, settings } => {
+            let action = format!("create tenant {name:?}");
+            let (created, schedules_max) = (name.clone(), settings.schedules_max);
+            let tenant = NewTenant {
+                name,
+                weight: settings.weight.unwrap_or(0),
+                payload_bytes_max: settings.payload_max.unwrap_or(0),
+                quota: Quota {
+                    jobs_max: settings.jobs_max.unwrap_or(0),
+                    bytes_max: settings.bytes_max.unwrap_or(0),
+                    enqueue_rate: settings.enqueue_rate().filter(|rate| rate.count > 0),
+                },
+                priority_order: settings.priority_order,
+                guaranteed_slots: settings.guaranteed_slots.unwrap_or(0),
+            };
+            let tenant = run.client.create_tenant(tenant).await.map_err(|error| {
+                Failure::new(action, error)
+                    .if_unknown("repeat the command: \"exists already\" then means that it was done")
+            })?;
+            bound_schedules(run, &created, schedules_max).await?;
+            show(run, tenants::json(&tenant), &[tenant]);
+        }
+        Verb::Set { name, settings } => {
+            bound_schedules(run, &name, settings.schedules_max).await?;
+            let change = TenantChange {
+                weight: settings.weight,
+                payload_bytes_max: settings.payload_max,
+                jobs_max: settings.jobs_max,
+                bytes_max: settings.bytes_max,
+                enqueue_rate: settings.enqueue_rate(),
+                priority_order: settings.priority_order,
+                guaranteed_slots: settings.guaranteed_slots,
+            };
+            let tenant = run.client.update_tenant(&name, change).await.map_err(|error| {
+                Failure::new(format!("change tenant {name:?}"), error).if_unknown("repeating the command is safe")
+            })?;
+            show(run, tenants::json(&tenant), &[tenant]);
+        }
+        Verb::Suspend {
+            name,
+            note,
+            cancel_running,
+        } => return lifecycle::suspend(run, &name, &note, cancel_running).await,
+        Verb::Resume { name } => return lifecycle::resume(run, &name).await,
+        Verb::Export {
+            name,
+            file,
+            without_payloads,
+        } => return lifecycle::export(run, &name, &file, !without_payloads).await,
+        Verb::Purge { name, yes } => return lifecycle::purge(run, &name, yes).await,
+        Verb::Keep { name, rules } => {
+            let changed = run.client.set_tenant_retention(&name, &rules).await;
+            let tenant = changed.map_err(|error| {
+                Failure::new(format!("change how long tenant {name:?} keeps ended jobs"), error)
+                    .if_unknown("repeating the command is safe")
+            })?;
+            run.output.text(tenants::json(&tenant), &tenants::page(&tenant));
+        }
+        Verb::Show { name, stale } => {
+            let failed = |error| Failure::new(format!("show tenant {name:?}"), error);
+            if stale.stale {
+                let found = run.client.stale().get_tenant(&name).await.map_err(failed)?;
+                let page = tenants::page(&found.value);
+                run.output.stale_text(tenants::json(&found.value), &page, &found);
+            } else {
+                let tenant = run.client.get_tenant(&name).await.map_err(failed)?;
+                run.output.text(tenants::json(&tenant), &tenants::page(&tenant));
+            }
+        }
+        Verb::List { stale } => {
+            let failed = |error| Failure::new("list the tenants", error);
+            let (mut found, stale) = if stale.stale {
+                let (found, stale) = run.client.stale().tenants().await.map_err(failed)?.split();
+                (found, Some(stale))
+            } else {
+                (run.client.tenants().await.map_err(failed)?, None)
+            };
+            let value = found.iter().map(tenants::json).collect::<Value>();
+            // People look here for who fills the memory. Scripts keep the order of the names.
+            found.sort_by_key(|tenant| Reverse(tenant.bytes));
+            let rows = found.iter().map(tenants::row).collect();
+            run.output.rows_of(value, &tenants::HEADINGS, rows, stale.as_ref());
+        }
+    }
+    Ok(())
+}
+
+fn show(run: &Run, value: Value, changed: &[TenantInfo]) {
+    run.output
+        .rows(value, &tenants::HEADINGS, changed.iter().map(tenants::row).collect());
+}

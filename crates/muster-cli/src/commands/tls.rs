@@ -1,0 +1,213 @@
+//! `muster tls …`: certificates of a cluster's own authority. Works without a cluster.
+
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use clap::Subcommand;
+use muster_tls::{Authority, Certificate, Subject};
+use serde_json::{Value, json};
+
+use crate::exit;
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::output::human;
+use crate::output::json as show;
+
+/// What to do with certificates.
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// Make an authority for a cluster: ca.pem, which all may have, and ca.key, which signs certificates
+    Init {
+        /// The folder; nodes look for it beside cluster.toml
+        #[arg(long, default_value = "tls", value_name = "DIR")]
+        dir: PathBuf,
+        /// Domain of the certificates of nodes, which stands for the cluster; to renew an authority, give that of the old one
+        /// [default: a new one]
+        #[arg(long, value_name = "NAME")]
+        domain: Option<String>,
+    },
+    /// Make the certificate and the key of a node or a client, also to renew them
+    Issue {
+        /// Id of the node
+        #[arg(required_unless_present = "client", conflicts_with = "client")]
+        node: Option<u64>,
+        /// Where the node is reached: an IP address or a name; repeat it or separate with commas
+        #[arg(
+            long,
+            value_delimiter = ',',
+            required_unless_present = "client",
+            conflicts_with = "client"
+        )]
+        host: Vec<String>,
+        /// Name of the client; of letters, digits and . _ -
+        #[arg(long, value_name = "NAME", value_parser = crate::input::parse::file_name)]
+        client: Option<String>,
+        /// Days that it is good
+        #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3_650))]
+        days: u32,
+        /// Folder of the authority, and of what is made
+        #[arg(long, default_value = "tls", value_name = "DIR")]
+        dir: PathBuf,
+    },
+    /// Say whose certificates a file has, and until when they are good
+    Show {
+        /// Files in PEM
+        #[arg(required = true, value_name = "FILE")]
+        files: Vec<PathBuf>,
+    },
+}
+
+pub(super) fn run(output: Output, verb: Verb) -> Result<(), Failure> {
+    match verb {
+        Verb::Init { dir, domain } => init(output, &dir, domain.as_deref()),
+        Verb::Issue {
+            node: None,
+            client: Some(client),
+            days,
+            dir,
+            ..
+        } => issue(output, &Subject::Client(client), days, &dir),
+        Verb::Issue {
+            node, host, days, dir, ..
+        } => {
+            // Without a client there is a node, as clap sees to.
+            let node = node.unwrap_or_default();
+            issue(output, &Subject::Node { node, hosts: host }, days, &dir)
+        }
+        Verb::Show { files } => show_files(output, &files),
+    }
+}
+
+fn failed(action: &str) -> impl Fn(muster_tls::Error) -> Failure + '_ {
+    move |error| match error {
+        muster_tls::Error::Value { .. } => Failure::usage(action, error.to_string()),
+        error => Failure::local(action, error.to_string(), exit::FAILED),
+    }
+}
+
+fn authority(dir: &Path) -> (PathBuf, PathBuf) {
+    (dir.join("ca.pem"), dir.join("ca.key"))
+}
+
+fn init(output: Output, dir: &Path, domain: Option<&str>) -> Result<(), Failure> {
+    let (certificate, key) = authority(dir);
+    let made = Authority::create(&certificate, &key, domain).map_err(failed("make an authority"))?;
+    let value = json!({
+        "domain": made.domain(),
+        "certificate": certificate.display().to_string(),
+        "key": key.display().to_string(),
+    });
+    let text = format!(
+        "{} is the authority of a cluster with the domain {}\n\
+         {} signs its certificates: keep it private, and only where certificates are made\n\
+         next, for each node: muster tls issue 1 --host ADDRESS",
+        certificate.display(),
+        made.domain(),
+        key.display()
+    );
+    output.text(value, &text);
+    Ok(())
+}
+
+fn issue(output: Output, holder: &Subject, days: u32, dir: &Path) -> Result<(), Failure> {
+    let (name, who) = match holder {
+        Subject::Node { node, .. } => (format!("node-{node}"), format!("node {node}")),
+        Subject::Client(name) => (format!("client-{name}"), format!("the client {name}")),
+    };
+    let action = format!("make a certificate for {who}");
+    if let Subject::Node { node: 0, .. } = holder {
+        return Err(Failure::usage(action, "ids of nodes begin at 1"));
+    }
+    let (certificate, key) = authority(dir);
+    let authority = Authority::open(&certificate, &key);
+    let authority = authority.map_err(|error| {
+        let failure = failed(&action)(error);
+        if key.exists() {
+            failure
+        } else {
+            failure.advise("muster tls init makes an authority; --dir names its folder")
+        }
+    })?;
+    let (own, own_key) = (dir.join(format!("{name}.pem")), dir.join(format!("{name}.key")));
+    let made = authority.issue(holder, days, &own, &own_key).map_err(failed(&action))?;
+    let text = format!(
+        "{} is good until {}\ncopy it, {} and {} to the machine of {who}",
+        own.display(),
+        date(made.until),
+        own_key.display(),
+        certificate.display(),
+    );
+    let value = json!({
+        "certificate": own.display().to_string(),
+        "key": own_key.display().to_string(),
+        "authority": certificate.display().to_string(),
+        "expires_at": show::rfc3339(made.until),
+    });
+    output.text(value, &text);
+    Ok(())
+}
+
+fn show_files(output: Output, files: &[PathBuf]) -> Result<(), Failure> {
+    let (mut values, mut rows) = (Vec::new(), Vec::new());
+    for file in files {
+        for certificate in Certificate::read(file).map_err(failed("show certificates"))? {
+            rows.push(row(file, &certificate, SystemTime::now()));
+            values.push(value(file, &certificate));
+        }
+    }
+    let headings = ["FILE", "OF", "REACHED AT", "SIGNED BY", "GOOD UNTIL", "LEFT"];
+    output.rows(Value::Array(values), &headings, rows);
+    Ok(())
+}
+
+fn places(certificate: &Certificate) -> Vec<String> {
+    let addresses = certificate.addresses.iter().map(ToString::to_string);
+    certificate.names.iter().cloned().chain(addresses).collect()
+}
+
+fn row(file: &Path, certificate: &Certificate, now: SystemTime) -> Vec<String> {
+    let left = certificate.until.duration_since(now);
+    vec![
+        file.display().to_string(),
+        certificate.subject.clone(),
+        places(certificate).join(" "),
+        certificate.issuer.clone(),
+        date(certificate.until),
+        left.map_or_else(|_| "expired".to_owned(), human::duration),
+    ]
+}
+
+fn value(file: &Path, certificate: &Certificate) -> Value {
+    json!({
+        "file": file.display().to_string(),
+        "subject": certificate.subject,
+        "names": places(certificate),
+        "issuer": certificate.issuer,
+        "authority": certificate.is_authority,
+        "valid_from": show::rfc3339(certificate.from),
+        "expires_at": show::rfc3339(certificate.until),
+        "sha256": show::hex(&certificate.digest),
+    })
+}
+
+fn date(at: SystemTime) -> String {
+    let text = show::rfc3339(at).unwrap_or_default();
+    text.split('T').next().unwrap_or_default().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_expired_certificate_is_told() {
+        let dir = tempfile::tempdir().unwrap();
+        let (certificate, key) = authority(dir.path());
+        Authority::create(&certificate, &key, None).unwrap();
+        let read = Certificate::read(&certificate).unwrap().remove(0);
+        let left = |now| row(&certificate, &read, now).pop().unwrap();
+        assert!(left(SystemTime::now()).contains('d'), "{}", left(SystemTime::now()));
+        assert_eq!(left(read.until + std::time::Duration::from_secs(1)), "expired");
+        assert_eq!(value(&certificate, &read)["authority"], true);
+    }
+}

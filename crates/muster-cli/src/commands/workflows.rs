@@ -1,0 +1,199 @@
+//! `muster workflow …`
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use clap::{Args, FromArgMatches, Subcommand};
+use muster_client::{JobId, Need, Workflow};
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::commands::Run;
+use crate::commands::jobs::{EnqueueArgs, template};
+use crate::commands::schedules::file::{first, words};
+use crate::failure::Failure;
+use crate::input::parse;
+use crate::output::human;
+use crate::views::workflows;
+
+/// What to do with workflows.
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// Enqueue a graph of jobs as a TOML file has it: all of them, or none
+    ///
+    /// [job.NAME] has the options of `muster job enqueue` as keys, the name of the handler as `kind`, and the jobs that it waits for as `after`:
+    /// "NAME", "NAME:ended" or "NAME:failed". `name` at the top is what people call the workflow.
+    Run {
+        /// The file
+        file: PathBuf,
+        /// Id of the workflow, a UUID; to repeat a call safely, give the id of the first one [default: a new one]
+        #[arg(long)]
+        id: Option<JobId>,
+    },
+    /// List the tenant's workflows, the last ones first
+    List {
+        /// Largest number of workflows to list
+        #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+        limit: u32,
+    },
+    /// Show a workflow: its graph, and where each job stands
+    Get {
+        /// The workflow
+        id: JobId,
+    },
+    /// Cancel all jobs of a workflow that have not ended
+    Cancel {
+        /// The workflow
+        id: JobId,
+        /// Running jobs lose their leases after this time, e.g. 30s [default: as their kind or queue says]
+        #[arg(long, value_parser = parse::duration)]
+        grace: Option<Duration>,
+    },
+    /// Run an ended workflow again from where it failed; what succeeded keeps its results
+    Retry {
+        /// The workflow
+        id: JobId,
+    },
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct File {
+    #[serde(default)]
+    name: String,
+    job: BTreeMap<String, Described>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Described {
+    #[serde(default)]
+    after: Vec<String>,
+    #[serde(flatten)]
+    options: BTreeMap<String, toml::Value>,
+}
+
+fn unreadable(file: &Path, why: impl ToString) -> Failure {
+    Failure::usage(format!("read {}", file.display()), why.to_string())
+}
+
+/// `fetch`, `fetch:ended` or `fetch:failed`.
+fn parent(text: &str) -> Result<(&str, Need), String> {
+    match text.split_once(':') {
+        None | Some((_, "succeeded")) => Ok((text.trim_end_matches(":succeeded"), Need::Succeeded)),
+        Some((name, "ended")) => Ok((name, Need::Ended)),
+        Some((name, "failed")) => Ok((name, Need::Failed)),
+        Some(_) => Err(format!("after is {text:?}, allowed is NAME, NAME:ended or NAME:failed")),
+    }
+}
+
+fn add(workflow: Workflow, name: &str, job: &Described) -> Result<Workflow, String> {
+    let command = EnqueueArgs::augment_args(clap::Command::new("job").no_binary_name(true));
+    let matches = crate::refuse_empty(command).try_get_matches_from(words(&job.options));
+    let described = matches.and_then(|matches| EnqueueArgs::from_arg_matches(&matches));
+    let described = described.map_err(first)?;
+    let told = |failure: Failure| first(failure.render(crate::input::global::Format::Table));
+    let (raw, options) = template(described).map_err(told)?;
+    let mut workflow = workflow.raw(name, raw, options).map_err(first)?;
+    for text in &job.after {
+        let (parent, need) = parent(text)?;
+        workflow = workflow.after(parent, need);
+    }
+    Ok(workflow)
+}
+
+fn read(text: &str) -> Result<Workflow, String> {
+    let file: File = toml::from_str(text).map_err(|error| error.to_string())?;
+    let mut workflow = Workflow::new(file.name);
+    for (name, job) in &file.job {
+        workflow = add(workflow, name, job).map_err(|why| format!("job {name}: {why}"))?;
+    }
+    Ok(workflow)
+}
+
+pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
+    let (client, now) = (&run.client, SystemTime::now());
+    let safe = "repeating the command is safe";
+    match verb {
+        Verb::Run { file, id } => {
+            let text = muster_text::file::read(&file).map_err(|error| unreadable(&file, error))?;
+            let id = id.unwrap_or_default();
+            let workflow = read(&text).map_err(|why| unreadable(&file, why))?.id(id);
+            let begun = client.run_workflow(workflow).await.map_err(|error| {
+                let advice = format!("repeat the command with --id {id}: that runs it once");
+                Failure::new(format!("run the workflow of {}", file.display()), error).if_unknown(advice)
+            })?;
+            run.output.text(
+                json!({ "id": begun.id.to_string(), "existed": begun.existed }),
+                &begun.id.to_string(),
+            );
+        }
+        Verb::List { limit } => {
+            let all = client.workflows(limit as usize).await;
+            let all = all.map_err(|error| Failure::new("list the workflows", error))?;
+            let rows = all.iter().map(|workflow| workflows::row(workflow, now)).collect();
+            run.output.rows(json!(all), &workflows::HEADINGS, rows);
+        }
+        Verb::Get { id } => {
+            let found = client.workflow(id).await;
+            let found = found.map_err(|error| Failure::new(format!("get workflow {id}"), error))?;
+            run.output.text(json!(found), &workflows::page(&found, now));
+        }
+        Verb::Cancel { id, grace } => {
+            let done = client.cancel_workflow(id, grace).await;
+            let (cancelled, running) =
+                done.map_err(|error| Failure::new(format!("cancel workflow {id}"), error).if_unknown(safe))?;
+            let text = format!(
+                "{} jobs are cancelled, {} running ones are told to stop",
+                human::count(cancelled.into()),
+                human::count(running.into())
+            );
+            run.output
+                .text(json!({ "id": id, "cancelled": cancelled, "running": running }), &text);
+        }
+        Verb::Retry { id } => {
+            let jobs = client.retry_workflow(id).await;
+            let jobs = jobs.map_err(|error| {
+                let advice = "see `muster workflow get` before you repeat it";
+                Failure::new(format!("retry workflow {id}"), error).if_unknown(advice)
+            })?;
+            let text = format!("{} jobs run again", human::count(jobs.into()));
+            run.output.text(json!({ "id": id, "jobs": jobs }), &text);
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_has_the_options_of_jobs_and_their_parents() {
+        let good = r#"
+            name = "import"
+            [job.fetch]
+            kind = "http-fetch"
+            payload = { url = "https://example.org/data.csv" }
+            max_attempts = 3
+            [job.load]
+            kind = "load"
+            after = ["fetch", "prepare:ended"]
+            delay = "5s"
+            [job.prepare]
+            kind = "prepare"
+        "#;
+        assert_eq!(read(good).map(drop), Ok(()));
+        for (wrong, told) in [
+            ("", "job"),
+            ("[job.a]\nafter = [\"b\"]", "KIND"),
+            ("[job.a]\nkind = \"k\"\nafter = [\"b:died\"]", "NAME:failed"),
+            ("[job.a]\nkind = \"k\"\nqueu = \"q\"", "--queu"),
+            ("[job.a]\nkind = \"k\"\nwait = true", "wait"),
+            ("[jobs.a]\nkind = \"k\"", "jobs"),
+        ] {
+            let refused = read(wrong).unwrap_err();
+            assert!(refused.contains(told), "{wrong}: {refused}");
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Waits between attempts, as people write them: `10s`, `linear:2s:1m`, `exponential:2s:1h:20%`.
+
+use std::time::Duration;
+
+use muster_client::Backoff;
+use muster_text::duration;
+use serde_json::{Value, json};
+
+use crate::output::json::millis;
+
+/// The cluster's default.
+const JITTER_PERCENT: u32 = 20;
+
+pub(crate) fn parse(text: &str) -> Result<Backoff, String> {
+    let wrong = || format!("{text:?} is not a wait like 10s, linear:2s:1m or exponential:2s:1h:20%");
+    let time = |part: &str| duration::parse(part).map_err(|_| wrong());
+    let parts: Vec<&str> = text.split(':').collect();
+    match parts[..] {
+        [delay] => time(delay).map(Backoff::Fixed),
+        ["linear", base, cap] => Ok(Backoff::Linear {
+            base: time(base)?,
+            cap: time(cap)?,
+        }),
+        ["exponential", base, cap] => exponential(time(base)?, time(cap)?, JITTER_PERCENT),
+        ["exponential", base, cap, jitter] => {
+            let percent = jitter.trim_end_matches('%').parse().map_err(|_| wrong())?;
+            exponential(time(base)?, time(cap)?, percent)
+        }
+        _ => Err(wrong()),
+    }
+}
+
+fn exponential(base: Duration, cap: Duration, jitter_percent: u32) -> Result<Backoff, String> {
+    if jitter_percent > 100 {
+        return Err(format!(
+            "a jitter of {jitter_percent}% was given, allowed are 0% to 100%"
+        ));
+    }
+    Ok(Backoff::Exponential {
+        base,
+        cap,
+        jitter_percent,
+    })
+}
+
+/// The same, written.
+pub(crate) fn show(backoff: Backoff) -> String {
+    match backoff {
+        Backoff::Fixed(delay) => duration::show(delay),
+        Backoff::Linear { base, cap } => format!("linear:{}:{}", duration::show(base), duration::show(cap)),
+        Backoff::Exponential {
+            base,
+            cap,
+            jitter_percent,
+        } => format!(
+            "exponential:{}:{}:{jitter_percent}%",
+            duration::show(base),
+            duration::show(cap)
+        ),
+    }
+}
+
+pub(crate) fn json(backoff: Backoff) -> Value {
+    match backoff {
+        Backoff::Fixed(delay) => json!({ "policy": "fixed", "delay_ms": millis(delay) }),
+        Backoff::Linear { base, cap } => {
+            json!({ "policy": "linear", "base_ms": millis(base), "cap_ms": millis(cap) })
+        }
+        Backoff::Exponential {
+            base,
+            cap,
+            jitter_percent,
+        } => json!({
+            "policy": "exponential",
+            "base_ms": millis(base),
+            "cap_ms": millis(cap),
+            "jitter_percent": jitter_percent,
+        }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waits_are_read_as_they_are_written() {
+        for text in [
+            "10s",
+            "linear:2s:1m",
+            "exponential:2s:1h:0%",
+            "exponential:500ms:1h:20%",
+        ] {
+            assert_eq!(parse(text).map(show).as_deref(), Ok(text));
+        }
+        assert_eq!(parse("exponential:2s:1h"), parse("exponential:2s:1h:20%"));
+        for wrong in [
+            "",
+            "10",
+            "linear:2s",
+            "exponential:2s:1h:x%",
+            "exponential:2s:1h:101%",
+            "quadratic:1s:2s",
+        ] {
+            assert!(parse(wrong).is_err(), "{wrong:?}");
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! Options that queues and kinds give to their jobs: `--max-attempts 5 --backoff none`.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use clap::Args;
+use muster_client::{Backoff, JobDefaults, JobOption, OnConflict, Priority, UniqueUntil};
+use muster_server::ranges;
+use serde_json::{Value, json};
+
+use crate::input::backoff;
+use crate::input::parse;
+use crate::input::unique;
+use crate::output::json::millis;
+use crate::output::table;
+
+/// A default, or that there is to be none.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Setting<T> {
+    To(T),
+    None,
+}
+
+/// What jobs get that leave it open; `none` takes a default away.
+#[derive(Args, Debug)]
+#[group(required = true, multiple = true)]
+pub struct DefaultsArgs {
+    /// Attempts that may fail or time out before a job is dead, up to 1,000
+    #[arg(long, allow_negative_numbers = true, value_parser = or_none(count(ranges::ATTEMPTS)))]
+    max_attempts: Option<Setting<u32>>,
+    /// Attempts that may end with a vanished worker before a job is dead, up to 100
+    #[arg(long, allow_negative_numbers = true, value_parser = or_none(count(ranges::CRASHES)))]
+    max_crashes: Option<Setting<u32>>,
+    /// Wait between attempts: 10s, linear:2s:1m or exponential:2s:1h:20%
+    #[arg(long, value_parser = or_none(backoff::parse))]
+    backoff: Option<Setting<Backoff>>,
+    /// Time limit for one attempt
+    #[arg(long, value_parser = or_none(parse::duration))]
+    attempt_timeout: Option<Setting<Duration>>,
+    /// Expire jobs that have not started this long after they became available
+    #[arg(long, value_parser = or_none(parse::duration))]
+    expires_in: Option<Setting<Duration>>,
+    /// End an attempt that gives no sign of life for this long
+    #[arg(long, value_parser = or_none(parse::duration))]
+    heartbeat_timeout: Option<Setting<Duration>>,
+    /// End jobs this long after they were accepted, whatever has become of them
+    #[arg(long, value_parser = or_none(parse::duration))]
+    deadline: Option<Setting<Duration>>,
+    /// critical, high, normal, low or bulk
+    #[arg(long, value_parser = or_none(priority))]
+    priority: Option<Setting<Priority>>,
+    /// Slots of its worker that an attempt takes, up to 256
+    #[arg(long, allow_negative_numbers = true, value_parser = or_none(count(ranges::SLOTS)))]
+    slots: Option<Setting<u32>>,
+    /// A label that the worker must have, besides those of the job; repeat it for several. They take the place of all before
+    #[arg(long, value_name = "KEY=VALUE", value_parser = or_none(parse::label))]
+    require: Vec<Setting<(String, String)>>,
+    /// A label that the worker should have if possible; the same
+    #[arg(long, value_name = "KEY=VALUE", value_parser = or_none(parse::label))]
+    prefer: Vec<Setting<(String, String)>>,
+    /// How long a job with a unique key holds it: finished, started, or a length of time, e.g. 1h
+    #[arg(long, value_name = "finished|started|TIME", value_parser = or_none(unique::until))]
+    unique_until: Option<Setting<UniqueUntil>>,
+    /// What becomes of a job whose unique key another one holds: reject, return-existing, replace, debounce or supersede
+    #[arg(long, value_name = "POLICY", value_parser = or_none(unique::on_conflict))]
+    on_conflict: Option<Setting<OnConflict>>,
+}
+
+fn or_none<T>(
+    parse: impl Fn(&str) -> Result<T, String> + Clone,
+) -> impl Fn(&str) -> Result<Setting<T>, String> + Clone {
+    move |text| match text {
+        "none" => Ok(Setting::None),
+        text => parse(text)
+            .map(Setting::To)
+            .map_err(|error| format!("{error}, nor is it none")),
+    }
+}
+
+fn count(range: RangeInclusive<u32>) -> impl Fn(&str) -> Result<u32, String> + Clone {
+    move |text| match text.parse() {
+        Ok(count) if range.contains(&count) => Ok(count),
+        _ => Err(format!(
+            "{text:?} is not a number from {} to {}",
+            range.start(),
+            range.end()
+        )),
+    }
+}
+
+fn priority(text: &str) -> Result<Priority, String> {
+    text.parse().map_err(|error: muster_client::Error| error.to_string())
+}
+
+impl DefaultsArgs {
+    /// What is to be set, and what is to have no default any more.
+    pub(crate) fn split(self) -> (JobDefaults, Vec<JobOption>) {
+        let mut clear = Vec::new();
+        let set = JobDefaults {
+            max_attempts: pick(self.max_attempts, JobOption::MaxAttempts, &mut clear),
+            max_crashes: pick(self.max_crashes, JobOption::MaxCrashes, &mut clear),
+            backoff: pick(self.backoff, JobOption::Backoff, &mut clear),
+            attempt_timeout: pick(self.attempt_timeout, JobOption::AttemptTimeout, &mut clear),
+            expires_in: pick(self.expires_in, JobOption::ExpiresIn, &mut clear),
+            heartbeat_timeout: pick(self.heartbeat_timeout, JobOption::HeartbeatTimeout, &mut clear),
+            deadline: pick(self.deadline, JobOption::Deadline, &mut clear),
+            priority: pick(self.priority, JobOption::Priority, &mut clear),
+            slots: pick(self.slots, JobOption::Slots, &mut clear),
+            required_labels: labels(self.require, JobOption::RequiredLabels, &mut clear),
+            preferred_labels: labels(self.prefer, JobOption::PreferredLabels, &mut clear),
+            unique_until: pick(self.unique_until, JobOption::UniqueUntil, &mut clear),
+            on_conflict: pick(self.on_conflict, JobOption::OnConflict, &mut clear),
+        };
+        (set, clear)
+    }
+}
+
+fn pick<T>(given: Option<Setting<T>>, option: JobOption, clear: &mut Vec<JobOption>) -> Option<T> {
+    match given? {
+        Setting::To(value) => Some(value),
+        Setting::None => {
+            clear.push(option);
+            None
+        }
+    }
+}
+
+fn labels(
+    given: Vec<Setting<(String, String)>>,
+    option: JobOption,
+    clear: &mut Vec<JobOption>,
+) -> BTreeMap<String, String> {
+    let one = |label| pick(Some(label), option, clear);
+    given.into_iter().filter_map(one).collect()
+}
+
+/// As one writes them: `max-attempts 5, backoff 10s`; empty if there are none.
+pub(crate) fn text(defaults: &JobDefaults) -> String {
+    let count = |count: Option<u32>| count.map(|count| count.to_string());
+    let time = |time: Option<Duration>| time.map(muster_text::duration::show);
+    let labels = |labels: &BTreeMap<String, String>| (!labels.is_empty()).then(|| table::pairs(labels));
+    let parts = [
+        ("max-attempts", count(defaults.max_attempts)),
+        ("max-crashes", count(defaults.max_crashes)),
+        ("backoff", defaults.backoff.map(backoff::show)),
+        ("attempt-timeout", time(defaults.attempt_timeout)),
+        ("expires-in", time(defaults.expires_in)),
+        ("heartbeat-timeout", time(defaults.heartbeat_timeout)),
+        ("deadline", time(defaults.deadline)),
+        ("priority", defaults.priority.map(|priority| priority.to_string())),
+        ("slots", count(defaults.slots)),
+        ("require", labels(&defaults.required_labels)),
+        ("prefer", labels(&defaults.preferred_labels)),
+        ("unique-until", defaults.unique_until.map(unique::show_until)),
+        (
+            "on-conflict",
+            defaults.on_conflict.map(|policy| policy.as_str().replace('_', "-")),
+        ),
+    ];
+    let given = parts
+        .into_iter()
+        .filter_map(|(name, value)| Some(format!("{name} {}", value?)));
+    given.collect::<Vec<_>>().join(", ")
+}
+
+/// `null` if there are none.
+pub(crate) fn json(defaults: &JobDefaults) -> Value {
+    if *defaults == JobDefaults::default() {
+        return Value::Null;
+    }
+    json!({
+        "max_attempts": defaults.max_attempts,
+        "max_crashes": defaults.max_crashes,
+        "backoff": defaults.backoff.map(backoff::json),
+        "attempt_timeout_ms": defaults.attempt_timeout.map(millis),
+        "expires_in_ms": defaults.expires_in.map(millis),
+        "heartbeat_timeout_ms": defaults.heartbeat_timeout.map(millis),
+        "deadline_ms": defaults.deadline.map(millis),
+        "priority": defaults.priority.map(Priority::as_str),
+        "slots": defaults.slots,
+        "required_labels": defaults.required_labels,
+        "preferred_labels": defaults.preferred_labels,
+        "unique_until": defaults.unique_until.map(unique::show_until),
+        "on_conflict": defaults.on_conflict.map(OnConflict::as_str),
+    })
+}
+
+/// After they were set: all that a queue or kind has now.
+pub(crate) fn told(what: &str, defaults: &JobDefaults) -> String {
+    match text(defaults) {
+        none if none.is_empty() => format!("{what} gives its jobs nothing"),
+        some => format!("{what} gives its jobs {some}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        defaults: DefaultsArgs,
+    }
+
+    #[test]
+    fn options_are_set_and_taken_away() {
+        let line =
+            "x --max-attempts 5 --backoff none --priority low --attempt-timeout 2h --require gpu=a100 --prefer none";
+        let Ok(line) = Line::try_parse_from(line.split(' ')) else {
+            panic!("valid");
+        };
+        let (set, clear) = line.defaults.split();
+        assert_eq!(clear, [JobOption::Backoff, JobOption::PreferredLabels]);
+        let expected = "max-attempts 5, attempt-timeout 2h, priority low, require gpu=a100";
+        assert_eq!(text(&set), expected);
+        assert_eq!(
+            told("queue mail", &set),
+            format!("queue mail gives its jobs {expected}")
+        );
+        assert_eq!(json(&set)["attempt_timeout_ms"], 7_200_000);
+        assert_eq!(json(&JobDefaults::default()), Value::Null);
+        for wrong in ["x", "x --max-attempts 0", "x --priority urgent", "x --require gpu"] {
+            assert!(Line::try_parse_from(wrong.split(' ')).is_err(), "{wrong}");
+        }
+    }
+}

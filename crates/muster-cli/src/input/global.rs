@@ -1,0 +1,235 @@
+//! What all commands share: where the cluster is, for which tenant, and how to print.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::builder::{NonEmptyStringValueParser, ValueParser};
+use clap::{Arg, Args, ValueEnum};
+use muster_client::{Client, ClientBuilder, Keyring};
+
+use crate::failure::Failure;
+use crate::input::context::{self, Context, Contexts};
+use crate::input::parse;
+
+/// Time for a call with all its retries, unless `--timeout` says otherwise.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Above the options of all client commands, which stand behind a command's own.
+const HEADING: &str = "Options of all client commands";
+
+/// Where a cluster is that nobody says anything of.
+const DEFAULT_ADDRESS: &str = "http://127.0.0.1:7001";
+
+/// Options of all client commands. What is not given here comes from a context.
+#[derive(Args, Clone, Debug)]
+pub struct Global {
+    /// Address of any node of the cluster; repeat it or separate several with commas [default: http://127.0.0.1:7001]
+    #[arg(
+        long,
+        short = 'a',
+        global = true,
+        help_heading = HEADING,
+        env = "MUSTER_ADDRESS",
+        value_delimiter = ',',
+        value_name = "URL"
+    )]
+    pub address: Vec<String>,
+    /// The tenant to act for [default: default]
+    #[arg(long, short = 't', global = true, help_heading = HEADING, env = "MUSTER_TENANT", value_name = "NAME")]
+    pub tenant: Option<String>,
+    /// Certificates of the authority that the nodes have theirs from, for https:// [default: those that the machine trusts]
+    #[arg(long, global = true, help_heading = HEADING, env = "MUSTER_CA", value_name = "FILE")]
+    pub ca: Option<PathBuf>,
+    /// File with the key that says who you are; MUSTER_KEY has the key itself
+    #[arg(long, global = true, help_heading = HEADING, value_name = "FILE")]
+    pub key_file: Option<PathBuf>,
+    /// The cluster that `muster context set` keeps under this name [default: that of `muster context use`]
+    #[arg(long, global = true, help_heading = HEADING, env = "MUSTER_CONTEXT", value_name = "NAME")]
+    pub context: Option<String>,
+    /// Keys that encrypt the jobs you enqueue and decrypt those you look at
+    #[arg(long, global = true, help_heading = HEADING, env = "MUSTER_KEYRING", value_name = "FILE")]
+    pub keyring: Option<PathBuf>,
+    /// A table for people, or JSON for scripts
+    #[arg(
+        long,
+        short = 'o',
+        global = true,
+        help_heading = HEADING,
+        value_enum,
+        default_value = "table",
+        value_name = "FORMAT"
+    )]
+    pub output: Format,
+    /// Time limit for the call, retries included, e.g. 500ms, 10s, 2m [default: 10s; `job wait`: none]
+    #[arg(long, global = true, help_heading = HEADING, value_parser = parse::duration, value_name = "DURATION")]
+    pub timeout: Option<Duration>,
+}
+
+/// How results are printed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Format {
+    /// For people.
+    #[value(help = NO_HELP)]
+    Table,
+    /// For scripts.
+    #[value(help = NO_HELP)]
+    Json,
+}
+
+/// A help text for each value would spread all options over several lines.
+const NO_HELP: Option<&'static str> = None;
+
+/// Has every option and argument of a command and of those below it refuse an empty text. `--key "$ORDER"` without such a variable would
+/// else mean that there is no key, and `--queue "$QUEUE"` all queues.
+///
+/// Two sorts are left alone: those whose default is an empty text, like notes; and those that an environment variable can give, since one
+/// without a value often counts as not set.
+pub fn refuse_empty(command: clap::Command) -> clap::Command {
+    let text = format!("{:?}", ValueParser::string());
+    let strict = |arg: Arg| {
+        let is_text = arg.get_action().takes_values() && format!("{:?}", arg.get_value_parser()) == text;
+        let may_be_empty = arg.get_env().is_some() || arg.get_default_values().iter().any(|value| value.is_empty());
+        if is_text && !may_be_empty {
+            arg.value_parser(NonEmptyStringValueParser::new())
+        } else {
+            arg
+        }
+    };
+    command.mut_args(strict).mut_subcommands(refuse_empty)
+}
+
+impl Global {
+    /// Time for a call with all its retries.
+    pub(crate) fn deadline(&self) -> Duration {
+        self.timeout.unwrap_or(DEFAULT_TIMEOUT)
+    }
+
+    /// The context that is named; a variable without a value names none.
+    pub(crate) fn context(&self) -> Option<&str> {
+        self.context.as_deref().filter(|name| !name.is_empty())
+    }
+
+    /// Where the cluster is and who asks, by the command line, the environment and the contexts.
+    pub(crate) fn access(&self) -> Result<Access, Failure> {
+        let address = self.address.iter().map(|address| address.trim().to_owned());
+        let address: Vec<_> = address.filter(|address| !address.is_empty()).collect();
+        if address.is_empty() && !self.address.is_empty() {
+            let message = format!("--address (or MUSTER_ADDRESS) is empty; leave it out for {DEFAULT_ADDRESS}");
+            return Err(Failure::usage(READ, message));
+        }
+        let given = Context {
+            address,
+            tenant: self.tenant.clone(),
+            ca: self.ca.clone().filter(|file| !file.as_os_str().is_empty()),
+            key_file: self.key_file.clone(),
+            keyring: self.keyring.clone().filter(|file| !file.as_os_str().is_empty()),
+            ..Context::default()
+        };
+        let contexts = Contexts::read().map_err(|error| Failure::usage(READ, error))?;
+        let chosen = contexts.choose(given, self.context());
+        let mut chosen = chosen.map_err(|error| Failure::usage(READ, error))?;
+        if std::env::var_os(KEY).is_some_and(|key| !key.is_empty()) {
+            // The client library takes that one.
+            chosen.key_file.clone_from(&self.key_file);
+            chosen.login = None;
+        }
+        Ok(Access(chosen))
+    }
+}
+
+const READ: &str = "read the command line";
+/// Has a key; nobody types it on a command line, where others could see it.
+pub(crate) const KEY: &str = "MUSTER_KEY";
+
+/// What clients of a command are made with.
+#[derive(Clone, Debug)]
+pub(crate) struct Access(pub(crate) Context);
+
+impl Access {
+    /// The same with a token that is good now, if it is by a login at an identity provider.
+    pub(crate) async fn renewed(mut self) -> Result<Self, Failure> {
+        if let Some(file) = &self.0.login {
+            let token = context::token(file).await;
+            self.0.token = Some(token.map_err(|error| Failure::usage(READ, error))?);
+        }
+        Ok(self)
+    }
+
+    /// What a keyring encrypts is bound to its tenant. If a key or certificate chooses that, the cluster is asked which it is.
+    pub(crate) async fn with_tenant(mut self, deadline: Duration) -> Result<Self, Failure> {
+        if self.0.keyring.is_some() && self.0.tenant.is_none() {
+            let plain = Self(Context {
+                keyring: None,
+                ..self.0.clone()
+            });
+            let client = plain.client(deadline)?;
+            if client.leaves_tenant_open() {
+                let chosen = client.chosen_tenant().await;
+                self.0.tenant = Some(chosen.map_err(|error| Failure::new("ask for the tenant of your key", error))?);
+            }
+        }
+        Ok(self)
+    }
+
+    fn addresses(&self) -> Vec<String> {
+        match self.0.address.as_slice() {
+            [] => vec![DEFAULT_ADDRESS.to_owned()],
+            given => given.to_vec(),
+        }
+    }
+
+    /// A node by its address as members are listed: it is reached as the others are.
+    fn reach(&self, node: &str) -> String {
+        let is_encrypted = self.0.address.iter().any(|address| address.starts_with("https://"));
+        let scheme = if is_encrypted { "https" } else { "http" };
+        format!("{scheme}://{node}")
+    }
+
+    /// A client that connects at its first call.
+    pub(crate) fn client(&self, deadline: Duration) -> Result<Client, Failure> {
+        connect(self.builder(self.addresses(), deadline)?)
+    }
+
+    /// The same with a key that is not kept yet.
+    pub(crate) fn client_with_key(&self, key: &str, deadline: Duration) -> Result<Client, Failure> {
+        connect(self.builder(self.addresses(), deadline)?.key(key))
+    }
+
+    /// The same that begins at one node.
+    pub(crate) fn client_at(&self, node: &str, deadline: Duration) -> Result<Client, Failure> {
+        connect(self.builder(vec![self.reach(node)], deadline)?)
+    }
+
+    /// The same that knows further nodes.
+    pub(crate) fn client_among(&self, nodes: &[String], deadline: Duration) -> Result<Client, Failure> {
+        let nodes = nodes.iter().map(|node| self.reach(node));
+        connect(self.builder(self.addresses().into_iter().chain(nodes).collect(), deadline)?)
+    }
+
+    fn builder(&self, addresses: Vec<String>, deadline: Duration) -> Result<ClientBuilder, Failure> {
+        let mut client = Client::builder().addresses(addresses).deadline(deadline);
+        if let Some(tenant) = &self.0.tenant {
+            client = client.tenant(tenant);
+        }
+        if let Some(ca) = &self.0.ca {
+            client = client.ca(ca);
+        }
+        if let Some(token) = &self.0.token {
+            client = client.key(token);
+        }
+        if let Some(key) = &self.0.key_file {
+            client = client.key_file(key);
+        }
+        if let (Some(certificate), Some(key)) = (&self.0.certificate, &self.0.certificate_key) {
+            client = client.client_certificate(certificate, key);
+        }
+        if let Some(file) = &self.0.keyring {
+            client = client.keyring(Keyring::read(file).map_err(|error| Failure::new(READ, error))?);
+        }
+        Ok(client)
+    }
+}
+
+fn connect(client: ClientBuilder) -> Result<Client, Failure> {
+    client.connect_lazy().map_err(|error| Failure::new(READ, error))
+}

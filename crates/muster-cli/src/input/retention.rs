@@ -1,0 +1,148 @@
+//! How long ended jobs are kept, as people write it: `succeeded=24h`, `mail:dead=forever`.
+
+use std::fmt::Write;
+
+use muster_client::{HistoryInfo, JobState, Retention};
+use serde_json::{Value, json};
+
+use crate::output::human;
+
+const EVER: &str = "forever";
+const ANY: &str = "any";
+
+/// A rule: `[QUEUE/][KIND:]STATE=TIME`.
+pub(crate) fn rule(text: &str) -> Result<Retention, String> {
+    let wrong = |why: &str| format!("{text:?} is not a rule like dead=14d or mail:any=1h: {why}");
+    let (what, time) = text.split_once('=').ok_or_else(|| wrong("there is no ="))?;
+    if what.starts_with('/') {
+        return Err(wrong("there is no queue before the /"));
+    }
+    let (queue, what) = what.split_once('/').unwrap_or(("", what));
+    let (kind, state) = what.split_once(':').unwrap_or(("", what));
+    if what.starts_with(':') {
+        return Err(wrong("there is no kind before the :"));
+    }
+    let state = match state {
+        ANY => None,
+        state => match state.parse::<JobState>() {
+            Ok(state) if state.is_terminal() => Some(state),
+            _ => {
+                return Err(wrong(
+                    "jobs end succeeded, dead, cancelled or expired; any is all of them",
+                ));
+            }
+        },
+    };
+    let time = match time {
+        EVER => None,
+        time => Some(muster_text::duration::parse(time).map_err(|error| wrong(&error))?),
+    };
+    Ok(Retention {
+        queue: queue.to_owned(),
+        kind: kind.to_owned(),
+        state,
+        time,
+    })
+}
+
+/// The same, written.
+pub(crate) fn text(rule: &Retention) -> String {
+    let state = rule.state.map_or(ANY, JobState::as_str);
+    let time = rule.time.map_or_else(|| EVER.to_owned(), muster_text::duration::show);
+    let slash = if rule.queue.is_empty() { "" } else { "/" };
+    let colon = if rule.kind.is_empty() { "" } else { ":" };
+    format!("{}{slash}{}{colon}{state}={time}", rule.queue, rule.kind)
+}
+
+/// The rules of a tenant.
+pub(crate) fn list(rules: &[Retention]) -> String {
+    if rules.is_empty() {
+        return "as the cluster".to_owned();
+    }
+    rules.iter().map(text).collect::<Vec<_>>().join(",")
+}
+
+pub(crate) fn json(history: &HistoryInfo) -> Value {
+    json!({
+        "keep": history.retention.iter().map(text).collect::<Vec<_>>(),
+        "disk_percent": history.disk_percent,
+        "bytes_max": history.bytes_max,
+        "stopped_at": history.stopped_at.and_then(crate::output::json::rfc3339),
+        "bytes": history.bytes,
+    })
+}
+
+pub(crate) fn page(history: &HistoryInfo) -> String {
+    let mut page = String::new();
+    let mut line = |name: &str, value: String| {
+        let _ = writeln!(page, "{name:<14}{value}");
+    };
+    if history.retention.is_empty() {
+        line("keep", EVER.to_owned());
+    }
+    for rule in &history.retention {
+        line("keep", text(rule));
+    }
+    if history.disk_percent > 0 {
+        line(
+            "disk",
+            format!("at most {} % of the smallest one", history.disk_percent),
+        );
+    }
+    if history.bytes_max > 0 {
+        line("bytes max", human::size(history.bytes_max));
+    }
+    line("bytes", human::size(history.bytes));
+    if let Some(since) = history.stopped_at.and_then(crate::output::json::rfc3339) {
+        line(
+            "stopped",
+            format!("the cluster was restored; nothing has left since {since}, until `muster history set`"),
+        );
+    }
+    page.truncate(page.trim_end().len());
+    page
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rules_are_written_as_they_are_read() {
+        for good in [
+            "dead=14d",
+            "mail:any=1h",
+            "mail.v2:succeeded=forever",
+            "any=1m",
+            "bulk/any=1m",
+            "bulk/mail:dead=1d",
+        ] {
+            assert_eq!(text(&rule(good).unwrap()), good);
+        }
+        for wrong in [
+            "",
+            "dead",
+            "running=1h",
+            "dead=",
+            "dead=5",
+            ":dead=1h",
+            "mail=1h",
+            "/any=1h",
+        ] {
+            assert!(rule(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn the_settings_on_a_page() {
+        let mut history = HistoryInfo::default();
+        assert_eq!(page(&history), "keep          forever\nbytes         0 B");
+        history.retention = vec![rule("dead=14d").unwrap()];
+        history.disk_percent = 25;
+        let shown = page(&history);
+        assert!(
+            shown.starts_with("keep          dead=14d\ndisk          at most 25 % of the smallest one\n"),
+            "{shown}"
+        );
+    }
+}

@@ -1,0 +1,63 @@
+//! What tables and pages for people have in common.
+
+use std::collections::BTreeMap;
+
+use muster_client::{JobDefaults, Stale};
+
+use crate::input::defaults;
+use crate::output::human;
+
+/// Longest error text in a list.
+pub(crate) const ERROR_CHARS: usize = 60;
+/// `gpu=a100, zone=1`.
+pub(crate) fn pairs(pairs: &BTreeMap<String, String>) -> String {
+    let pairs = pairs.iter().map(|(key, value)| format!("{key}={value}"));
+    pairs.collect::<Vec<_>>().join(", ")
+}
+
+/// Those that say something.
+pub(crate) fn notes(notes: impl IntoIterator<Item = String>) -> String {
+    let notes = notes.into_iter().filter(|note| !note.is_empty());
+    notes.collect::<Vec<_>>().join("; ")
+}
+
+/// What a queue or kind gives to its jobs, as lists have it.
+pub(crate) fn defaults(defaults: &JobDefaults) -> String {
+    human::shorten(&defaults::text(defaults), ERROR_CHARS)
+}
+
+/// All about one queue or kind, a line per fact: its row in lists, and instead of the notes there, `more`.
+pub(crate) fn settings(
+    head: &[&str],
+    row: Vec<String>,
+    more: impl IntoIterator<Item = (&'static str, String)>,
+) -> String {
+    let columns = head[..head.len() - 1].iter().map(|name| name.to_lowercase());
+    let more = more.into_iter().map(|(name, value)| (name.to_owned(), value));
+    let lines = columns.zip(row).chain(more).filter(|(_, value)| !value.is_empty());
+    let lines = lines.map(|(name, value)| format!("{name:<14}{value}"));
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+/// How old a stale answer may be.
+pub(crate) fn stale<T>(stale: &Stale<T>) -> String {
+    let age = stale.age.map_or_else(
+        || "of unknown age".to_owned(),
+        |age| format!("at most {} old", human::duration(age)),
+    );
+    let index = human::count(stale.applied_index);
+    format!("as node {} knew it, {age}: log index {index}", stale.node_id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_queue_or_kind_with_its_settings() {
+        let row = ["mail", "open", "in short"].map(str::to_owned).to_vec();
+        let more = [("note", String::new()), ("defaults", "slots 2".to_owned())];
+        let page = settings(&["QUEUE", "STATE", "NOTE"], row, more);
+        assert_eq!(page, "queue         mail\nstate         open\ndefaults      slots 2");
+    }
+}

@@ -1,0 +1,100 @@
+//! Batches for people: a row in a list, a page of one.
+
+use std::time::SystemTime;
+
+use muster_client::{BatchCallback, BatchInfo, BatchState};
+
+use crate::output::human;
+use crate::output::json;
+
+pub(crate) const HEADINGS: [&str; 8] = ["ID", "NAME", "STATE", "JOBS", "ENDED", "FAILED", "OPENED", "ENDS"];
+
+pub(crate) fn row(batch: &BatchInfo, now: SystemTime) -> Vec<String> {
+    vec![
+        batch.id.clone(),
+        human::shorten(&batch.name, 40),
+        batch.state.as_str().to_owned(),
+        human::count(batch.jobs),
+        percent(batch),
+        human::count(batch.dead + batch.expired),
+        human::relative(batch.created_at, now),
+        human::relative(batch.ended_at.or(batch.expected_end), now),
+    ]
+}
+
+/// Rounded down: 100 % says that nothing is left.
+fn percent(batch: &BatchInfo) -> String {
+    let percent = (batch.jobs.saturating_sub(batch.pending) * 100).checked_div(batch.jobs);
+    percent.map_or_else(|| "-".to_owned(), |percent| format!("{percent} %"))
+}
+
+/// Its jobs by how they stand, in one line.
+pub(crate) fn progress(batch: &BatchInfo) -> String {
+    if batch.jobs == 0 {
+        return "no jobs".to_owned();
+    }
+    let counts = [
+        ("succeeded", batch.succeeded),
+        ("dead", batch.dead),
+        ("expired", batch.expired),
+        ("cancelled", batch.cancelled),
+        ("to go", batch.pending),
+    ];
+    let counts = counts.iter().filter(|(_, count)| *count > 0);
+    let counts: Vec<_> = counts
+        .map(|(what, count)| format!("{} {what}", human::count(*count)))
+        .collect();
+    format!(
+        "{} of {}: {}",
+        percent(batch),
+        human::count(batch.jobs),
+        counts.join(", ")
+    )
+}
+
+/// What it needs of somebody.
+pub(crate) fn advice(batch: &BatchInfo) -> Option<String> {
+    let id = &batch.id;
+    match batch.state {
+        BatchState::Open => Some(format!("it does not end before `muster batch seal {id}`")),
+        BatchState::Running if batch.pending == 0 && batch.pending_batches > 0 => {
+            Some(format!("seal the open ones of `muster batch list --within {id}`"))
+        }
+        BatchState::Failed => Some(format!(
+            "`muster batch jobs {id} --failed`, then `muster batch retry {id}`"
+        )),
+        _ => None,
+    }
+}
+
+pub(crate) fn page(batch: &BatchInfo, now: SystemTime) -> String {
+    let instant = |at: Option<SystemTime>| Some(format!("{} ({})", json::rfc3339(at?)?, human::relative(at, now)));
+    let callback = |callback: &BatchCallback| match &callback.job {
+        Some(job) => format!("{}, job {job}", callback.kind),
+        None => format!("{}, not due", callback.kind),
+    };
+    let some = |count: u64| (count > 0).then(|| human::count(count));
+    let lines = [
+        ("batch", Some(batch.id.clone())),
+        (
+            "name",
+            Some(human::shorten(&batch.name, 128)).filter(|name| !name.is_empty()),
+        ),
+        ("within", batch.parent.clone()),
+        ("state", Some(batch.state.as_str().to_owned())),
+        ("progress", Some(progress(batch))),
+        ("retried", some(batch.retried)),
+        ("batches to go", some(batch.pending_batches.into())),
+        ("opened", instant(batch.created_at)),
+        ("ends about", instant(batch.expected_end)),
+        ("ended", instant(batch.ended_at)),
+        ("on success", batch.on_success.as_ref().map(callback)),
+        ("on complete", batch.on_complete.as_ref().map(callback)),
+        ("on failure", batch.on_failure.as_ref().map(callback)),
+        ("next", advice(batch)),
+    ];
+    let lines = lines
+        .into_iter()
+        .filter_map(|(name, value)| Some(format!("{name:<14}{}", value?)));
+    lines.collect::<Vec<_>>().join("\n")
+}

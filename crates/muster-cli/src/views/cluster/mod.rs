@@ -1,0 +1,364 @@
+//! The cluster for people: its status, members, tokens and feature levels.
+
+pub(crate) mod scripts;
+
+use std::fmt::Write as _;
+use std::time::{Duration, SystemTime};
+
+use muster_client::{ClusterStatus, JobsMemory, JoinTokenInfo, MemberLevel, MembershipChange, UpgradeInfo};
+
+use crate::output::human;
+
+/// A clock that is off by less is right, in milliseconds.
+const CLOCK_OFF_MS: u64 = 1_000;
+
+pub(crate) const TOKENS: [&str; 4] = ["NODE", "EXPIRES", "AS", "REPLACES"];
+
+pub(crate) fn token(token: &JoinTokenInfo, now: SystemTime) -> Vec<String> {
+    vec![
+        token.node_id.to_string(),
+        human::relative(token.expires_at, now),
+        if token.learner { "learner" } else { "voter" }.to_owned(),
+        token
+            .replaces
+            .map_or_else(|| "-".to_owned(), |node| format!("node {node}")),
+    ]
+}
+
+pub(crate) const MEMBERS: [&str; 8] = ["NODE", "ROLE", "REACHABLE", "LOG", "WORKERS", "API", "PEER", "NOTE"];
+
+pub(crate) fn members(status: &ClusterStatus) -> Vec<Vec<String>> {
+    let row = |member: &muster_client::MemberInfo| {
+        let matched = member
+            .matched_index
+            .or((member.node_id == status.node_id).then_some(status.last_log_index));
+        vec![
+            member.node_id.to_string(),
+            member.role.to_owned(),
+            match member.reachable {
+                Some(true) => "yes",
+                Some(false) => "no",
+                None if member.node_id == status.node_id => "yes",
+                None => "?",
+            }
+            .to_owned(),
+            matched.map_or_else(|| "?".to_owned(), human::count),
+            human::count(member.worker_sessions.into()),
+            member.api_address.clone(),
+            member.peer_address.clone(),
+            match (member.drained, member.drain_note.as_str()) {
+                (false, _) => String::new(),
+                (true, "") => "drained".to_owned(),
+                (true, note) => format!("drained: {}", human::shorten(note, 40)),
+            },
+        ]
+    };
+    status.members.iter().map(row).collect()
+}
+
+pub(crate) const LEVELS: [&str; 4] = ["NODE", "VERSION", "UNDERSTANDS", "IN FORCE"];
+
+pub(crate) fn levels(info: &UpgradeInfo) -> Vec<Vec<String>> {
+    let row = |member: &MemberLevel| {
+        let (version, level) = member.understands.as_ref().map_or_else(
+            || ("?".to_owned(), "not heard of lately".to_owned()),
+            |(version, level)| (version.clone(), format!("levels up to {level}")),
+        );
+        vec![member.node_id.to_string(), version, level, info.level.to_string()]
+    };
+    info.members.iter().map(row).collect()
+}
+
+/// The lines above the members of `cluster status`.
+pub(crate) fn status(status: &ClusterStatus) -> String {
+    let mut lines = vec![
+        ("cluster", status.cluster_id.clone()),
+        ("leader", leader(status)),
+        ("to do", without_majority(status)),
+        (
+            "answered by",
+            format!("node {}, version {}", status.node_id, status.version),
+        ),
+        (
+            "log",
+            format!(
+                "last {}, committed {}, applied {}",
+                human::count(status.last_log_index),
+                human::count(status.committed_index),
+                human::count(status.applied_index)
+            ),
+        ),
+        (
+            "live jobs",
+            format!(
+                "{} scheduled, {} blocked, {} available, {} running, {} retrying",
+                human::count(status.scheduled),
+                human::count(status.blocked),
+                human::count(status.available),
+                human::count(status.running),
+                human::count(status.retrying)
+            ),
+        ),
+        ("durability", status.durability.clone()),
+        ("disk", disk(status)),
+        ("memory", memory(&status.memory)),
+        ("clocks", clocks(status)),
+    ];
+    if status.storage.refilling {
+        lines.push((
+            "data",
+            "was damaged, is being got anew from the other nodes; this node does not vote".to_owned(),
+        ));
+    }
+    if let Some(change) = &status.change {
+        lines.push(("change", under_way(change, status.joint)));
+    } else if status.joint {
+        lines.push((
+            "change",
+            "the membership is half-way; the next leader completes it".to_owned(),
+        ));
+    }
+    if let Some(change) = &status.last_change {
+        let reason = if change.reason.is_empty() {
+            String::new()
+        } else {
+            format!(" ({})", change.reason)
+        };
+        lines.push(("last change", format!("{}: {}{reason}", change.change, change.outcome)));
+    }
+    lines.push(("next node", status.next_node_id.to_string()));
+    let mut text = String::new();
+    for (name, value) in lines.into_iter().filter(|(_, value)| !value.is_empty()) {
+        let _ = writeln!(text, "{name:<12}{value}");
+    }
+    text
+}
+
+/// The way out for a cluster that has no majority; empty: it has one.
+fn without_majority(status: &ClusterStatus) -> String {
+    let voters = status.members.iter().filter(|member| member.role != "learner");
+    let (silent, answer): (Vec<_>, Vec<_>) = voters.partition(|member| member.reachable == Some(false));
+    if silent.is_empty() || silent.len() < answer.len() {
+        return String::new();
+    }
+    let silent: Vec<_> = silent.iter().map(|member| member.node_id.to_string()).collect();
+    format!(
+        "start nodes {}. If their disks are gone for good, `muster cluster recover` makes a cluster of what is left",
+        silent.join(", ")
+    )
+}
+
+fn leader(status: &ClusterStatus) -> String {
+    let Some(id) = status.leader_id else {
+        return format!(
+            "none known in term {}: NOTHING CAN BE WRITTEN until a majority of the nodes runs",
+            status.term
+        );
+    };
+    let voters = status.members.iter().filter(|member| member.role != "learner");
+    let (answer, silent): (Vec<_>, Vec<_>) = voters.partition(|member| member.reachable != Some(false));
+    let warning = if silent.len() >= answer.len() {
+        ": NO MAJORITY ANSWERS, nothing can be written"
+    } else {
+        ""
+    };
+    format!("node {id} in term {}{warning}", status.term)
+}
+
+fn disk(status: &ClusterStatus) -> String {
+    let storage = &status.storage;
+    format!(
+        "{} free of node {}, {} in reserve{}",
+        human::size(storage.disk_free_bytes),
+        status.node_id,
+        human::size(storage.disk_reserve_bytes),
+        match storage.room {
+            "low" => ": NEARLY FULL",
+            "out" => ": FULL, it accepts no entries",
+            _ => "",
+        }
+    )
+}
+
+/// Which clocks are off, and whether the cluster's time is.
+fn clocks(status: &ClusterStatus) -> String {
+    let off = |what: String, ahead: Option<i64>| {
+        let ahead = ahead.filter(|ahead| ahead.unsigned_abs() >= CLOCK_OFF_MS)?;
+        let by = human::duration(Duration::from_millis(ahead.unsigned_abs()));
+        Some(format!("{what} is {by} {}", if ahead > 0 { "AHEAD" } else { "BEHIND" }))
+    };
+    let clocks = status.members.iter();
+    let mut lines: Vec<String> = clocks
+        .filter_map(|member| off(format!("that of node {}", member.node_id), member.clock_ahead_ms))
+        .collect();
+    lines.extend(off("the cluster's time".to_owned(), status.time_ahead_ms));
+    match (lines.is_empty(), status.time_ahead_ms) {
+        (false, _) => lines.join(", "),
+        (true, Some(_)) => "agree".to_owned(),
+        (true, None) => "not known: the nodes have not heard of each other yet".to_owned(),
+    }
+}
+
+/// What live jobs take of memory.
+fn memory(memory: &JobsMemory) -> String {
+    let JobsMemory {
+        used_bytes,
+        limit_bytes,
+    } = *memory;
+    if limit_bytes == 0 {
+        return format!("{} of live jobs, not bounded", human::size(used_bytes));
+    }
+    let part = u128::from(used_bytes) * 100 / u128::from(limit_bytes);
+    format!(
+        "{} of {} for live jobs, {part}%{}",
+        human::size(used_bytes),
+        human::size(limit_bytes),
+        match part {
+            100.. => ": FULL, new jobs are refused",
+            80.. => ": NEARLY FULL, the greediest tenants are refused",
+            _ => "",
+        }
+    )
+}
+
+fn under_way(change: &MembershipChange, joint: bool) -> String {
+    let mut text = format!("{}: {}", change.change, change.outcome);
+    if !change.stage.is_empty() {
+        let _ = write!(text, ", {}", change.stage);
+    }
+    if joint {
+        text.push_str(", half-way");
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use muster_client::MemberInfo;
+
+    use super::*;
+
+    #[test]
+    fn memory_that_runs_out_is_said() {
+        let say = |used_bytes, limit_bytes| {
+            memory(&JobsMemory {
+                used_bytes,
+                limit_bytes,
+            })
+        };
+        assert_eq!(say(512, 0), "512 B of live jobs, not bounded");
+        assert_eq!(say(1 << 30, 4 << 30), "1 GiB of 4 GiB for live jobs, 25%");
+        assert!(say(82, 100).ends_with("82%: NEARLY FULL, the greediest tenants are refused"));
+        assert!(say(100, 100).ends_with("100%: FULL, new jobs are refused"));
+    }
+
+    #[test]
+    fn a_change_under_way_is_told() {
+        let status_with = |stage: &str, joint| ClusterStatus {
+            change: Some(MembershipChange {
+                change: "add node 4".into(),
+                outcome: "under way",
+                stage: stage.into(),
+                ..MembershipChange::default()
+            }),
+            joint,
+            ..ClusterStatus::default()
+        };
+        let text = status(&status_with(
+            "waiting for node 4 to catch up, 120 entries are missing",
+            false,
+        ));
+        assert!(
+            text.contains(
+                "change      add node 4: under way, waiting for node 4 to catch up, 120 entries are missing\n"
+            ),
+            "{text}"
+        );
+        assert!(status(&status_with("", true)).contains("add node 4: under way, half-way\n"));
+    }
+
+    #[test]
+    fn a_cluster_without_a_majority_says_what_to_do() {
+        let status_with = |silent: &[u64]| ClusterStatus {
+            members: (1..=3)
+                .map(|node_id| MemberInfo {
+                    node_id,
+                    role: "follower",
+                    reachable: Some(!silent.contains(&node_id)),
+                    ..MemberInfo::default()
+                })
+                .collect(),
+            ..ClusterStatus::default()
+        };
+        let text = status(&status_with(&[2, 3]));
+        assert!(
+            text.contains("to do       start nodes 2, 3.") && text.contains("muster cluster recover"),
+            "{text}"
+        );
+        assert!(!status(&status_with(&[3])).contains("to do"));
+    }
+
+    #[test]
+    fn clocks_that_are_off_are_named() {
+        let check = |cluster: Option<i64>, nodes: [Option<i64>; 2], expected: &str| {
+            let member = |(node_id, clock_ahead_ms)| MemberInfo {
+                node_id,
+                clock_ahead_ms,
+                ..MemberInfo::default()
+            };
+            let text = status(&ClusterStatus {
+                members: (1..).zip(nodes).map(member).collect(),
+                time_ahead_ms: cluster,
+                ..ClusterStatus::default()
+            });
+            assert!(text.contains(&format!("clocks      {expected}\n")), "{text}");
+        };
+        check(Some(0), [Some(0), Some(-999)], "agree");
+        check(
+            None,
+            [None, None],
+            "not known: the nodes have not heard of each other yet",
+        );
+        check(
+            Some(90_000),
+            [Some(-3_600_000), None],
+            "that of node 1 is 1h BEHIND, the cluster's time is 1m30s AHEAD",
+        );
+    }
+
+    #[test]
+    fn members_as_the_leader_sees_them() {
+        let member = |node_id, role, matched_index, reachable| MemberInfo {
+            node_id,
+            role,
+            matched_index,
+            reachable,
+            api_address: format!("127.0.0.1:700{node_id}"),
+            peer_address: format!("127.0.0.1:710{node_id}"),
+            worker_sessions: 3,
+            clock_ahead_ms: None,
+            drained: node_id == 2,
+            drain_note: if node_id == 2 {
+                "new disk".to_owned()
+            } else {
+                String::new()
+            },
+        };
+        let status = ClusterStatus {
+            node_id: 1,
+            last_log_index: 1_500,
+            members: vec![
+                member(1, "leader", None, None),
+                member(2, "follower", Some(1_499), Some(false)),
+            ],
+            ..ClusterStatus::default()
+        };
+        let rows = members(&status);
+        assert_eq!(rows[0].join(" "), "1 leader yes 1,500 3 127.0.0.1:7001 127.0.0.1:7101 ");
+        assert_eq!(
+            rows[1].join(" "),
+            "2 follower no 1,499 3 127.0.0.1:7002 127.0.0.1:7102 drained: new disk"
+        );
+        assert_eq!(MEMBERS.len(), rows[0].len());
+    }
+}

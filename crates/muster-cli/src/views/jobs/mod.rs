@@ -1,0 +1,530 @@
+//! Jobs for people: a row in a list, a page of one, a line for each change.
+
+pub(crate) mod explain;
+mod scripts;
+pub(crate) mod timeline;
+
+use std::fmt::Write as _;
+use std::time::SystemTime;
+
+use muster_client::{JobInfo, JobState, NextJob, OrderingPolicy, Origin};
+
+pub(crate) use self::scripts::{enqueued, json};
+use crate::input::backoff;
+use crate::input::unique;
+use crate::output::human;
+use crate::output::json::{hex, rfc3339};
+use crate::output::table::{ERROR_CHARS, pairs};
+use crate::views::events;
+
+/// Why a job comes without payload and result.
+pub(crate) const WITHHELD: &str = "withheld: your role may not read payloads, or this node has lost its leader";
+
+/// Most of a payload or result on a page. `job get --payload` gives all of it.
+const BLOB_BYTES: usize = 4_096;
+
+pub(crate) const HEADINGS: [&str; 8] = [
+    "ID",
+    "QUEUE",
+    "KIND",
+    "STATE",
+    "ATTEMPTS",
+    "ENQUEUED",
+    "NEXT/ENDED",
+    "ERROR",
+];
+
+pub(crate) fn row(job: &JobInfo, now: SystemTime) -> Vec<String> {
+    let at = if job.state.is_terminal() {
+        job.ended_at
+    } else {
+        job.available_at
+    };
+    vec![
+        job.id.clone(),
+        job.queue.clone(),
+        job.kind.clone(),
+        state(job),
+        format!("{}/{}", job.attempts, job.max_attempts),
+        human::relative(job.enqueued_at, now),
+        human::relative(at, now),
+        error(job).unwrap_or_default(),
+    ]
+}
+
+/// `running, stuck?` if it runs for far longer than others of its kind.
+fn state(job: &JobInfo) -> String {
+    let doubt = if job.suspected_stuck { ", stuck?" } else { "" };
+    format!("{}{doubt}", job.state)
+}
+
+/// The last error, unless the job succeeded in spite of it.
+fn error(job: &JobInfo) -> Option<String> {
+    let failure = job.failure.as_ref().filter(|_| job.state != JobState::Succeeded)?;
+    Some(human::shorten(&failure.to_string(), ERROR_CHARS))
+}
+
+/// All about one job, a line per fact.
+pub(crate) fn page(job: &JobInfo, now: SystemTime) -> String {
+    let instant = |at: Option<SystemTime>| {
+        let text = rfc3339(at?)?;
+        Some(format!("{text} ({})", human::relative(at, now)))
+    };
+    let ran = match (job.started_at, job.ended_at) {
+        (Some(from), Some(to)) => to.duration_since(from).ok().map(human::duration),
+        _ => None,
+    };
+    let payload = (!job.payload.is_empty()).then(|| {
+        let of = if job.content_type.is_empty() {
+            String::new()
+        } else {
+            format!(" of {}", job.content_type)
+        };
+        let size = human::size(job.payload.len() as u64);
+        if let Some(key) = job.payload_key() {
+            return format!("{size}, {}", encrypted(key));
+        }
+        let packed = job.encoding.as_ref().map(|packed| format!(", packed with {packed}"));
+        let packed = packed.unwrap_or_default();
+        format!("{size}{of}{packed}:{}", blob(&job.payload, "--payload"))
+    });
+    let payload = payload.or_else(|| {
+        let size = (job.payload_stored > 0).then(|| human::size(job.payload_stored))?;
+        Some(format!("{size} in the object store, not fetched"))
+    });
+    let result = (!job.result.is_empty()).then(|| {
+        if let Some(key) = job.result_key() {
+            return encrypted(key);
+        }
+        let shown = blob(&job.result, "--result");
+        shown.strip_prefix(' ').map(str::to_owned).unwrap_or(shown)
+    });
+    let error = match job.state {
+        JobState::Dead => "error",
+        JobState::Succeeded => "earlier error",
+        _ => "last error",
+    };
+    let tags = job.tags().join(", ");
+    let others = job.metadata.iter().filter(|(key, _)| *key != "tags");
+    let metadata = pairs(&others.map(|(key, value)| (key.clone(), value.clone())).collect());
+    let labels = pairs(&job.required_labels);
+    let preferred = pairs(&job.preferred_labels);
+    let lines = [
+        ("id", Some(job.id.clone())),
+        ("tenant", Some(job.tenant.clone())),
+        ("queue", Some(job.queue.clone())),
+        ("kind", Some(format!("{} (version {})", job.kind, job.schema_version))),
+        ("priority", Some(job.priority.to_string())),
+        ("state", Some(job.state.to_string())),
+        (
+            "stuck?",
+            job.suspected_stuck
+                .then(|| "it runs for over ten times as long as others of its kind".to_owned()),
+        ),
+        ("attempts", Some(format!("{} of {}", job.attempts, job.max_attempts))),
+        (
+            "crashes",
+            (job.crashes > 0 || job.max_crashes != 3).then(|| format!("{} of {}", job.crashes, job.max_crashes)),
+        ),
+        ("schedule", scheduled(job)),
+        ("enqueued", instant(job.enqueued_at)),
+        ("available", instant(job.available_at)),
+        ("started", instant(job.started_at)),
+        ("ended", instant(job.ended_at)),
+        ("last run", ran),
+        ("progress", progress(job)),
+        ("expected end", instant(job.expected_end)),
+        ("lease until", instant(job.lease_until)),
+        ("deadline", instant(job.deadline)),
+        (error, job.failure.as_ref().map(ToString::to_string)),
+        ("last attempt", last_attempt(job)),
+        ("key", job.idempotency_key.clone()),
+        ("limit keys", limit_keys(job)),
+        ("cost", (job.cost > 1).then(|| job.cost.to_string())),
+        ("slots", (job.slots > 1).then(|| job.slots.to_string())),
+        ("order", order(job)),
+        ("labels", (!labels.is_empty()).then_some(labels)),
+        ("preferred", (!preferred.is_empty()).then_some(preferred)),
+        ("steps done", (!job.steps.is_empty()).then(|| job.steps.join(", "))),
+        ("unique", job.unique.as_ref().map(unique::line)),
+        ("run at", instant(job.run_at)),
+        ("backoff", job.backoff.map(backoff::show)),
+        ("timeout", job.attempt_timeout.map(human::duration)),
+        ("expires in", job.expires_in.map(human::duration)),
+        ("heartbeat", job.heartbeat_timeout.map(human::duration)),
+        ("workflow", job.workflow.clone()),
+        ("its name there", job.workflow_job.clone()),
+        (
+            "made by",
+            (job.origin != Origin::Api).then(|| job.origin.as_str().to_owned()),
+        ),
+        ("parent", job.parent.clone().filter(|_| job.cancelled_parent.is_none())),
+        ("batch", job.batch.clone()),
+        ("needs", job.wait_for.as_deref().map(events::named)),
+        ("got event", job.event.as_ref().map(|event| format!("{:?}", event.id))),
+        ("redriven from", job.redriven_from.clone()),
+        ("redriven as", job.redriven_as.clone()),
+        ("group", job.group.clone()),
+        ("tags", (!tags.is_empty()).then_some(tags)),
+        ("on cancel", job.on_cancel_job.as_deref().map(next_job)),
+        ("metadata", (!metadata.is_empty()).then_some(metadata)),
+        (
+            "payload",
+            payload.or_else(|| job.data_withheld.then(|| WITHHELD.to_owned())),
+        ),
+        ("result", result),
+    ];
+    let mut page = String::new();
+    for (name, value) in lines.into_iter().filter_map(|(name, value)| Some((name, value?))) {
+        let _ = writeln!(page, "{name:<14}{value}");
+    }
+    page.truncate(page.trim_end().len());
+    page.push_str("\n\nwhat happened");
+    for line in timeline::lines(job) {
+        let _ = write!(page, "\n  {line}");
+    }
+    page
+}
+
+/// `refund in queue mail: {"order":17}`.
+fn next_job(next: &NextJob) -> String {
+    let mut text = format!("{} in queue {}", next.kind, next.queue);
+    if let Some(delay) = next.delay {
+        let _ = write!(text, " after {}", human::duration(delay));
+    }
+    match next.payload_key() {
+        Some(key) => drop(write!(text, ", {}", encrypted(key))),
+        None if next.payload.is_empty() => {}
+        None => drop(write!(text, ":{}", blob(&next.payload, "-o json"))),
+    }
+    text
+}
+
+/// `300 of 1,000 rows (30 %): reading`.
+fn progress(job: &JobInfo) -> Option<String> {
+    let progress = job.progress.as_ref()?;
+    let mut text = human::count(progress.done);
+    if progress.total > 0 {
+        let _ = write!(text, " of {}", human::count(progress.total));
+    }
+    if !progress.unit.is_empty() {
+        let _ = write!(text, " {}", human::shorten(&progress.unit, ERROR_CHARS));
+    }
+    if progress.total > 0 {
+        let percent = u128::from(progress.done) * 100 / u128::from(progress.total);
+        let _ = write!(text, " ({percent} %)");
+    }
+    match job.progress_key() {
+        Some(key) => drop(write!(text, ": {}", encrypted(key))),
+        None if progress.message.is_empty() => {}
+        None => drop(write!(text, ": {}", human::shorten(&progress.message, ERROR_CHARS))),
+    }
+    Some(text)
+}
+
+/// What is not told by the job's own error: why it came back, or what went wrong before it succeeded.
+pub(crate) fn last_attempt(job: &JobInfo) -> Option<String> {
+    let failure = job.attempt_failure.as_ref()?;
+    match job.returns {
+        _ if job.state == JobState::Succeeded => Some(format!("succeeded; one before it failed: {failure}")),
+        0 => None,
+        1 => Some(format!("came back: {failure}")),
+        times => Some(format!("came back, {times} times in a row: {failure}")),
+    }
+}
+
+/// Which schedule made it, and for which instant.
+fn scheduled(job: &JobInfo) -> Option<String> {
+    let instant = job.scheduled_for.and_then(rfc3339).unwrap_or_default();
+    job.schedule
+        .as_ref()
+        .map(|schedule| format!("{schedule} for {instant}"))
+}
+
+fn limit_keys(job: &JobInfo) -> Option<String> {
+    let keys = job.limit_keys.iter().map(|(key, cost)| match cost {
+        0 | 1 => key.clone(),
+        cost => format!("{cost}*{key}"),
+    });
+    let keys = keys.collect::<Vec<_>>().join(", ");
+    (!keys.is_empty()).then_some(keys)
+}
+
+fn order(job: &JobInfo) -> Option<String> {
+    let strict = match job.ordering_policy {
+        Some(OrderingPolicy::Strict) => ", strict",
+        _ => "",
+    };
+    let key = job.ordering_key.as_ref()?;
+    Some(format!("{key} at {}{strict}", job.sequence))
+}
+
+fn encrypted(key: &str) -> String {
+    format!("encrypted with key {key}; --keyring FILE shows it")
+}
+
+/// Text as it was sent, on lines of its own if it has several. What would confuse a terminal is shown in another form.
+fn blob(data: &[u8], option: &str) -> String {
+    let is_control = |letter: char| letter.is_control() && !matches!(letter, '\n' | '\t');
+    let harmless = |text: &&str| !text.split("\r\n").any(|part| part.contains(is_control));
+    let text = std::str::from_utf8(data).ok();
+    let Some(text) = text.filter(harmless) else {
+        let shown = match text {
+            Some(text) => format!("{text:?}"),
+            None => hex(&data[..data.len().min(BLOB_BYTES)]),
+        };
+        return format!(
+            " {} (muster job get {option} writes the bytes)",
+            human::shorten(&shown, 400)
+        );
+    };
+    let before = if text.trim_end().contains('\n') { "\n" } else { " " };
+    if text.len() <= BLOB_BYTES {
+        return format!("{before}{text}");
+    }
+    let begin = &text[..text.floor_char_boundary(BLOB_BYTES)];
+    format!("{before}{begin}…\n(muster job get {option} writes all of it)")
+}
+
+/// A change of a job, for `job watch`.
+pub(crate) fn change(job: &JobInfo, now: SystemTime) -> String {
+    let mut line = format!("{}  {:<9}", rfc3339(now).unwrap_or_default(), job.state.as_str());
+    let _ = write!(line, "  attempts {}/{}", job.attempts, job.max_attempts);
+    if !job.state.is_terminal() && job.available_at.is_some_and(|at| at > now) {
+        let _ = write!(line, "  next {}", human::relative(job.available_at, now));
+    }
+    if let Some(progress) = progress(job).filter(|_| !job.state.is_terminal()) {
+        let _ = write!(line, "  {progress}");
+    }
+    if job.expected_end.is_some() {
+        let _ = write!(line, "  ends {}", human::relative(job.expected_end, now));
+    }
+    if let Some(error) = error(job) {
+        let _ = write!(line, "  {error}");
+    }
+    line
+}
+
+/// The same among changes of other jobs.
+pub(crate) fn change_of(job: &JobInfo, now: SystemTime) -> String {
+    let line = change(job, now);
+    let (time, rest) = line.split_once("  ").unwrap_or(("", &line));
+    format!("{time}  {}  {}/{}  {rest}", job.id, job.queue, job.kind)
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::collections::BTreeMap;
+    use std::time::Duration;
+
+    use muster_client::{Backoff, JobFailure, OnConflict, Priority, Unique, UniqueUntil};
+
+    use super::*;
+
+    pub(crate) fn at(s: u64) -> SystemTime {
+        SystemTime::UNIX_EPOCH + Duration::from_secs(s)
+    }
+
+    pub(crate) fn dead_job() -> JobInfo {
+        JobInfo {
+            id: "0190a5d2-0000-7000-8000-000000000001".into(),
+            tenant: "docs".into(),
+            queue: "mail".into(),
+            kind: "send-email".into(),
+            schema_version: 1,
+            payload: br#"{"to":"ada"}"#.to_vec().into(),
+            payload_stored: 0,
+            data_withheld: false,
+            content_type: "application/json".into(),
+            encoding: None,
+            priority: Priority::Normal,
+            state: JobState::Dead,
+            enqueued_at: Some(at(100)),
+            available_at: Some(at(100)),
+            started_at: Some(at(160)),
+            ended_at: Some(at(165)),
+            attempts: 3,
+            max_attempts: 3,
+            crashes: 0,
+            max_crashes: 3,
+            failure: Some(JobFailure {
+                class: "Timeout".into(),
+                message: "no answer".into(),
+            }),
+            result: Vec::new().into(),
+            redriven_from: None,
+            redriven_as: None,
+            group: None,
+            idempotency_key: Some("order-17".into()),
+            metadata: BTreeMap::new(),
+            changed_index: 42,
+            limit_keys: BTreeMap::from([("api".to_owned(), 1), ("disk".to_owned(), 3)]),
+            cost: 1,
+            ordering_key: Some("account:7".into()),
+            ordering_policy: Some(OrderingPolicy::Strict),
+            sequence: 77,
+            required_labels: BTreeMap::from([("gpu".to_owned(), "a100".to_owned())]),
+            preferred_labels: BTreeMap::from([("zone".to_owned(), "eu".to_owned())]),
+            slots: 4,
+            attempt_failure: None,
+            returns: 0,
+            progress: None,
+            expected_end: None,
+            attempt_history: Vec::new(),
+            attempts_left_out: 0,
+            cancel_asked: false,
+            cancel_until: None,
+            cancel_outcome: None,
+            on_cancel: None,
+            on_cancel_job: None,
+            cancelled_parent: None,
+            workflow: None,
+            workflow_job: None,
+            origin: Origin::Api,
+            parent: None,
+            batch: None,
+            wait_for: None,
+            event: None,
+            steps: Vec::new(),
+            backoff: Some(Backoff::Linear {
+                base: Duration::from_secs(2),
+                cap: Duration::from_secs(90),
+            }),
+            attempt_timeout: Some(Duration::from_mins(10)),
+            expires_in: None,
+            run_at: Some(at(90)),
+            unique: Some(Unique {
+                key: "user:17".into(),
+                until: UniqueUntil::Started,
+                on_conflict: OnConflict::Debounce,
+            }),
+            schedule: None,
+            scheduled_for: None,
+            heartbeat_timeout: None,
+            deadline: None,
+            suspected_stuck: false,
+            lease_until: None,
+        }
+    }
+
+    #[test]
+    fn tags_have_a_line_of_their_own() {
+        let pairs = [("tags", "vip, urgent"), ("trace", "7")];
+        let job = JobInfo {
+            metadata: pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
+            ..dead_job()
+        };
+        let page = page(&job, at(200));
+        assert!(
+            page.contains("tags          vip, urgent\nmetadata      trace=7\n"),
+            "{page}"
+        );
+    }
+
+    #[test]
+    fn what_the_last_attempt_came_to() {
+        let check = |state, returns, expected: Option<&str>| {
+            let job = JobInfo {
+                state,
+                returns,
+                attempt_failure: dead_job().failure,
+                ..dead_job()
+            };
+            assert_eq!(last_attempt(&job).as_deref(), expected);
+        };
+        check(JobState::Dead, 0, None);
+        check(
+            JobState::Succeeded,
+            2,
+            Some("succeeded; one before it failed: Timeout: no answer"),
+        );
+        check(JobState::Scheduled, 1, Some("came back: Timeout: no answer"));
+        check(
+            JobState::Available,
+            7,
+            Some("came back, 7 times in a row: Timeout: no answer"),
+        );
+    }
+
+    #[test]
+    fn a_job_in_a_list() {
+        let now = SystemTime::UNIX_EPOCH + Duration::from_secs(225);
+        assert_eq!(
+            row(&dead_job(), now).join(" | "),
+            "0190a5d2-0000-7000-8000-000000000001 | mail | send-email | dead | 3/3 | 2m5s ago | 1m ago | Timeout: no answer"
+        );
+        assert_eq!(HEADINGS.len(), row(&dead_job(), now).len());
+    }
+
+    #[test]
+    fn a_job_on_its_page() {
+        let now = SystemTime::UNIX_EPOCH + Duration::from_secs(225);
+        let expected = "\
+id            0190a5d2-0000-7000-8000-000000000001
+tenant        docs
+queue         mail
+kind          send-email (version 1)
+priority      normal
+state         dead
+attempts      3 of 3
+enqueued      1970-01-01T00:01:40.000Z (2m5s ago)
+available     1970-01-01T00:01:40.000Z (2m5s ago)
+started       1970-01-01T00:02:40.000Z (1m5s ago)
+ended         1970-01-01T00:02:45.000Z (1m ago)
+last run      5s
+error         Timeout: no answer
+key           order-17
+limit keys    api, 3*disk
+slots         4
+order         account:7 at 77, strict
+labels        gpu=a100
+preferred     zone=eu
+unique        user:17 until started, on conflict debounce
+run at        1970-01-01T00:01:30.000Z (2m15s ago)
+backoff       linear:2s:1m30s
+timeout       10m
+payload       12 B of application/json: {\"to\":\"ada\"}
+
+what happened
+  1970-01-01T00:01:40.000Z  accepted
+  1970-01-01T00:02:45.000Z  dead";
+        assert_eq!(page(&dead_job(), now), expected);
+    }
+
+    #[test]
+    fn payloads_are_shown_as_they_were_sent() {
+        let check = |data: &[u8], expected: &str| assert_eq!(blob(data, "--payload"), expected);
+        let sent = r#"{"price": 12.10, "id":9007199254740993123, "b":1, "a":1, "a":2}"#;
+        check(sent.as_bytes(), &format!(" {sent}"));
+        check(b"{\r\n\t\"a\": 1\r\n}", "\n{\r\n\t\"a\": 1\r\n}");
+        check(
+            b"red \x1b[31m",
+            r#" "red \u{1b}[31m" (muster job get --payload writes the bytes)"#,
+        );
+        check(&[0xff, 0], " ff00 (muster job get --payload writes the bytes)");
+        let long = "é".repeat(3_000);
+        let shown = blob(long.as_bytes(), "--result");
+        assert!(shown.starts_with(" éé") && shown.ends_with("é…\n(muster job get --result writes all of it)"));
+    }
+
+    #[test]
+    fn a_job_that_succeeded_after_an_error_does_not_look_failed() {
+        let mut info = dead_job();
+        info.state = JobState::Succeeded;
+        assert!(page(&info, at(225)).contains("\nearlier error Timeout: no answer\n"));
+        assert_eq!(row(&info, at(225))[7], "");
+        assert!(!change(&info, at(225)).contains("Timeout"));
+    }
+
+    #[test]
+    fn a_change_while_watching() {
+        let now = SystemTime::UNIX_EPOCH + Duration::from_secs(162);
+        let mut info = dead_job();
+        info.state = JobState::Retrying;
+        info.available_at = Some(at(166));
+        assert_eq!(
+            change(&info, now),
+            "1970-01-01T00:02:42.000Z  retrying   attempts 3/3  next in 4s  Timeout: no answer"
+        );
+    }
+}

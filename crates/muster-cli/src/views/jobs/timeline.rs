@@ -1,0 +1,166 @@
+//! What happened to a job, in order.
+
+use std::fmt::Write as _;
+use std::time::SystemTime;
+
+use muster_client::{AttemptEnd, AttemptInfo, CancelOutcome, JobInfo, JobState, LogLine};
+use serde_json::{Value, json};
+
+use crate::output::human;
+use crate::output::json::{instant, rfc3339};
+
+/// Longest text of an error in a line.
+const ERROR_CHARS: usize = 200;
+/// Lines of an attempt's log that a job's page has. `muster job logs` shows all of them.
+const LOG_LINES: usize = 5;
+
+/// A line for each thing that happened, each with its instant.
+pub(crate) fn lines(job: &JobInfo) -> Vec<String> {
+    let mut story = Vec::new();
+    let mut tell = |at: Option<SystemTime>, text: String| {
+        story.push(format!(
+            "{}  {text}",
+            at.and_then(rfc3339).unwrap_or_else(|| " ".repeat(24))
+        ));
+    };
+    let brought = match (&job.redriven_from, &job.cancelled_parent) {
+        (Some(dead), _) => format!(", to revive {dead}"),
+        (None, Some(parent)) => format!(", since {parent} was cancelled"),
+        (None, None) => String::new(),
+    };
+    tell(job.enqueued_at, format!("accepted{brought}"));
+    let mut since = job.enqueued_at;
+    for (position, attempt) in job.attempt_history.iter().enumerate() {
+        if position == 1 && job.attempts_left_out > 0 {
+            tell(
+                None,
+                format!("{} more attempts", human::count(job.attempts_left_out.into())),
+            );
+            since = None;
+        }
+        tell(attempt.started_at, line(attempt, since));
+        let more = attempt.log.len().saturating_sub(LOG_LINES);
+        let earlier = attempt.log_left_out + more as u64;
+        if earlier > 0 {
+            let hint = if more > 0 { ": muster job logs shows more" } else { "" };
+            tell(None, format!("  {}{hint}", left_out(earlier)));
+        }
+        for line in &attempt.log[more..] {
+            tell(line.at, format!("  {}", log_text(line)));
+        }
+        since = attempt.ended_at;
+    }
+    if job.state.is_terminal() {
+        tell(job.ended_at, end(job));
+    } else if let Some(until) = job.cancel_until {
+        tell(Some(until), "loses its lease, since it was cancelled".to_owned());
+    }
+    story
+}
+
+/// `attempt 2, after 5s, at mailer-1 on node 2: failed after 3s: Timeout: no answer`.
+fn line(attempt: &AttemptInfo, since: Option<SystemTime>) -> String {
+    let mut line = format!("attempt {}", attempt.number);
+    let waited = since.and_then(|since| attempt.started_at?.duration_since(since).ok());
+    if let Some(waited) = waited.filter(|waited| waited.as_millis() > 0) {
+        let _ = write!(line, ", after {}", human::duration(waited));
+    }
+    if let Some(worker) = &attempt.worker {
+        let _ = write!(line, ", at {worker}");
+    }
+    if let Some(node) = attempt.node_id {
+        let _ = write!(line, " on node {node}");
+    }
+    let ran = attempt.started_at.zip(attempt.ended_at);
+    let ran = ran.and_then(|(from, to)| to.duration_since(from).ok());
+    let end = match attempt.end {
+        None => "runs",
+        Some(AttemptEnd::Succeeded) => "succeeded",
+        Some(AttemptEnd::Failed) => "failed",
+        Some(AttemptEnd::TimedOut) => "timed out",
+        Some(AttemptEnd::Crashed) => "its worker vanished",
+        Some(AttemptEnd::HandedBack) => "its worker handed it back",
+        Some(AttemptEnd::Snoozed) => "its handler put it off",
+        Some(AttemptEnd::Throttled) => "a service throttled",
+        Some(AttemptEnd::Cancelled) => "its handler stopped for the cancel",
+        Some(AttemptEnd::GraceOver) => "did not stop for the cancel, and lost its lease",
+        Some(AttemptEnd::WorkerLeft) => "its worker went away without a word",
+        Some(_) => "ended",
+    };
+    let _ = write!(line, ": {end}");
+    if let Some(ran) = ran {
+        let _ = write!(line, " after {}", human::duration(ran));
+    }
+    if let Some(failure) = &attempt.failure {
+        let _ = write!(line, ": {}", human::shorten(&failure.to_string(), ERROR_CHARS));
+    }
+    line
+}
+
+fn end(job: &JobInfo) -> String {
+    let mut end = job.state.to_string();
+    match job.cancel_outcome {
+        Some(CancelOutcome::Succeeded) => end.push_str(", though it was cancelled"),
+        Some(CancelOutcome::Unknown) => end.push_str("; nobody said how far its last attempt came"),
+        _ => {}
+    }
+    if let Some(next) = job.on_cancel.as_ref().filter(|_| job.state == JobState::Cancelled) {
+        let _ = write!(end, "; that enqueued {next}");
+    }
+    if let Some(revived) = &job.redriven_as {
+        let _ = write!(end, "; revived as {revived}");
+    }
+    end
+}
+
+/// Lines that are not shown.
+pub(crate) fn left_out(lines: u64) -> String {
+    let plural = if lines == 1 { "" } else { "s" };
+    format!("({} line{plural} left out)", human::count(lines))
+}
+
+/// A line that a handler logged. What would move the cursor is escaped.
+pub(crate) fn log_text(line: &LogLine) -> String {
+    if let Some(key) = line.key() {
+        return format!("encrypted with key {key}");
+    }
+    let mut text = String::with_capacity(line.text.len());
+    for char in line.text.chars() {
+        if char.is_control() && char != '\t' {
+            text.extend(char.escape_default());
+        } else {
+            text.push(char);
+        }
+    }
+    text
+}
+
+/// The same for scripts.
+pub(crate) fn log_line(line: &LogLine) -> Value {
+    match line.key() {
+        Some(key) => json!({ "at": instant(line.at), "encrypted_with": key }),
+        None => json!({ "at": instant(line.at), "text": line.text }),
+    }
+}
+
+/// The attempts for scripts.
+pub(crate) fn attempts(job: &JobInfo) -> Value {
+    let attempt = |attempt: &AttemptInfo| {
+        json!({
+            "number": attempt.number,
+            "fence": attempt.fence,
+            "worker": attempt.worker,
+            "node_id": attempt.node_id,
+            "started_at": instant(attempt.started_at),
+            "ended_at": instant(attempt.ended_at),
+            "end": attempt.end.map(AttemptEnd::as_str),
+            "error": attempt.failure.as_ref().map(|failure| json!({
+                "class": failure.class,
+                "message": failure.message,
+            })),
+            "log": attempt.log.iter().map(log_line).collect::<Value>(),
+            "log_left_out": attempt.log_left_out,
+        })
+    };
+    job.attempt_history.iter().map(attempt).collect()
+}

@@ -1,0 +1,14 @@
+//! Formats the objects of each feature as tables, pages and JSON.
+
+pub(crate) mod batches;
+pub(crate) mod cluster;
+pub(crate) mod events;
+pub(crate) mod jobs;
+pub(crate) mod kinds;
+pub(crate) mod limits;
+pub(crate) mod queues;
+pub(crate) mod schedules;
+pub(crate) mod stats;
+pub(crate) mod tenants;
+pub(crate) mod workers;
+pub(crate) mod workflows;

@@ -1,0 +1,103 @@
+//! Schedules for people: a row in a list, a page of one.
+
+use std::fmt::Write;
+use std::time::SystemTime;
+
+use muster_client::{ScheduleInfo, TickInfo};
+
+use crate::output::human;
+use crate::output::json;
+
+pub(crate) const HEADINGS: [&str; 6] = ["SCHEDULE", "TIMES", "ZONE", "NEXT", "KIND", "NOTE"];
+
+pub(crate) fn row(schedule: &ScheduleInfo, now: SystemTime) -> Vec<String> {
+    vec![
+        schedule.name.clone(),
+        times(schedule),
+        schedule.zone.clone(),
+        next(schedule, now),
+        schedule.kind.clone(),
+        human::shorten(&schedule.note, 40),
+    ]
+}
+
+/// Its pattern, or its interval.
+fn times(schedule: &ScheduleInfo) -> String {
+    let every = schedule
+        .every
+        .map(|every| format!("every {}", muster_text::duration::show(every)));
+    schedule.cron.clone().or(every).unwrap_or_default()
+}
+
+pub(crate) fn next(schedule: &ScheduleInfo, now: SystemTime) -> String {
+    match schedule.next {
+        _ if schedule.paused => "paused".to_owned(),
+        None => "never".to_owned(),
+        next => human::relative(next, now),
+    }
+}
+
+pub(crate) fn page(schedule: &ScheduleInfo, now: SystemTime) -> String {
+    let mut page = String::new();
+    let mut line = |name: &str, value: Option<String>| {
+        if let Some(value) = value.filter(|value| !value.is_empty()) {
+            let _ = writeln!(page, "{name:<14}{value}");
+        }
+    };
+    let instant = |at: Option<SystemTime>| Some(format!("{} ({})", json::rfc3339(at?)?, human::relative(at, now)));
+    line("schedule", Some(schedule.name.clone()));
+    line("times", Some(times(schedule)));
+    line("zone", Some(schedule.zone.clone()));
+    line("starts", instant(schedule.starts_at));
+    line("ends", instant(schedule.ends_at));
+    line("jitter", schedule.jitter.map(muster_text::duration::show));
+    line("except", Some(schedule.except.join(", ")));
+    line("overlap", Some(schedule.overlap.clone()));
+    line("catch up", Some(schedule.catch_up.clone()));
+    line("kind", Some(schedule.kind.clone()));
+    line("queue", Some(schedule.queue.clone()));
+    line("paused", schedule.paused.then(|| format!("yes: {}", schedule.note)));
+    line("next", instant(schedule.next).or_else(|| Some(next(schedule, now))));
+    line("not ended", Some(schedule.live.join(", ")));
+    line(
+        "waiting",
+        (schedule.waiting > 0).then(|| human::count(schedule.waiting.into())),
+    );
+    for tick in &schedule.ticks {
+        line("tick", Some(told(tick)));
+    }
+    page.trim_end().to_owned()
+}
+
+/// What became of a tick, with the reason.
+fn told(tick: &TickInfo) -> String {
+    let text = |at: Option<SystemTime>| at.and_then(json::rfc3339).unwrap_or_default();
+    let when = if tick.instant == tick.last {
+        text(tick.instant)
+    } else {
+        format!("{} to {}", text(tick.instant), text(tick.last))
+    };
+    let state = tick
+        .job_state
+        .map_or("known no longer", muster_client::JobState::as_str);
+    let outcome = match tick.outcome {
+        "fired" => format!("job {}, {state}", tick.job.as_deref().unwrap_or_default()),
+        "missed" => "missed: nobody could run it in time".to_owned(),
+        "overlapped" => "skipped: an earlier run had not ended".to_owned(),
+        "replaced" => "skipped: a later tick took its place".to_owned(),
+        "paused" => "skipped: the schedule was paused".to_owned(),
+        "refused" => format!("refused: {}", tick.reason),
+        other => other.to_owned(),
+    };
+    let asked = if tick.cause == "tick" {
+        String::new()
+    } else {
+        format!(" ({})", tick.cause)
+    };
+    let times = if tick.count > 1 {
+        format!(", {} times", human::count(tick.count.into()))
+    } else {
+        String::new()
+    };
+    format!("{when}{asked}  {outcome}{times}")
+}

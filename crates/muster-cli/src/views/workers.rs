@@ -1,0 +1,81 @@
+//! Workers, for people and for scripts.
+
+use std::time::SystemTime;
+
+use muster_client::WorkerInfo;
+use serde_json::{Value, json};
+
+use crate::output::human;
+use crate::output::json::instant;
+
+pub(crate) const HEADINGS: [&str; 10] = [
+    "WORKER",
+    "NODE",
+    "TENANTS",
+    "QUEUES",
+    "KINDS",
+    "RUNNING",
+    "FREE",
+    "STATE",
+    "CONNECTED",
+    "SESSION",
+];
+
+pub(crate) fn row(worker: &WorkerInfo, now: SystemTime) -> Vec<String> {
+    let list = |names: &[String]| {
+        if names.is_empty() {
+            "all".to_owned()
+        } else {
+            names.join(",")
+        }
+    };
+    vec![
+        worker.name.clone(),
+        worker.node_id.to_string(),
+        list(&worker.tenants),
+        list(&worker.queues),
+        human::shorten(&list(&worker.kinds), 40),
+        worker.running.to_string(),
+        free_slots(worker),
+        match (worker.drained, worker.quiet) {
+            (true, _) => "drained",
+            (false, true) => "quiet",
+            (false, false) => "open",
+        }
+        .to_owned(),
+        human::relative(worker.opened_at, now),
+        worker.session_id.clone(),
+    ]
+}
+
+fn free_slots(worker: &WorkerInfo) -> String {
+    // One that fetches jobs ahead takes more than it runs at once.
+    let free = if worker.credits > worker.slots {
+        format!("{}, {} at once", worker.credits, worker.slots)
+    } else {
+        format!("{} of {}", worker.credits, worker.slots)
+    };
+    match worker.gathers {
+        0 => free,
+        slots => format!("{free}, gathers {slots}"),
+    }
+}
+
+pub(crate) fn json(worker: &WorkerInfo) -> Value {
+    json!({
+        "session_id": worker.session_id,
+        "name": worker.name,
+        "node_id": worker.node_id,
+        "tenants": worker.tenants,
+        "queues": worker.queues,
+        "kinds": worker.kinds,
+        "labels": worker.labels,
+        "opened_at": instant(worker.opened_at),
+        "running": worker.running,
+        "credits": worker.credits,
+        "quiet": worker.quiet,
+        "slots": worker.slots,
+        "gathers": worker.gathers,
+        "drained": worker.drained,
+    })
+}

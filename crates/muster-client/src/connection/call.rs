@@ -1,0 +1,172 @@
+//! Unary calls: one attempt after another, on one node after another, until an answer or the deadline.
+
+use std::future::Future;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use tonic::transport::Channel;
+use tonic::{Code, Request, Response, Status};
+
+use crate::connection::members::{DOUBT, Members, jittered};
+use crate::connection::metadata::Caller;
+use crate::duration::after;
+use crate::error::{Attempt, Error, Reason, local, settle, silent};
+
+/// Metadata key that names a request that changes something, so that its repeats are recognised.
+const REQUEST_ID: &str = "muster-request-id";
+/// First wait after an attempt that the cluster turned away, doubled with each further one.
+const RETRY: Duration = Duration::from_millis(20);
+const RETRY_MAX: Duration = Duration::from_millis(500);
+
+/// Names a call that changes something: the same in all of its attempts.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RequestId(uuid::Uuid);
+
+impl RequestId {
+    pub(crate) fn new() -> Self {
+        Self(uuid::Uuid::from_u128(rand::random()))
+    }
+}
+
+/// Which node is asked first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Prefer {
+    /// The leader, when it is known.
+    Leader,
+    /// Any, in turn.
+    Any,
+}
+
+/// What goes with every request.
+#[derive(Clone, Debug)]
+pub(crate) struct Envelope {
+    pub caller: Caller,
+    pub timeout: Duration,
+}
+
+impl Envelope {
+    /// A request that names the caller and gives up after the attempt's time.
+    pub(crate) fn wrap<T>(&self, message: T) -> Request<T> {
+        let mut request = self.caller.request(message);
+        request.set_timeout(self.timeout);
+        request
+    }
+
+    /// The same for one that changes something.
+    pub(crate) fn wrap_as<T>(&self, id: RequestId, message: T) -> Request<T> {
+        let mut request = self.wrap(message);
+        // A UUID is always good metadata.
+        if let Ok(id) = id.0.to_string().parse() {
+            request.metadata_mut().insert(REQUEST_ID, id);
+        }
+        request
+    }
+}
+
+/// Makes a call until it is answered, refused for good, or `deadline` has come. `attempt_time`: the most one node gets.
+/// With the answer comes whether an earlier attempt went without one and may have had its effect.
+pub(crate) async fn call<T, F, Fut>(
+    members: &Members,
+    caller: &Caller,
+    prefer: Prefer,
+    deadline: Instant,
+    attempt_time: Duration,
+    send: F,
+) -> Result<(T, bool), Error>
+where
+    F: Fn(Channel, Envelope) -> Fut,
+    Fut: Future<Output = Result<Response<T>, Status>>,
+{
+    let mut maybe_done = false;
+    let mut turned_away = 0;
+    let mut last: Option<Reason> = None;
+    loop {
+        let pick = members.pick_as(prefer);
+        let now = Instant::now();
+        if now + pick.wait >= deadline {
+            let reason =
+                last.unwrap_or_else(|| local(Code::Unavailable, "NO_NODE_REACHABLE", "no time left to try a node"));
+            return Err(settle(reason, maybe_done));
+        }
+        tokio::time::sleep(pick.wait).await;
+        // Calls that may take longer than an attempt wait for something to happen: they are not silent.
+        let may_doubt = prefer == Prefer::Leader && attempt_time <= members.timing().attempt;
+        let led_elsewhere = || async {
+            tokio::time::sleep(DOUBT).await;
+            members.until_led_elsewhere(&pick.address).await;
+        };
+        let begun = Instant::now();
+        let channel = tokio::select! {
+            biased;
+            channel = tokio::time::timeout_at(deadline, members.channel(&pick.address)) => {
+                channel.unwrap_or_else(|_| Err(silent(begun.elapsed(), &pick.address)))
+            }
+            () = led_elsewhere(), if may_doubt => Err(silent(begun.elapsed(), &pick.address)),
+        };
+        let channel = match channel {
+            Ok(channel) => channel,
+            Err(reason) => {
+                members.failed(&pick.address, true, Duration::ZERO, &reason);
+                if members.knows_strangers_only() {
+                    return Err(settle(reason, maybe_done));
+                }
+                last = Some(reason);
+                continue;
+            }
+        };
+        let timeout = attempt_time.min(deadline.saturating_duration_since(Instant::now()));
+        let envelope = Envelope {
+            caller: caller.clone(),
+            timeout,
+        };
+        // The server ends the call at `timeout`; the grace lets its answer arrive, and bounds a silent node.
+        let grace = Duration::from_millis(200).min(timeout);
+        let answer = tokio::time::timeout(timeout + grace, send(channel, envelope));
+        let begun = Instant::now();
+        let attempt = tokio::select! {
+            biased;
+            answer = answer => match answer {
+                Ok(Ok(response)) => {
+                    members.answered(&pick.address);
+                    return Ok((response.into_inner(), maybe_done));
+                }
+                Ok(Err(status)) => Attempt::from_status(&status),
+                Err(_) => Attempt::Unanswered(silent(timeout, &pick.address)),
+            },
+            () = led_elsewhere(), if may_doubt => Attempt::Unanswered(silent(begun.elapsed(), &pick.address)),
+        };
+        match attempt {
+            Attempt::Refused(reason) => {
+                members.answered(&pick.address);
+                return Err(settle(reason, maybe_done));
+            }
+            Attempt::Strange(reason) => return Err(Error::Unknown(Box::new(reason))),
+            Attempt::Retry(reason) => {
+                let pause = if let Some(after) = reason.retry_after {
+                    after
+                } else {
+                    members.failed(&pick.address, false, Duration::ZERO, &reason);
+                    turned_away += 1;
+                    jittered(RETRY.saturating_mul(1 << turned_away.min(10)).min(RETRY_MAX))
+                };
+                if after(Instant::now(), pause) >= deadline {
+                    return Err(settle(reason, maybe_done));
+                }
+                last = Some(reason);
+                tokio::time::sleep(pause).await;
+            }
+            Attempt::Unanswered(reason) => {
+                maybe_done = true;
+                // A node that stays silent may be a leader that lost its majority: leave it alone for as long.
+                let is_silent = reason.code == Code::DeadlineExceeded;
+                let leave_for = if is_silent {
+                    members.timing().attempt
+                } else {
+                    Duration::ZERO
+                };
+                members.failed(&pick.address, !is_silent, leave_for, &reason);
+                last = Some(reason);
+            }
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! How connections to nodes are set up.
+
+use std::fmt;
+use std::future::Future;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioIo;
+use muster_link::{Link, NEVER};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tonic::transport::{Channel, Endpoint, Uri};
+use tower::Service;
+
+use crate::connection::rejection::{Listening, Refusal};
+use crate::connection::tls::Tls;
+
+/// Silence after which a connection is given up, unless its link has shown to be slow.
+pub(crate) const SILENCE: Duration = Duration::from_secs(10);
+/// The same for connections that the program sets up. What moves on them is not seen here, so they are judged by the answer to a
+/// question, which waits behind all that is on its way.
+const ANSWER: Duration = Duration::from_secs(20);
+
+/// Sets up connections.
+#[derive(Clone)]
+pub(crate) enum Connector {
+    /// By TCP, with TLS to addresses that ask for it.
+    Network(Tls),
+    /// In the program's own way, which may know of more than this library.
+    Own(Arc<Connect>),
+}
+
+type Connect = dyn Fn(Endpoint) -> Connecting + Send + Sync;
+type Connecting = BoxFuture<'static, Result<Channel, tonic::transport::Error>>;
+
+/// What HTTP/2 is spoken over: plain text or TLS.
+trait Carrier: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Carrier for S {}
+
+/// Streams carry frames of up to 16 MiB.
+const WINDOW: u32 = 8 << 20;
+
+/// The way to one node.
+pub(crate) struct Way {
+    /// A quiet connection is asked so often whether it lives.
+    pub ask: Duration,
+    /// What is known of it.
+    pub link: Arc<Link>,
+    /// Time to set up a connection.
+    pub time: Duration,
+    /// Why the node took none.
+    pub refusal: Refusal,
+}
+
+impl Connector {
+    pub(crate) fn own<F, Fut>(connect: F) -> Self
+    where
+        F: Fn(Endpoint) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<Channel, tonic::transport::Error>> + Send + 'static,
+    {
+        Self::Own(Arc::new(move |endpoint| Box::pin(connect(endpoint))))
+    }
+
+    /// A connection, which makes itself anew when it breaks.
+    pub(crate) async fn connect(&self, address: &str, way: Way) -> Result<Channel, tonic::transport::Error> {
+        match self {
+            Self::Own(connect) => {
+                let endpoint = endpoint(address, way.ask)?.connect_timeout(way.time);
+                connect(endpoint.keep_alive_timeout(ANSWER)).await
+            }
+            Self::Network(tls) => network(address, way, tls.clone()).await,
+        }
+    }
+}
+
+impl Default for Connector {
+    fn default() -> Self {
+        Self::Network(Tls::default())
+    }
+}
+
+impl fmt::Debug for Connector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Connector")
+    }
+}
+
+fn endpoint(address: &str, ask: Duration) -> Result<Endpoint, tonic::transport::Error> {
+    Ok(Endpoint::from_shared(address.to_owned())?
+        .tcp_nodelay(true)
+        .initial_stream_window_size(WINDOW)
+        .initial_connection_window_size(2 * WINDOW)
+        .http2_keep_alive_interval(ask)
+        .keep_alive_while_idle(true))
+}
+
+/// A connection that is given up when nothing moves on it.
+async fn network(address: &str, way: Way, tls: Tls) -> Result<Channel, tonic::transport::Error> {
+    let to = Endpoint::from_shared(address.to_owned())?.uri().clone();
+    // TLS is spoken here. If it is switched on in tonic as well, by whatever part of the program, that would want to speak it.
+    let endpoint = endpoint(&address.replacen("https://", "http://", 1), way.ask)?.origin(to.clone());
+    let mut http = HttpConnector::new();
+    http.enforce_http(false);
+    http.set_nodelay(true);
+    // Of several addresses of a name, each gets its part.
+    http.set_connect_timeout(Some(way.time));
+    let connect = tower::service_fn(move |_: Uri| {
+        let dialled = http.call(to.clone());
+        let (link, refusal, tls, to) = (Arc::clone(&way.link), way.refusal.clone(), tls.clone(), to.clone());
+        let connecting = async move {
+            let tcp = async { Ok(dialled.await.map_err(io::Error::other)?.into_inner()) };
+            let tcp = link.connect(tcp).await?;
+            let stream: Box<dyn Carrier> = if to.scheme_str() == Some("https") {
+                Box::new(tls.connect(&to, tcp).await?)
+            } else {
+                Box::new(tcp)
+            };
+            io::Result::Ok(TokioIo::new(Listening::new(stream, refusal)))
+        };
+        let time = way.time;
+        async move {
+            let late = |_| io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {time:?}"));
+            tokio::time::timeout(time, connecting).await.map_err(late)?
+        }
+    });
+    endpoint.keep_alive_timeout(NEVER).connect_with_connector(connect).await
+}
+
+#[cfg(test)]
+mod tests {
+    use muster_proto::v1;
+    use muster_proto::v1::job_service_client::JobServiceClient;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+    use tonic::Code;
+
+    use super::*;
+
+    /// Bytes that are on their way at most, and those that the link takes in a second.
+    const WINDOW: u32 = 256 << 10;
+    const RATE: usize = 512 << 10;
+
+    /// A server behind a slow link. It reads each call to its end and answers that it is done.
+    async fn slow_server() -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(async move {
+            loop {
+                let (caller, _) = listener.accept().await.unwrap();
+                let (near, far) = tokio::io::duplex(8 << 10);
+                let (mut from_caller, mut to_caller) = caller.into_split();
+                let (mut from_server, mut to_server) = tokio::io::split(near);
+                tokio::spawn(async move {
+                    let mut part = [0; 8 << 10];
+                    while let Ok(read @ 1..) = from_caller.read(&mut part).await
+                        && to_server.write_all(&part[..read]).await.is_ok()
+                    {
+                        tokio::time::sleep(Duration::from_secs_f64(read as f64 / RATE as f64)).await;
+                    }
+                });
+                tokio::spawn(async move { tokio::io::copy(&mut from_server, &mut to_caller).await });
+                tokio::spawn(serve(far));
+            }
+        });
+        format!("http://{address}")
+    }
+
+    async fn serve(stream: tokio::io::DuplexStream) -> Result<(), h2::Error> {
+        let mut connection = h2::server::Builder::new()
+            .initial_window_size(WINDOW)
+            .initial_connection_window_size(WINDOW)
+            .handshake::<_, bytes::Bytes>(stream)
+            .await?;
+        while let Some(call) = connection.accept().await {
+            let (request, mut answer) = call?;
+            tokio::spawn(async move {
+                let mut body = request.into_body();
+                while let Some(part) = body.data().await {
+                    body.flow_control().release_capacity(part?.len())?;
+                }
+                let done = tonic::Status::data_loss("all read").into_http();
+                answer.send_response(done, true).map(drop)
+            });
+        }
+        Ok(())
+    }
+
+    async fn upload(channel: Channel) -> tonic::Status {
+        let payload = v1::Payload {
+            data: vec![7; 2 << 20].into(),
+            ..v1::Payload::default()
+        };
+        let job = v1::JobSpec {
+            payload: Some(payload),
+            ..v1::JobSpec::default()
+        };
+        let request = v1::EnqueueRequest { job: Some(job) };
+        JobServiceClient::new(channel).enqueue(request).await.unwrap_err()
+    }
+
+    #[tokio::test]
+    async fn a_slow_link_is_no_dead_one() {
+        let patience = Duration::from_secs(1);
+        let address = slow_server().await;
+        // The answer to a question is late on this link.
+        let judged_by_answer = endpoint(&address, patience / 4)
+            .unwrap()
+            .keep_alive_timeout(patience / 4);
+        let channel = judged_by_answer.connect().await.unwrap();
+        assert_ne!(upload(channel).await.code(), Code::DataLoss);
+        let way = Way {
+            ask: patience / 4,
+            link: Arc::new(Link::new(patience)),
+            time: patience,
+            refusal: Refusal::default(),
+        };
+        let channel = Connector::default().connect(&address, way).await.unwrap();
+        let status = upload(channel).await;
+        assert_eq!(status.code(), Code::DataLoss, "{status:?}");
+    }
+}

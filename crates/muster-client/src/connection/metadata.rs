@@ -1,0 +1,227 @@
+//! What every request says of its caller.
+
+use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use tonic::Request;
+use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
+
+use crate::error::{Error, Result};
+use crate::secret_file;
+
+/// Metadata key that names the tenant.
+const TENANT: &str = "muster-tenant";
+const AUTHORIZATION: &str = "authorization";
+/// Names the key in the environment.
+const KEY_VARIABLE: &str = "MUSTER_KEY";
+
+/// Between two looks at a file with a key.
+const LOOK: Duration = Duration::from_secs(5);
+
+/// Shows the cluster who calls. Its text never appears in errors or in what is printed.
+#[derive(Clone)]
+pub(crate) struct Key(Source);
+
+#[derive(Clone)]
+enum Source {
+    Given(MetadataValue<Ascii>),
+    /// A file, whose content may be replaced: tokens of identity providers live for minutes.
+    File(Arc<Path>, Arc<Mutex<(Instant, MetadataValue<Ascii>)>>),
+}
+
+impl Key {
+    pub(crate) fn new(text: &str) -> std::result::Result<Self, String> {
+        Ok(Self(Source::Given(Self::value(text)?)))
+    }
+
+    fn value(text: &str) -> std::result::Result<MetadataValue<Ascii>, String> {
+        let text = text.trim();
+        let is_key = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic());
+        let value = if is_key {
+            format!("Bearer {text}").parse().ok()
+        } else {
+            None
+        };
+        let mut value: MetadataValue<Ascii> =
+            value.ok_or("this is no key; allowed is a text like mst_…, as muster shows it once")?;
+        value.set_sensitive(true);
+        Ok(value)
+    }
+
+    pub(crate) fn from_file(path: &Path) -> std::result::Result<Self, String> {
+        let known = (Instant::now(), Self::read(path)?);
+        Ok(Self(Source::File(path.into(), Arc::new(Mutex::new(known)))))
+    }
+
+    fn read(path: &Path) -> std::result::Result<MetadataValue<Ascii>, String> {
+        let bytes = secret_file::read(path)?;
+        Self::value(&String::from_utf8_lossy(&bytes)).map_err(|why| format!("{}: {why}", path.display()))
+    }
+
+    /// That of the environment, if it names one.
+    pub(crate) fn of_environment() -> Option<std::result::Result<Self, String>> {
+        let text = std::env::var(KEY_VARIABLE).ok().filter(|text| !text.is_empty())?;
+        Some(Self::new(&text).map_err(|why| format!("{KEY_VARIABLE}: {why}")))
+    }
+
+    pub(crate) fn add_to(&self, metadata: &mut MetadataMap) {
+        let value = match &self.0 {
+            Source::Given(value) => value.clone(),
+            Source::File(path, known) => {
+                let mut known = known.lock();
+                if known.0.elapsed() >= LOOK {
+                    known.0 = Instant::now();
+                    match Self::read(path) {
+                        Ok(value) => known.1 = value,
+                        Err(error) => {
+                            tracing::warn!(error, "the key cannot be read again; the last one goes on to count");
+                        }
+                    }
+                }
+                known.1.clone()
+            }
+        };
+        metadata.insert(AUTHORIZATION, value);
+    }
+}
+
+impl fmt::Debug for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Key")
+    }
+}
+
+/// Who calls, and for which tenant.
+#[derive(Clone, Debug)]
+pub(crate) struct Caller {
+    tenant: MetadataValue<Ascii>,
+    /// The program named the tenant. A key may be for another one than `default`, and for that alone.
+    is_named: bool,
+    key: Option<Key>,
+    /// A certificate may say who it is.
+    is_certified: bool,
+}
+
+impl Caller {
+    /// `tenant`: `None` if the program names none.
+    pub(crate) fn new(tenant: Option<&str>, key: Option<Key>) -> Result<Self> {
+        let is_named = tenant.is_some();
+        let tenant = tenant.unwrap_or("default");
+        let value = if is_name(tenant) { tenant.parse().ok() } else { None };
+        let tenant = value.ok_or_else(|| Error::Invalid {
+            field: "tenant",
+            message: format!("{tenant:?} given, {NAME_RULE}"),
+        })?;
+        Ok(Self {
+            tenant,
+            is_named,
+            key,
+            is_certified: false,
+        })
+    }
+
+    /// The same one, who shows a certificate when it connects.
+    pub(crate) fn certified(mut self, is_certified: bool) -> Self {
+        self.is_certified = is_certified;
+        self
+    }
+
+    /// The same one for another tenant.
+    pub(crate) fn with_tenant(&self, tenant: &str) -> Result<Self> {
+        Self::new(Some(tenant), self.key.clone())
+    }
+
+    pub(crate) fn tenant(&self) -> &str {
+        self.tenant.to_str().unwrap_or_default()
+    }
+
+    /// The cluster decides by the key or the certificate which tenant it is.
+    pub(crate) fn leaves_tenant_open(&self) -> bool {
+        (self.key.is_some() || self.is_certified) && !self.is_named
+    }
+
+    /// A request without a time limit of its own.
+    pub(crate) fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        let metadata = request.metadata_mut();
+        if !self.leaves_tenant_open() {
+            metadata.insert(TENANT, self.tenant.clone());
+        }
+        if let Some(key) = &self.key {
+            key.add_to(metadata);
+        }
+        request
+    }
+}
+
+/// What names of tenants, queues and kinds are made of.
+pub(crate) const NAME_RULE: &str = "allowed are 1 to 128 of A-Z a-z 0-9 . _ -";
+
+pub(crate) fn is_name(text: &str) -> bool {
+    let is_part = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
+    (1..=128).contains(&text.len()) && text.bytes().all(is_part)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_goes_with_requests_and_nowhere_else() {
+        let key = Key::new(" mst_7_secret\n").unwrap();
+        let caller = Caller::new(None, Some(key)).unwrap();
+        assert!(caller.request(()).metadata().get(TENANT).is_none());
+        let request = caller.with_tenant("shop").unwrap().request(());
+        let sent = |name| request.metadata().get(name).unwrap().to_str().unwrap();
+        assert_eq!([sent(AUTHORIZATION), sent(TENANT)], ["Bearer mst_7_secret", "shop"]);
+        assert!(!format!("{caller:?} {request:?}").contains("secret"));
+        for text in ["", "mst_secret secret", "mst_sécret"] {
+            let refused = Key::new(text).unwrap_err();
+            assert!(!refused.contains("cret"), "{refused}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_key_that_is_replaced_in_its_file_counts_soon() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("token");
+        let write = |text: &str| {
+            std::fs::write(&path, text).unwrap();
+            #[cfg(unix)]
+            std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
+        };
+        write("a.b.c");
+        let caller = Caller::new(None, Some(Key::from_file(&path).unwrap())).unwrap();
+        let sent = || caller.request(()).metadata().get(AUTHORIZATION).unwrap().clone();
+        write("d.e.f");
+        assert_eq!(sent(), "Bearer a.b.c");
+        tokio::time::advance(LOOK).await;
+        assert_eq!(sent(), "Bearer d.e.f");
+        write("");
+        tokio::time::advance(LOOK).await;
+        assert_eq!(sent(), "Bearer d.e.f", "a file that is being written");
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn a_key_that_everybody_can_read_is_refused() {
+        use std::os::unix::fs::PermissionsExt;
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("key");
+        std::fs::write(&path, "mst_7_secret").unwrap();
+        let with_mode = |mode| {
+            std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).unwrap();
+            Key::from_file(&path)
+        };
+        let refused = with_mode(0o644).unwrap_err();
+        assert!(
+            refused.ends_with(&format!("chmod o-rwx {}", path.display())),
+            "{refused}"
+        );
+        assert!(with_mode(0o640).is_ok());
+    }
+}

@@ -1,0 +1,133 @@
+//! The ways to make a call of the API. They differ in what a repeat is, and in what a missing answer means.
+
+use std::future::Future;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use tonic::transport::Channel;
+use tonic::{Request, Response, Status};
+
+use crate::client::Client;
+use crate::connection::call::{self, Envelope, Prefer, RequestId};
+use crate::error::{Error, Result};
+use crate::jobs::stale_reads::Consistency;
+
+/// Largest answer that is read. tonic's own bound of 4 MiB is less than some lists take.
+pub(crate) const MESSAGE_MAX: usize = 64 << 20;
+
+/// Names a call for the methods below: `rpc!(JobServiceClient::get_job)`.
+macro_rules! rpc {
+    ($service:ident::$method:ident) => {
+        |channel, request| async move {
+            let mut service = $service::new(channel).max_decoding_message_size($crate::connection::rpc::MESSAGE_MAX);
+            service.$method(request).await
+        }
+    };
+}
+pub(crate) use rpc;
+
+/// An attempt that is on its way.
+pub(crate) trait Sent<A>: Future<Output = std::result::Result<Response<A>, Status>> {}
+
+impl<A, F: Future<Output = std::result::Result<Response<A>, Status>>> Sent<A> for F {}
+
+impl Client {
+    /// A read of the latest state.
+    pub(crate) async fn ask<Q: Clone, A, F: Sent<A>>(
+        &self,
+        rpc: impl Fn(Channel, Request<Q>) -> F,
+        message: Q,
+    ) -> Result<A> {
+        self.read(Consistency::Linearizable, rpc, message).await
+    }
+
+    /// A read, of the leader or of any node.
+    pub(crate) async fn read<Q: Clone, A, F: Sent<A>>(
+        &self,
+        consistency: Consistency,
+        rpc: impl Fn(Channel, Request<Q>) -> F,
+        message: Q,
+    ) -> Result<A> {
+        let prefer = match consistency {
+            Consistency::Linearizable => Prefer::Leader,
+            Consistency::Stale => Prefer::Any,
+        };
+        let send = move |channel, envelope: Envelope| rpc(channel, envelope.wrap(message.clone()));
+        self.send(prefer, send).await.map_err(|error| match error {
+            // A read without an answer changed nothing.
+            Error::Unknown(reason) => Error::NotDone(reason),
+            other => other,
+        })
+    }
+
+    /// A change whose repeats the cluster knows by a request id.
+    pub(crate) async fn change<Q: Clone, A, F: Sent<A>>(
+        &self,
+        rpc: impl Fn(Channel, Request<Q>) -> F,
+        message: Q,
+    ) -> Result<A> {
+        let id = RequestId::new();
+        let send = move |channel, envelope: Envelope| rpc(channel, envelope.wrap_as(id, message.clone()));
+        self.send(Prefer::Leader, send).await
+    }
+
+    /// A change that is safe to repeat by what it carries, such as the id of a job.
+    pub(crate) async fn call<Q: Clone, A, F: Sent<A>>(
+        &self,
+        rpc: impl Fn(Channel, Request<Q>) -> F,
+        message: Q,
+    ) -> Result<A> {
+        let send = move |channel, envelope: Envelope| rpc(channel, envelope.wrap(message.clone()));
+        self.send(Prefer::Leader, send).await
+    }
+
+    /// The same under a deadline of its own, with so much time for each attempt. Also tells whether an earlier attempt went
+    /// unanswered and may have had its effect.
+    pub(crate) async fn call_until<Q: Clone, A, F: Sent<A>>(
+        &self,
+        deadline: Instant,
+        attempt_time: Duration,
+        rpc: impl Fn(Channel, Request<Q>) -> F,
+        message: Q,
+    ) -> Result<(A, bool)> {
+        let send = move |channel, envelope: Envelope| rpc(channel, envelope.wrap(message.clone()));
+        self.send_until(Prefer::Leader, deadline, attempt_time, send).await
+    }
+
+    /// Opens a stream of answers. It has no time limit once it is open.
+    pub(crate) async fn open<Q: Clone, A, F: Sent<A>>(
+        &self,
+        rpc: impl Fn(Channel, Request<Q>) -> F,
+        message: Q,
+    ) -> Result<A> {
+        let send = move |channel, envelope: Envelope| rpc(channel, envelope.caller.request(message.clone()));
+        self.send(Prefer::Leader, send).await
+    }
+
+    async fn send<A, F: Sent<A>>(&self, prefer: Prefer, send: impl Fn(Channel, Envelope) -> F) -> Result<A> {
+        let attempt_time = self.members().timing().attempt;
+        let answer = self.send_until(prefer, self.deadline_of(None), attempt_time, send);
+        Ok(answer.await?.0)
+    }
+
+    async fn send_until<A, F: Sent<A>>(
+        &self,
+        prefer: Prefer,
+        deadline: Instant,
+        attempt_time: Duration,
+        send: impl Fn(Channel, Envelope) -> F,
+    ) -> Result<(A, bool)> {
+        // Boxed, or the future of every call would have room for its message several times.
+        let answer = Box::pin(call::call(
+            self.members(),
+            self.caller(),
+            prefer,
+            deadline,
+            attempt_time,
+            send,
+        ))
+        .await?;
+        self.members().refresh_if_due();
+        Ok(answer)
+    }
+}

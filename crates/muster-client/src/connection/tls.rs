@@ -1,0 +1,147 @@
+//! Connections by TLS. Files are read for each connection, so that renewed ones count at once.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::{AlertDescription, CertificateError, ClientConfig, RootCertStore};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use tonic::transport::Uri;
+
+use crate::secret_file;
+
+/// Names the file of an authority in the environment.
+const CA_VARIABLE: &str = "MUSTER_CA";
+
+/// Whom the client trusts, and who it is.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Tls {
+    /// File with the certificates of authorities that are trusted besides those of the machine.
+    pub ca: Option<PathBuf>,
+    /// Files with the client's own certificate and its key.
+    pub certificate: Option<(PathBuf, PathBuf)>,
+}
+
+impl Tls {
+    /// With the authority that the environment names, if none was given.
+    pub(crate) fn or_environment(mut self) -> Self {
+        let named = || std::env::var_os(CA_VARIABLE).filter(|name| !name.is_empty());
+        self.ca = self.ca.or_else(|| named().map(PathBuf::from));
+        self
+    }
+
+    /// Whether the client shows who it is.
+    pub(crate) fn is_certified(&self) -> bool {
+        self.certificate.is_some()
+    }
+
+    /// What would keep every connection from being set up.
+    pub(crate) fn check(&self) -> Result<(), String> {
+        self.config().map(drop)
+    }
+
+    /// Speaks TLS over a connection to the host of an address.
+    pub(crate) async fn connect<S>(&self, to: &Uri, stream: S) -> io::Result<TlsStream<S>>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let tls = self.clone();
+        let config = tokio::task::spawn_blocking(move || tls.config()).await;
+        let config = config.map_err(io::Error::other)?.map_err(io::Error::other)?;
+        let host = to.host().unwrap_or_default().trim_matches(['[', ']']);
+        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        let connecting = TlsConnector::from(Arc::new(config)).connect(name, stream);
+        connecting
+            .await
+            .map_err(|error| io::Error::new(error.kind(), reason(&error, host).unwrap_or_else(|| error.to_string())))
+    }
+
+    fn config(&self) -> Result<ClientConfig, String> {
+        let mut roots = RootCertStore::empty();
+        // Without those of the machine an authority of one's own may do; what is missing is told at the first connection.
+        let (_taken, _unusable) = roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        if let Some(path) = &self.ca {
+            for certificate in certificates(path)? {
+                roots
+                    .add(certificate)
+                    .map_err(|error| format!("{}: {error}", path.display()))?;
+            }
+        }
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let builder = ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .map_err(|error| error.to_string())?
+            .with_root_certificates(roots);
+        let mut config = match &self.certificate {
+            None => builder.with_no_client_auth(),
+            Some((certificate, key)) => {
+                let secret = PrivateKeyDer::from_pem_slice(&secret_file::read(key)?)
+                    .map_err(|_| format!("{} holds no private key in PEM form", key.display()))?;
+                builder
+                    .with_client_auth_cert(certificates(certificate)?, secret)
+                    .map_err(|error| format!("{} and {}: {error}", certificate.display(), key.display()))?
+            }
+        };
+        config.alpn_protocols = vec![b"h2".to_vec()];
+        Ok(config)
+    }
+}
+
+fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+    let bytes = std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(secret_file::without_mark(&bytes)).collect();
+    match found {
+        Ok(found) if !found.is_empty() => Ok(found),
+        _ => Err(format!("{} holds no certificates in PEM form", path.display())),
+    }
+}
+
+/// Why TLS with this host did not come about, if it was for TLS.
+pub(crate) fn reason(error: &io::Error, host: &str) -> Option<String> {
+    let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
+    Some(match error {
+        rustls::Error::InvalidCertificate(wrong) => format!("its certificate {}", of_certificate(wrong, host)),
+        rustls::Error::InvalidMessage(_) => "this port does not speak TLS: use http://".to_owned(),
+        rustls::Error::AlertReceived(AlertDescription::CertificateRequired) => {
+            "it wants a certificate of the client: ClientBuilder::client_certificate, or `muster context set --certificate`".to_owned()
+        }
+        rustls::Error::AlertReceived(alert) => format!("it ended TLS with the word {alert:?}"),
+        other => format!("TLS: {other}"),
+    })
+}
+
+fn of_certificate(wrong: &CertificateError, host: &str) -> String {
+    let at = |time: &UnixTime| {
+        let seconds = i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
+        prost_types::Timestamp { seconds, nanos: 0 }.to_string()
+    };
+    match wrong {
+        CertificateError::NotValidForName => format!("is not for {host}"),
+        CertificateError::NotValidForNameContext { presented, .. } => {
+            // As rustls has them: `DnsName("localhost")`.
+            let name = |name: &String| {
+                name.split(['"', '(', ')'])
+                    .rfind(|part| !part.is_empty())
+                    .unwrap_or(name)
+                    .to_owned()
+            };
+            let names: Vec<_> = presented.iter().map(name).collect();
+            format!("is for {} and not for {host}", names.join(", "))
+        }
+        // The latter: of another one with the same name.
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
+            format!("is from an authority that is not trusted here: name its file in {CA_VARIABLE}")
+        }
+        CertificateError::Expired => "has expired".to_owned(),
+        CertificateError::ExpiredContext { not_after, .. } => format!("expired at {}", at(not_after)),
+        CertificateError::NotValidYet => "is not valid yet: is this machine's clock right?".to_owned(),
+        CertificateError::NotValidYetContext { not_before, .. } => {
+            format!("is valid from {} on: is this machine's clock right?", at(not_before))
+        }
+        other => format!("is refused: {other}"),
+    }
+}

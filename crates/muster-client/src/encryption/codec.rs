@@ -1,0 +1,367 @@
+//! Encrypts payloads, results and error texts on their way to the cluster, and decrypts what comes back.
+
+use std::collections::HashMap;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
+use muster_proto::v1;
+
+use crate::encryption::keyring::Keyring;
+use crate::encryption::marker;
+use crate::error::{Error, Result};
+
+/// Longest text of an error. Encrypted it has to fit into the 4 KiB that the cluster keeps.
+const TEXT_BYTES_MAX: usize = 2_900;
+
+/// What is encrypted, and whose it is. It cannot be passed off as something else.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Owner<'a> {
+    pub what: What,
+    pub tenant: &'a str,
+    pub kind: &'a str,
+}
+
+/// Sorts of things that are encrypted.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum What {
+    Payload,
+    Result,
+    Error,
+}
+
+/// Why something cannot be decrypted.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Encrypted {
+    #[error("this is encrypted with key {key}, and this program has no keyring")]
+    NoKeyring { key: String },
+    #[error("this is encrypted with key {key}, which this program's keyring does not have")]
+    NoKey { key: String },
+    #[error("this was encrypted with key {key}, and altered since or taken from a job of another tenant or kind")]
+    Altered { key: String },
+}
+
+/// What stands for the kind when the payload of an event is encrypted: nobody knows yet which jobs get it. No kind has such a name.
+pub(crate) fn event_kind(name: &str) -> String {
+    format!("event:{name}")
+}
+
+/// With a keyring it encrypts; without one it lets all pass.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Codec(Option<Keyring>);
+
+impl Codec {
+    pub(crate) fn new(keyring: Option<Keyring>) -> Self {
+        Self(keyring)
+    }
+
+    pub(crate) fn encrypts(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Encrypts the payload of a job. `tenant`: its owner if it names none.
+    pub(crate) fn seal_job(&self, tenant: &str, job: &mut v1::JobSpec) -> Result<()> {
+        let (Some(keyring), Some(payload)) = (&self.0, &mut job.payload) else {
+            return Ok(());
+        };
+        let owner = Owner {
+            what: What::Payload,
+            tenant: if job.tenant.is_empty() { tenant } else { &job.tenant },
+            kind: &job.kind,
+        };
+        // What a repeat has in common with the first call, so that equal payloads of different jobs do not look equal.
+        let call = if job.idempotency_key.is_empty() {
+            &job.id
+        } else {
+            &job.idempotency_key
+        };
+        let length = u8::try_from(payload.content_type.len()).map_err(|_| Error::Invalid {
+            field: "content_type",
+            message: format!("{} bytes given, allowed are at most 128", payload.content_type.len()),
+        })?;
+        let plain = [&[length][..], payload.content_type.as_bytes(), &payload.data].concat();
+        let sealed = keyring.seal(owner, call, plain).ok_or_else(|| Error::Invalid {
+            field: "payload",
+            message: "it cannot be encrypted".to_owned(),
+        })?;
+        payload.data = sealed.bytes.into();
+        payload.content_type = format!("{}{}", marker::PAYLOAD, keyring.current());
+        payload.digest = sealed.digest;
+        if let Some(next) = &mut job.on_cancel {
+            // It has no id yet, and is of the same tenant and call.
+            next.id.clone_from(&job.id);
+            next.tenant.clone_from(&job.tenant);
+            self.seal_job(tenant, next)?;
+            next.id.clear();
+        }
+        Ok(())
+    }
+
+    /// The payload as it was enqueued: bytes and media type.
+    pub(crate) fn open_payload(
+        &self,
+        tenant: &str,
+        kind: &str,
+        data: Bytes,
+        content_type: String,
+    ) -> Result<(Bytes, String), Encrypted> {
+        let Some(key) = marker::payload_key(&content_type) else {
+            return Ok((data, content_type));
+        };
+        let what = What::Payload;
+        let plain = Bytes::from(self.open(Owner { what, tenant, kind }, key, &data)?);
+        let altered = || Encrypted::Altered { key: key.to_owned() };
+        let length = usize::from(*plain.first().ok_or_else(altered)?);
+        let own = plain.get(1..=length).ok_or_else(altered)?;
+        let own = String::from_utf8_lossy(own).into_owned();
+        Ok((plain.slice(1 + length..), own))
+    }
+
+    /// The same of a job, which may have it from the event that its metadata names.
+    pub(crate) fn open_job_payload(
+        &self,
+        tenant: &str,
+        kind: &str,
+        metadata: &HashMap<String, String>,
+        data: Bytes,
+        content_type: String,
+    ) -> Result<(Bytes, String), Encrypted> {
+        let event = marker::payload_key(&content_type).and_then(|_| metadata.get("muster-event"));
+        let opened = event.and_then(|name| {
+            self.open_payload(tenant, &event_kind(name), data.clone(), content_type.clone())
+                .ok()
+        });
+        // A redrive may have given it another one.
+        opened.map_or_else(|| self.open_payload(tenant, kind, data, content_type), Ok)
+    }
+
+    /// Decrypts the event that a job waited for, if there is a key for it.
+    pub(crate) fn open_event(&self, tenant: &str, mut event: v1::ReceivedEvent) -> v1::ReceivedEvent {
+        let kind = event_kind(&event.name);
+        if let Some(payload) = &mut event.payload
+            && let Ok(plain) = self.open_payload(tenant, &kind, payload.data.clone(), payload.content_type.clone())
+        {
+            (payload.data, payload.content_type) = plain;
+        }
+        event
+    }
+
+    /// Encrypts a handler's result. `job`: its id.
+    pub(crate) fn seal_result(&self, tenant: &str, kind: &str, job: &str, result: Bytes) -> Bytes {
+        let Some(keyring) = self.0.as_ref().filter(|_| !result.is_empty()) else {
+            return result;
+        };
+        let what = What::Result;
+        let sealed = keyring.seal(Owner { what, tenant, kind }, job, result.into());
+        let content = sealed.map(|sealed| sealed.bytes).unwrap_or_default();
+        [marker::RESULT, keyring.current().as_bytes(), &[0], &content]
+            .concat()
+            .into()
+    }
+
+    /// Encrypts the text of an error. Equal texts of a tenant and kind look equal, so that dead jobs can be grouped.
+    pub(crate) fn seal_error(&self, tenant: &str, kind: &str, mut text: String) -> String {
+        let Some(keyring) = self.0.as_ref().filter(|_| !text.is_empty()) else {
+            return text;
+        };
+        text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
+        let what = What::Error;
+        let sealed = keyring.seal(Owner { what, tenant, kind }, "", text.into_bytes());
+        let content = BASE64_STANDARD.encode(sealed.map(|sealed| sealed.bytes).unwrap_or_default());
+        format!("{}{};{content}", marker::TEXT, keyring.current())
+    }
+
+    /// Decrypts all of a job that there are keys for. The rest stays as it is.
+    pub(crate) fn open_job(&self, job: &mut v1::Job) {
+        if !self.encrypts() {
+            return;
+        }
+        let (tenant, kind) = (&*job.tenant, &*job.kind);
+        if let Some(payload) = &mut job.payload
+            && let Ok(plain) = self.open_job_payload(
+                tenant,
+                kind,
+                &job.metadata,
+                payload.data.clone(),
+                payload.content_type.clone(),
+            )
+        {
+            (payload.data, payload.content_type) = plain;
+        }
+        if let Some(next) = &mut job.on_cancel_job
+            && let Some(payload) = &mut next.payload
+            && let Ok(plain) = self.open_payload(tenant, &next.kind, payload.data.clone(), payload.content_type.clone())
+        {
+            (payload.data, payload.content_type) = plain;
+        }
+        job.event = job.event.take().map(|event| Box::new(self.open_event(tenant, *event)));
+        let owner = |what| Owner { what, tenant, kind };
+        if let Ok(plain) = self.open_result(tenant, kind, job.result.clone()) {
+            job.result = plain;
+        }
+        let (mut lines, mut failures) = (Vec::new(), Vec::new());
+        for attempt in &mut job.attempt_history {
+            failures.extend(&mut attempt.error);
+            let log = attempt.log.iter_mut().flat_map(|log| &mut log.lines);
+            lines.extend(log.map(|line| &mut line.text));
+        }
+        for step in &mut job.steps {
+            if let Some((key, content)) = marker::result(&step.result)
+                && let Ok(plain) = self.open(owner(What::Result), key, content)
+            {
+                step.result = plain.into();
+            }
+        }
+        let errors = job.error.iter_mut().chain(&mut job.attempt_error).chain(failures);
+        let progress = job.progress.as_mut().map(|progress| &mut progress.message);
+        for text in errors.map(|error| &mut error.message).chain(progress).chain(lines) {
+            if let Some((key, content)) = marker::text(text)
+                && let Ok(content) = BASE64_STANDARD.decode(content)
+                && let Ok(plain) = self.open(owner(What::Error), key, &content)
+            {
+                *text = String::from_utf8_lossy(&plain).into_owned();
+            }
+        }
+    }
+
+    /// What [`Self::seal_result`] encrypted; what is not encrypted passes.
+    pub(crate) fn open_result(&self, tenant: &str, kind: &str, result: Bytes) -> Result<Bytes, Encrypted> {
+        let Some((key, content)) = marker::result(&result) else {
+            return Ok(result);
+        };
+        let what = What::Result;
+        Ok(self.open(Owner { what, tenant, kind }, key, content)?.into())
+    }
+
+    fn open(&self, owner: Owner<'_>, key: &str, sealed: &[u8]) -> Result<Vec<u8>, Encrypted> {
+        let Some(keyring) = &self.0 else {
+            return Err(Encrypted::NoKeyring { key: key.to_owned() });
+        };
+        keyring.open(owner, key, sealed)
+    }
+}
+
+#[cfg(feature = "secrets")]
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn keyrings() -> [Codec; 3] {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("keys");
+        assert_eq!(Keyring::create(&file).unwrap(), "1");
+        let old = Keyring::read(&file).unwrap();
+        assert_eq!(Keyring::rotate(&file).unwrap(), "2");
+        let new = Keyring::read(&file).unwrap();
+        let other = dir.path().join("other");
+        Keyring::create(&other).unwrap();
+        [old, new, Keyring::read(&other).unwrap()].map(|keyring| Codec::new(Some(keyring)))
+    }
+
+    fn job(id: &str) -> v1::JobSpec {
+        v1::JobSpec {
+            id: id.into(),
+            kind: "pay".into(),
+            payload: Some(v1::Payload {
+                data: "{\"card\":4711}".into(),
+                content_type: "application/json".into(),
+                ..v1::Payload::default()
+            }),
+            ..v1::JobSpec::default()
+        }
+    }
+
+    fn sealed(codec: &Codec, mut job: v1::JobSpec) -> v1::Payload {
+        codec.seal_job("shop", &mut job).unwrap();
+        job.payload.unwrap()
+    }
+
+    #[test]
+    fn a_payload_is_read_with_its_key_by_its_tenant_and_kind_alone() {
+        let [old, new, other] = keyrings();
+        let payload = sealed(&old, job("a"));
+        assert_eq!(payload.content_type, "application/vnd.muster.encrypted;key=1");
+        assert!(!payload.data.windows(4).any(|part| part == b"4711"));
+        let open = |codec: &Codec, tenant, kind| {
+            codec.open_payload(tenant, kind, payload.data.clone(), payload.content_type.clone())
+        };
+        let plain = (Bytes::from("{\"card\":4711}"), "application/json".to_owned());
+        assert_eq!(open(&old, "shop", "pay"), Ok(plain.clone()));
+        assert_eq!(open(&new, "shop", "pay"), Ok(plain.clone()), "after a rotation");
+        let altered = || Err(Encrypted::Altered { key: "1".into() });
+        assert_eq!(open(&old, "acme", "pay"), altered());
+        assert_eq!(open(&old, "shop", "refund"), altered());
+        assert_eq!(open(&other, "shop", "pay"), altered());
+        let without = Codec::default();
+        assert_eq!(
+            open(&without, "shop", "pay"),
+            Err(Encrypted::NoKeyring { key: "1".into() })
+        );
+        let of_new = sealed(&new, job("a"));
+        let lacks = old.open_payload("shop", "pay", of_new.data, of_new.content_type);
+        assert_eq!(lacks, Err(Encrypted::NoKey { key: "2".into() }));
+        // What was never encrypted passes.
+        assert_eq!(
+            new.open_payload("shop", "pay", plain.0.clone(), plain.1.clone()),
+            Ok(plain)
+        );
+    }
+
+    #[test]
+    fn a_repeat_is_recognised_after_a_rotation_and_another_job_is_not() {
+        let [old, new, _] = keyrings();
+        let keyed = |id| v1::JobSpec {
+            idempotency_key: "order-17".into(),
+            ..job(id)
+        };
+        let (first, again) = (sealed(&old, job("a")), sealed(&new, job("a")));
+        assert!(first.digest == again.digest && first.data != again.data);
+        assert_eq!(sealed(&old, keyed("a")).digest, sealed(&new, keyed("b")).digest);
+        let other = sealed(&old, job("b"));
+        assert!(
+            first.digest != other.digest && first.data != other.data,
+            "equal payloads look different"
+        );
+    }
+
+    #[test]
+    fn results_and_errors_come_back_and_equal_errors_look_equal() {
+        let [codec, _, other] = keyrings();
+        let text = "card 4711 was refused";
+        let message = codec.seal_error("shop", "pay", text.into());
+        assert_eq!(message, codec.seal_error("shop", "pay", text.into()));
+        let long = codec.seal_error("shop", "pay", "x".repeat(4_096));
+        assert!(!message.contains("4711") && long.len() <= 4_096, "{}", long.len());
+        let told = v1::Job {
+            tenant: "shop".into(),
+            kind: "pay".into(),
+            result: codec.seal_result("shop", "pay", "a", "7".into()),
+            attempt_history: vec![v1::Attempt {
+                log: Some(v1::JobLog {
+                    before: None,
+                    lines: vec![v1::LogLine {
+                        at: None,
+                        text: message.clone(),
+                    }],
+                }),
+                ..v1::Attempt::default()
+            }],
+            error: Some(v1::JobError {
+                class: "Refused".into(),
+                message,
+            }),
+            ..v1::Job::default()
+        };
+        let (mut plain, mut dark) = (told.clone(), told.clone());
+        codec.open_job(&mut plain);
+        assert_eq!((&plain.result[..], &*plain.error.unwrap().message), (&b"7"[..], text));
+        let log = crate::AttemptInfo::from(plain.attempt_history.remove(0)).log;
+        assert_eq!((&*log[0].text, log[0].key()), (text, None));
+        other.open_job(&mut dark);
+        assert_eq!(dark, told);
+        let info = crate::JobInfo::from(dark);
+        assert_eq!(info.attempt_history[0].log[0].key(), Some("1"));
+        assert_eq!(info.result_key(), Some("1"));
+        assert_eq!(info.failure.unwrap().to_string(), "Refused: encrypted with key 1");
+    }
+}

@@ -1,0 +1,271 @@
+//! Keys for secret payloads.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::io::Write;
+use std::path::Path;
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::hmac;
+use ring::rand::{SecureRandom, SystemRandom};
+use serde::{Deserialize, Serialize};
+
+use crate::encryption::codec::{Encrypted, Owner, What};
+use crate::error::{Error, Result};
+use crate::secret_file;
+
+const KEY_BYTES: usize = 32;
+/// Ids stand in media types and texts.
+const ID_BYTES_MAX: usize = 32;
+
+/// Keys with which a client encrypts payloads, and decrypts them again: [`ClientBuilder::keyring`](crate::ClientBuilder::keyring).
+///
+/// One key is *current* and encrypts. The others are kept to read what they have encrypted. A further one tells repeats of a
+/// call from other calls and is never changed. Made with `muster keyring create`, or [`Self::create`].
+#[derive(Clone)]
+pub struct Keyring(Arc<Keys>);
+
+struct Keys {
+    current: String,
+    by_id: BTreeMap<String, LessSafeKey>,
+    digest: hmac::Key,
+}
+
+/// The file: keys in base64.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Stored {
+    /// Id of the key that encrypts.
+    current: String,
+    /// By id.
+    keys: BTreeMap<String, String>,
+    /// The key of the digests by which repeats are recognised.
+    digest: String,
+}
+
+/// Something encrypted, and a digest of what it was that is never 0.
+pub(crate) struct Sealed {
+    pub digest: u64,
+    pub bytes: Vec<u8>,
+}
+
+impl Keyring {
+    /// Reads a file. One that everybody on the machine can read is refused.
+    pub fn read(path: impl AsRef<Path>) -> Result<Self> {
+        let path = path.as_ref();
+        stored(path)?.open().map_err(|why| invalid(path, &why))
+    }
+
+    /// The same from the text of such a file, for keys that come from elsewhere.
+    pub fn parse(text: &str) -> Result<Self> {
+        let stored: Stored = serde_json::from_str(text).map_err(|_| refused("this is no keyring".to_owned()))?;
+        stored.open().map_err(refused)
+    }
+
+    /// Makes a file with one key, for its owner alone. Refused if there is a file of that name. Returns the id of the key.
+    pub fn create(path: impl AsRef<Path>) -> Result<String> {
+        let id = "1".to_owned();
+        let stored = Stored {
+            current: id.clone(),
+            keys: BTreeMap::from([(id.clone(), new_key()?)]),
+            digest: new_key()?,
+        };
+        write(path.as_ref(), &stored).map_err(|error| invalid(path.as_ref(), &error.to_string()))?;
+        Ok(id)
+    }
+
+    /// Adds a key to a file and makes it the current one. Returns its id.
+    pub fn rotate(path: impl AsRef<Path>) -> Result<String> {
+        let path = path.as_ref();
+        let mut stored = stored(path)?;
+        let numbers = stored.keys.keys().filter_map(|id| id.parse::<u64>().ok());
+        let id = (numbers.max().unwrap_or(0) + 1).to_string();
+        stored.keys.insert(id.clone(), new_key()?);
+        stored.current.clone_from(&id);
+        let failed = |error: std::io::Error| invalid(path, &error.to_string());
+        // Put in place whole: a program may be reading it.
+        let mut new = path.as_os_str().to_owned();
+        new.push(".new");
+        let new = Path::new(&new);
+        write(new, &stored).map_err(failed)?;
+        std::fs::rename(new, path).map_err(failed)?;
+        Ok(id)
+    }
+
+    pub(crate) fn current(&self) -> &str {
+        &self.0.current
+    }
+
+    /// Encrypts with the current key. `distinction`: equal things with the same one look equal. `None`: it is too long.
+    pub(crate) fn seal(&self, owner: Owner<'_>, distinction: &str, mut plain: Vec<u8>) -> Option<Sealed> {
+        let key = self.0.by_id.get(&self.0.current)?;
+        let owner = name(owner);
+        let mut digest = hmac::Context::with_key(&self.0.digest);
+        digest.update(&owner);
+        digest.update(&(distinction.len() as u64).to_le_bytes());
+        digest.update(distinction.as_bytes());
+        digest.update(&plain);
+        let digest = digest.sign();
+        // A nonce that follows from all that is encrypted is never used for two different things.
+        let (nonce, rest) = digest.as_ref().split_first_chunk::<NONCE_LEN>()?;
+        let digest = u64::from_le_bytes(*rest.first_chunk()?).max(1);
+        let tag = key
+            .seal_in_place_separate_tag(Nonce::assume_unique_for_key(*nonce), Aad::from(&owner), &mut plain)
+            .ok()?;
+        let bytes = [&nonce[..], &plain, tag.as_ref()].concat();
+        Some(Sealed { digest, bytes })
+    }
+
+    pub(crate) fn open(&self, owner: Owner<'_>, key: &str, sealed: &[u8]) -> Result<Vec<u8>, Encrypted> {
+        let id = || key.to_owned();
+        let key = self.0.by_id.get(key).ok_or_else(|| Encrypted::NoKey { key: id() })?;
+        let altered = || Encrypted::Altered { key: id() };
+        let (nonce, content) = sealed.split_first_chunk::<NONCE_LEN>().ok_or_else(altered)?;
+        let mut content = content.to_vec();
+        let nonce = Nonce::assume_unique_for_key(*nonce);
+        let opened = key.open_in_place(nonce, Aad::from(name(owner)), &mut content);
+        let length = opened.map_err(|_| altered())?.len();
+        content.truncate(length);
+        Ok(content)
+    }
+}
+
+impl fmt::Debug for Keyring {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ids: Vec<_> = self.0.by_id.keys().collect();
+        f.debug_struct("Keyring")
+            .field("current", &self.0.current)
+            .field("keys", &ids)
+            .finish()
+    }
+}
+
+impl Stored {
+    fn open(&self) -> std::result::Result<Keyring, String> {
+        let mut keys = BTreeMap::new();
+        for (id, key) in &self.keys {
+            let is_part = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
+            if !(1..=ID_BYTES_MAX).contains(&id.len()) || !id.bytes().all(is_part) {
+                return Err(format!(
+                    "{id:?} is no id of a key, allowed are 1 to {ID_BYTES_MAX} of A-Z a-z 0-9 . _ -"
+                ));
+            }
+            let key = UnboundKey::new(&AES_256_GCM, &bytes_of(id, key)?).map_err(|error| error.to_string())?;
+            keys.insert(id.clone(), LessSafeKey::new(key));
+        }
+        if !keys.contains_key(&self.current) {
+            return Err(format!("the current key {:?} is missing", self.current));
+        }
+        Ok(Keyring(Arc::new(Keys {
+            current: self.current.clone(),
+            by_id: keys,
+            digest: hmac::Key::new(hmac::HMAC_SHA256, &bytes_of("digest", &self.digest)?),
+        })))
+    }
+}
+
+/// What is bound to the encrypted bytes. Lengths keep one name from running into the next.
+fn name(owner: Owner<'_>) -> Vec<u8> {
+    let what: &[u8] = match owner.what {
+        What::Payload => b"payload",
+        What::Result => b"result",
+        What::Error => b"error",
+    };
+    let mut name = Vec::new();
+    for part in [what, owner.tenant.as_bytes(), owner.kind.as_bytes()] {
+        name.extend((part.len() as u64).to_le_bytes());
+        name.extend(part);
+    }
+    name
+}
+
+fn bytes_of(id: &str, text: &str) -> std::result::Result<[u8; KEY_BYTES], String> {
+    let bytes = BASE64_STANDARD
+        .decode(text)
+        .ok()
+        .and_then(|bytes| bytes.try_into().ok());
+    bytes.ok_or_else(|| format!("key {id} is not {KEY_BYTES} bytes in base64"))
+}
+
+fn new_key() -> Result<String> {
+    let mut key = [0; KEY_BYTES];
+    let made = SystemRandom::new().fill(&mut key);
+    made.map_err(|_| refused("this machine gives no random numbers".to_owned()))?;
+    Ok(BASE64_STANDARD.encode(key))
+}
+
+fn stored(path: &Path) -> Result<Stored> {
+    let bytes = secret_file::read(path).map_err(refused)?;
+    // What serde says of a wrong file may quote it.
+    serde_json::from_slice(&bytes).map_err(|_| invalid(path, "this is no keyring"))
+}
+
+/// Writes a new file for its owner alone.
+fn write(path: &Path, stored: &Stored) -> std::io::Result<()> {
+    let mut options = std::fs::OpenOptions::new();
+    options.write(true).create_new(true);
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    let mut file = options.open(path)?;
+    file.write_all(serde_json::to_string_pretty(stored)?.as_bytes())?;
+    file.write_all(b"\n")?;
+    file.sync_all()
+}
+
+fn refused(message: String) -> Error {
+    Error::Invalid {
+        field: "keyring",
+        message,
+    }
+}
+
+fn invalid(path: &Path, why: &str) -> Error {
+    refused(format!("{}: {why}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_made_once_and_shown_to_nobody() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("keys");
+        Keyring::create(&file).unwrap();
+        let text = std::fs::read_to_string(&file).unwrap();
+        assert!(Keyring::create(&file).is_err(), "there is one");
+        assert_eq!(std::fs::read_to_string(&file).unwrap(), text);
+        let keyring = Keyring::parse(&text).unwrap();
+        assert_eq!(format!("{keyring:?}"), "Keyring { current: \"1\", keys: [\"1\"] }");
+        #[cfg(unix)]
+        {
+            use std::os::unix::fs::PermissionsExt;
+            Keyring::rotate(&file).unwrap();
+            assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+            std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o604)).unwrap();
+            let refused = Keyring::read(&file).unwrap_err().to_string();
+            assert!(refused.contains("chmod o-rwx"), "{refused}");
+        }
+    }
+
+    #[test]
+    fn a_wrong_keyring_is_refused_without_quoting_it() {
+        let key = BASE64_STANDARD.encode([7; KEY_BYTES]);
+        let text = |current: &str, id: &str, key: &str| {
+            format!("{{\"current\":\"{current}\",\"keys\":{{\"{id}\":\"{key}\"}},\"digest\":\"{key}\"}}")
+        };
+        assert!(Keyring::parse(&text("a", "a", &key)).is_ok());
+        for (wrong, expected) in [
+            (text("b", "a", &key), "keyring: the current key \"b\" is missing"),
+            (text("a", "a", "c2VjcmV0"), "keyring: key a is not 32 bytes in base64"),
+            (text("a b", "a b", &key), "keyring: \"a b\" is no id of a key"),
+            ("secret".into(), "keyring: this is no keyring"),
+        ] {
+            let refused = Keyring::parse(&wrong).unwrap_err().to_string();
+            assert!(refused.starts_with(expected) && !refused.contains("c2Vj"), "{refused}");
+        }
+    }
+}

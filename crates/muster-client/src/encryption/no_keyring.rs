@@ -1,0 +1,26 @@
+//! In the place of the keyring, for programs that are built without it: there is none.
+
+use crate::encryption::codec::{Encrypted, Owner};
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Keyring {}
+
+#[allow(dead_code, reason = "nothing is ever sealed")]
+pub(crate) struct Sealed {
+    pub digest: u64,
+    pub bytes: Vec<u8>,
+}
+
+impl Keyring {
+    pub(crate) fn current(self) -> &'static str {
+        match self {}
+    }
+
+    pub(crate) fn seal(self, _: Owner<'_>, _: &str, _: Vec<u8>) -> Option<Sealed> {
+        match self {}
+    }
+
+    pub(crate) fn open(self, _: Owner<'_>, _: &str, _: &[u8]) -> Result<Vec<u8>, Encrypted> {
+        match self {}
+    }
+}

@@ -1,0 +1,221 @@
+//! What operators do by hand: start jobs before their time, delete ended ones, drain a worker, follow many jobs.
+
+use std::time::Duration;
+
+use futures_util::{Stream, StreamExt};
+use muster_proto::v1;
+use muster_proto::v1::job_service_client::JobServiceClient;
+use muster_proto::v1::worker_service_client::WorkerServiceClient;
+
+use crate::client::Client;
+use crate::connection::rpc::rpc;
+use crate::error::{Attempt, Reason, Result, settle};
+use crate::history::JobSearch;
+use crate::jobs::id::JobId;
+use crate::jobs::views::JobInfo;
+
+/// Jobs of one call.
+const IDS_MAX: usize = 1_000;
+
+/// A job that stays as it is, and why.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RefusedJob {
+    /// Its id.
+    pub id: String,
+    /// Why.
+    pub why: Box<Reason>,
+}
+
+/// What came of a change of many jobs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ChangedJobs {
+    /// Jobs that are as they were to be.
+    pub changed: u64,
+    /// Those of the ids given that are not.
+    pub refused: Vec<RefusedJob>,
+}
+
+/// What [`Client::watch_jobs`] tells.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum JobEvent {
+    /// A job as it stands after a change, without payload and result.
+    Changed(Box<JobInfo>),
+    /// Changes were left out, since they came faster than they were read, or while there was no connection. [`Client::search`] has the jobs
+    /// as they stand.
+    Missed,
+}
+
+impl ChangedJobs {
+    fn add(&mut self, changed: u32, refused: Vec<v1::RefusedJob>) {
+        self.changed += u64::from(changed);
+        self.refused.extend(refused.into_iter().map(|job| {
+            let why = match Attempt::from_item(job.error.unwrap_or_default()) {
+                Attempt::Refused(why) | Attempt::Retry(why) | Attempt::Unanswered(why) | Attempt::Strange(why) => why,
+            };
+            RefusedJob {
+                id: job.id,
+                why: Box::new(why),
+            }
+        }));
+    }
+}
+
+impl Client {
+    /// Starts waiting jobs before their time: what they still wait for of a delay, an instant or a backoff is skipped. Limits, order and
+    /// pauses hold. Those that run or have ended are refused.
+    pub async fn run_now(&self, ids: &[JobId]) -> Result<ChangedJobs> {
+        let mut done = ChangedJobs::default();
+        for ids in ids.chunks(IDS_MAX) {
+            let request = v1::RunJobsNowRequest {
+                ids: ids.iter().map(ToString::to_string).collect(),
+                ..v1::RunJobsNowRequest::default()
+            };
+            self.send_run_now(request, &mut done).await?;
+        }
+        Ok(done)
+    }
+
+    /// The same for all scheduled and retrying jobs that the filter matches, in as many calls as it takes. It may only have queue, kind,
+    /// states, tag, correlation id, batch, parent and origin. `done` has what was done also if this fails midway.
+    pub async fn run_now_where(&self, filter: &JobSearch, done: &mut ChangedJobs) -> Result<()> {
+        self.run_pages(filter, false, done).await
+    }
+
+    /// How many jobs [`Self::run_now_where`] would start now.
+    pub async fn count_run_now(&self, filter: &JobSearch) -> Result<u64> {
+        let mut counted = ChangedJobs::default();
+        self.run_pages(filter, true, &mut counted).await?;
+        Ok(counted.changed)
+    }
+
+    async fn run_pages(&self, filter: &JobSearch, dry_run: bool, done: &mut ChangedJobs) -> Result<()> {
+        let mut request = v1::RunJobsNowRequest {
+            filter: Some(filter.to_filter()?),
+            dry_run,
+            ..v1::RunJobsNowRequest::default()
+        };
+        loop {
+            request.page_token = self.send_run_now(request.clone(), done).await?;
+            if request.page_token.is_empty() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns the token of the next page.
+    async fn send_run_now(&self, message: v1::RunJobsNowRequest, done: &mut ChangedJobs) -> Result<String> {
+        let response = self.change(rpc!(JobServiceClient::run_jobs_now), message).await?;
+        done.add(response.changed, response.refused);
+        Ok(response.next_page_token)
+    }
+
+    /// Takes ended jobs out of the history at once. Their ids and idempotency keys stay taken for as long as if they had left by themselves.
+    /// Those that have not ended are refused, and dead ones that hold up their ordering keys.
+    pub async fn delete_jobs(&self, ids: &[JobId]) -> Result<ChangedJobs> {
+        let mut done = ChangedJobs::default();
+        for ids in ids.chunks(IDS_MAX) {
+            let message = v1::DeleteJobsRequest {
+                ids: ids.iter().map(ToString::to_string).collect(),
+            };
+            let response = self.call(rpc!(JobServiceClient::delete_jobs), message).await?;
+            done.add(response.deleted, response.refused);
+        }
+        Ok(done)
+    }
+
+    /// Sends a worker no more jobs, and tells it so; `session_id` as in [`crate::WorkerInfo`]. What it runs goes on: returns how many jobs
+    /// that are.
+    pub async fn drain_worker(&self, session_id: &str) -> Result<u32> {
+        let message = v1::DrainWorkerRequest {
+            session_id: session_id.to_owned(),
+        };
+        let response = self.change(rpc!(WorkerServiceClient::drain_worker), message).await?;
+        Ok(response.running)
+    }
+
+    /// The jobs that a filter fits, each as it stands after a change. Nothing is missed from when this returns. Changes of a job that follow each
+    /// other faster than they are read are told as one: the latest. The filter may only have queue, kind, states, tag, correlation id,
+    /// batch, parent and origin. The stream goes on until it is dropped, or fails.
+    pub async fn watch_jobs(
+        &self,
+        filter: &JobSearch,
+    ) -> Result<impl Stream<Item = Result<JobEvent>> + Send + 'static + use<>> {
+        let mut state = Follow {
+            client: self.clone(),
+            filter: filter.to_filter()?,
+            stream: None,
+            next: None,
+            over: false,
+        };
+        state.open().await?;
+        let events = futures_util::stream::unfold(state, |mut follow| async move {
+            follow.next().await.map(|event| (event, follow))
+        });
+        Ok(events.fuse())
+    }
+}
+
+struct Follow {
+    client: Client,
+    filter: v1::JobFilter,
+    stream: Option<tonic::Streaming<v1::WatchJobsResponse>>,
+    /// Told after what was missed before it.
+    next: Option<v1::Job>,
+    over: bool,
+}
+
+impl Follow {
+    async fn next(&mut self) -> Option<Result<JobEvent>> {
+        if self.over {
+            return None;
+        }
+        loop {
+            if let Some(job) = self.next.take() {
+                let Ok(job) = self.client.found(Some(job)) else {
+                    continue;
+                };
+                return Some(Ok(JobEvent::Changed(Box::new(job))));
+            }
+            let Some(stream) = &mut self.stream else {
+                // Nobody told what happened between the two streams.
+                let opened = self.open().await.map(|()| JobEvent::Missed);
+                self.over = opened.is_err();
+                return Some(opened);
+            };
+            match stream.message().await {
+                Ok(Some(told)) => {
+                    self.next = told.job;
+                    if told.missed {
+                        return Some(Ok(JobEvent::Missed));
+                    }
+                }
+                Ok(None) => self.reopen().await,
+                Err(status) => match Attempt::from_status(&status) {
+                    Attempt::Refused(reason) | Attempt::Strange(reason) => {
+                        self.over = true;
+                        return Some(Err(settle(reason, false)));
+                    }
+                    Attempt::Retry(_) | Attempt::Unanswered(_) => self.reopen().await,
+                },
+            }
+        }
+    }
+
+    async fn open(&mut self) -> Result<()> {
+        let message = v1::WatchJobsRequest {
+            filter: Some(self.filter.clone()),
+        };
+        let opened = self.client.open(rpc!(JobServiceClient::watch_jobs), message);
+        self.stream = Some(opened.await?);
+        Ok(())
+    }
+
+    /// A pause keeps a node that ends every stream at once from being asked without end.
+    async fn reopen(&mut self) {
+        self.stream = None;
+        tokio::time::sleep(crate::connection::members::jittered(Duration::from_millis(100))).await;
+    }
+}

@@ -1,0 +1,184 @@
+//! Unique jobs.
+
+use std::time::Duration;
+
+use muster_proto::v1;
+use serde::{Deserialize, Serialize};
+
+use crate::duration::length;
+use crate::error::Result;
+use crate::jobs::definition::text;
+
+/// How long a job holds its unique key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum UniqueUntil {
+    /// Until it ends, however it does.
+    #[default]
+    Finished,
+    /// Until it starts for the first time, or ends before.
+    Started,
+    /// For so long from when it takes the key, 1 ms–31 days, also when it has succeeded meanwhile. A job that ends otherwise frees the key at
+    /// once.
+    For(Duration),
+}
+
+impl UniqueUntil {
+    pub(crate) fn to_proto(self) -> Result<(v1::UniqueUntil, Option<prost_types::Duration>)> {
+        Ok(match self {
+            Self::Finished => (v1::UniqueUntil::Finished, None),
+            Self::Started => (v1::UniqueUntil::Started, None),
+            Self::For(time) => (v1::UniqueUntil::Unspecified, Some(length("unique.hold_for", time)?)),
+        })
+    }
+
+    /// `None`: it is not said.
+    pub(crate) fn from_proto(until: v1::UniqueUntil, hold_for: Option<prost_types::Duration>) -> Option<Self> {
+        match until {
+            v1::UniqueUntil::Finished => Some(Self::Finished),
+            v1::UniqueUntil::Started => Some(Self::Started),
+            v1::UniqueUntil::Unspecified => hold_for?.try_into().ok().map(Self::For),
+        }
+    }
+}
+
+/// What becomes of a job whose unique key another one holds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OnConflict {
+    /// The call fails with the reason `UNIQUE_CONFLICT`; [`Reason::facts`](crate::Reason::facts) has the `holder`.
+    #[default]
+    Reject,
+    /// The call returns the holder and changes nothing.
+    ReturnExisting,
+    /// The job that waits takes the new payload and keeps its time. If the holder runs, the call makes one job that waits for its end, and
+    /// later calls change that one.
+    Replace,
+    /// As [`Self::Replace`], and the time of the job that waits begins again.
+    Debounce,
+    /// The holder is cancelled, also while it runs, and the new job takes its place.
+    Supersede,
+}
+
+impl OnConflict {
+    /// In lower case, as in the documentation.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Reject => "reject",
+            Self::ReturnExisting => "return_existing",
+            Self::Replace => "replace",
+            Self::Debounce => "debounce",
+            Self::Supersede => "supersede",
+        }
+    }
+
+    pub(crate) fn to_proto(self) -> v1::OnConflict {
+        match self {
+            Self::Reject => v1::OnConflict::Reject,
+            Self::ReturnExisting => v1::OnConflict::ReturnExisting,
+            Self::Replace => v1::OnConflict::Replace,
+            Self::Debounce => v1::OnConflict::Debounce,
+            Self::Supersede => v1::OnConflict::Supersede,
+        }
+    }
+
+    /// `None`: it is not said.
+    pub(crate) fn from_proto(policy: v1::OnConflict) -> Option<Self> {
+        match policy {
+            v1::OnConflict::Unspecified => None,
+            v1::OnConflict::Reject => Some(Self::Reject),
+            v1::OnConflict::ReturnExisting => Some(Self::ReturnExisting),
+            v1::OnConflict::Replace => Some(Self::Replace),
+            v1::OnConflict::Debounce => Some(Self::Debounce),
+            v1::OnConflict::Supersede => Some(Self::Supersede),
+        }
+    }
+}
+
+/// How a job is the only one of its kind with a key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unique {
+    /// The key.
+    pub key: String,
+    /// How long the job holds it.
+    pub until: UniqueUntil,
+    /// What became of it if another one held the key.
+    pub on_conflict: OnConflict,
+}
+
+impl Unique {
+    pub(crate) fn from_proto(unique: v1::Unique) -> Self {
+        Self {
+            until: UniqueUntil::from_proto(unique.until(), unique.hold_for).unwrap_or_default(),
+            on_conflict: OnConflict::from_proto(unique.on_conflict()).unwrap_or_default(),
+            key: unique.key,
+        }
+    }
+}
+
+/// What was set of a job's uniqueness.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct UniqueOptions {
+    pub(crate) key: Option<String>,
+    pub(crate) until: Option<UniqueUntil>,
+    pub(crate) on_conflict: Option<OnConflict>,
+}
+
+impl UniqueOptions {
+    pub(crate) fn or(self, defaults: Self) -> Self {
+        Self {
+            key: self.key.or(defaults.key),
+            until: self.until.or(defaults.until),
+            on_conflict: self.on_conflict.or(defaults.on_conflict),
+        }
+    }
+
+    /// `None` without a key.
+    pub(crate) fn into_proto(self) -> Result<Option<v1::Unique>> {
+        if self.key.is_none() {
+            return Ok(None);
+        }
+        let (until, hold_for) = self.until.map(UniqueUntil::to_proto).transpose()?.unwrap_or_default();
+        let on_conflict = self.on_conflict.map(OnConflict::to_proto).unwrap_or_default();
+        Ok(Some(v1::Unique {
+            key: text("unique.key", self.key)?,
+            until: until.into(),
+            hold_for,
+            on_conflict: on_conflict.into(),
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_sent_comes_back() {
+        for until in [
+            UniqueUntil::Finished,
+            UniqueUntil::Started,
+            UniqueUntil::For(Duration::from_secs(90)),
+        ] {
+            for on_conflict in [OnConflict::Reject, OnConflict::Debounce] {
+                let options = UniqueOptions {
+                    key: Some("k".into()),
+                    until: Some(until),
+                    on_conflict: Some(on_conflict),
+                };
+                let sent = options.into_proto().unwrap().unwrap();
+                let expected = Unique {
+                    key: "k".into(),
+                    until,
+                    on_conflict,
+                };
+                assert_eq!(Unique::from_proto(sent), expected);
+            }
+        }
+        let keyless = UniqueOptions {
+            until: Some(UniqueUntil::Started),
+            ..UniqueOptions::default()
+        };
+        assert_eq!(keyless.into_proto().unwrap(), None);
+    }
+}

@@ -1,0 +1,223 @@
+//! Options that queues and kinds give to jobs which leave them open.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use muster_proto::v1;
+use muster_proto::v1::kind_service_client::KindServiceClient;
+use muster_proto::v1::queue_service_client::QueueServiceClient;
+use serde::Serialize;
+
+use crate::client::Client;
+use crate::connection::rpc::rpc;
+use crate::duration::optional;
+use crate::error::Result;
+use crate::jobs::definition::{Backoff, number};
+use crate::jobs::states::Priority;
+use crate::jobs::unique::{OnConflict, UniqueUntil};
+use crate::kinds::{KindInfo, kind};
+use crate::queues::QueueInfo;
+
+/// Options for the jobs of a queue or kind that leave them open, with the ranges of [`Enqueue`](crate::Enqueue). `None`: no default here. The
+/// job's own options come first, then those of its kind, then those of its queue, then the built-in ones.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct JobDefaults {
+    /// Failures and timeouts allowed.
+    pub max_attempts: Option<u32>,
+    /// Attempts with a vanished worker allowed.
+    pub max_crashes: Option<u32>,
+    /// Wait between attempts.
+    pub backoff: Option<Backoff>,
+    /// Longest run of an attempt.
+    pub attempt_timeout: Option<Duration>,
+    /// A job not started within this time of its availability expires.
+    pub expires_in: Option<Duration>,
+    /// Longest silence of an attempt.
+    pub heartbeat_timeout: Option<Duration>,
+    /// Longest life of a job, from its acceptance.
+    pub deadline: Option<Duration>,
+    /// Urgency.
+    pub priority: Option<Priority>,
+    /// Slots of its worker that an attempt takes.
+    pub slots: Option<u32>,
+    /// Labels that its worker must carry, besides those of the job. If both have a key, the job's counts.
+    pub required_labels: BTreeMap<String, String>,
+    /// The same of labels that its worker had better carry.
+    pub preferred_labels: BTreeMap<String, String>,
+    /// How long it holds its unique key, if it has one.
+    pub unique_until: Option<UniqueUntil>,
+    /// What becomes of it if another job holds that.
+    pub on_conflict: Option<OnConflict>,
+}
+
+/// An option that a queue or kind can give.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+#[allow(missing_docs, reason = "the fields of JobDefaults")]
+pub enum JobOption {
+    MaxAttempts,
+    MaxCrashes,
+    Backoff,
+    AttemptTimeout,
+    ExpiresIn,
+    HeartbeatTimeout,
+    Deadline,
+    Priority,
+    Slots,
+    RequiredLabels,
+    PreferredLabels,
+    UniqueUntil,
+    OnConflict,
+}
+
+impl JobOption {
+    /// As the field is called.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::MaxAttempts => "max_attempts",
+            Self::MaxCrashes => "max_crashes",
+            Self::Backoff => "backoff",
+            Self::AttemptTimeout => "attempt_timeout",
+            Self::ExpiresIn => "expires_in",
+            Self::HeartbeatTimeout => "heartbeat_timeout",
+            Self::Deadline => "deadline",
+            Self::Priority => "priority",
+            Self::Slots => "slots",
+            Self::RequiredLabels => "required_labels",
+            Self::PreferredLabels => "preferred_labels",
+            Self::UniqueUntil => "unique_until",
+            Self::OnConflict => "on_conflict",
+        }
+    }
+}
+
+fn names(options: &[JobOption]) -> Vec<String> {
+    options.iter().map(|option| option.as_str().to_owned()).collect()
+}
+
+impl JobDefaults {
+    fn to_proto(&self) -> Result<v1::JobDefaults> {
+        let labels = |labels: &BTreeMap<String, String>| labels.clone().into_iter().collect();
+        let until = self.unique_until.map(UniqueUntil::to_proto).transpose()?;
+        let (unique_until, unique_hold_for) = until.unwrap_or_default();
+        Ok(v1::JobDefaults {
+            max_attempts: number("max_attempts", self.max_attempts)?,
+            max_crashes: number("max_crashes", self.max_crashes)?,
+            backoff: self.backoff.map(Backoff::to_proto).transpose()?,
+            attempt_timeout: optional("attempt_timeout", self.attempt_timeout)?,
+            expires_in: optional("expires_in", self.expires_in)?,
+            heartbeat_timeout: optional("heartbeat_timeout", self.heartbeat_timeout)?,
+            deadline: optional("deadline", self.deadline)?,
+            priority: self.priority.map_or(0, Priority::to_proto),
+            slots: number("slots", self.slots)?,
+            required_labels: labels(&self.required_labels),
+            preferred_labels: labels(&self.preferred_labels),
+            unique_until: unique_until.into(),
+            unique_hold_for,
+            on_conflict: self.on_conflict.map(OnConflict::to_proto).unwrap_or_default().into(),
+        })
+    }
+
+    pub(crate) fn from_proto(defaults: Option<v1::JobDefaults>) -> Self {
+        let Some(defaults) = defaults else {
+            return Self::default();
+        };
+        let length = |length: Option<prost_types::Duration>| length.and_then(|length| length.try_into().ok());
+        let number = |number: u32| (number != 0).then_some(number);
+        Self {
+            max_attempts: number(defaults.max_attempts),
+            max_crashes: number(defaults.max_crashes),
+            priority: (defaults.priority != 0).then(|| Priority::from_proto(defaults.priority)),
+            slots: number(defaults.slots),
+            unique_until: UniqueUntil::from_proto(defaults.unique_until(), defaults.unique_hold_for),
+            on_conflict: OnConflict::from_proto(defaults.on_conflict()),
+            backoff: defaults.backoff.as_ref().and_then(Backoff::from_proto),
+            attempt_timeout: length(defaults.attempt_timeout),
+            expires_in: length(defaults.expires_in),
+            heartbeat_timeout: length(defaults.heartbeat_timeout),
+            deadline: length(defaults.deadline),
+            required_labels: defaults.required_labels.into_iter().collect(),
+            preferred_labels: defaults.preferred_labels.into_iter().collect(),
+        }
+    }
+}
+
+impl Client {
+    /// One queue with its settings. It need not have jobs.
+    pub async fn get_queue(&self, queue: &str) -> Result<QueueInfo> {
+        let message = v1::GetQueueRequest {
+            queue: queue.to_owned(),
+        };
+        let response = self.ask(rpc!(QueueServiceClient::get_queue), message).await?;
+        Ok(response.queue.unwrap_or_default().into())
+    }
+
+    /// One kind with its settings. It need not have had jobs.
+    pub async fn get_kind(&self, name: &str) -> Result<KindInfo> {
+        let message = v1::GetKindRequest { kind: name.to_owned() };
+        let response = self.ask(rpc!(KindServiceClient::get_kind), message).await?;
+        Ok(kind(response.kind.unwrap_or_default()))
+    }
+
+    /// Changes what jobs of a queue get that leave options open: `set` sets some, `clear` takes defaults away, the others stay. Returns all that the
+    /// queue has now. It counts for jobs that are accepted from then on.
+    ///
+    /// ```no_run
+    /// # async fn example(client: &muster_client::Client) -> muster_client::Result<()> {
+    /// use muster_client::{JobDefaults, Priority};
+    ///
+    /// let defaults = JobDefaults { max_attempts: Some(5), priority: Some(Priority::Low), ..JobDefaults::default() };
+    /// client.set_queue_defaults("imports", &defaults, &[]).await?;
+    /// # Ok(()) }
+    /// ```
+    pub async fn set_queue_defaults(&self, queue: &str, set: &JobDefaults, clear: &[JobOption]) -> Result<JobDefaults> {
+        let message = v1::SetQueueDefaultsRequest {
+            queue: queue.to_owned(),
+            set: Some(set.to_proto()?),
+            clear: names(clear),
+        };
+        let response = self
+            .change(rpc!(QueueServiceClient::set_queue_defaults), message)
+            .await?;
+        Ok(JobDefaults::from_proto(response.defaults))
+    }
+
+    /// The same of a kind, in whatever queue its jobs are. What a kind gives comes before what a queue gives.
+    pub async fn set_kind_defaults(&self, kind: &str, set: &JobDefaults, clear: &[JobOption]) -> Result<JobDefaults> {
+        let message = v1::SetKindDefaultsRequest {
+            kind: kind.to_owned(),
+            set: Some(set.to_proto()?),
+            clear: names(clear),
+        };
+        let response = self.change(rpc!(KindServiceClient::set_kind_defaults), message).await?;
+        Ok(JobDefaults::from_proto(response.defaults))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn defaults_come_back_as_they_were_set() {
+        let all = JobDefaults {
+            max_attempts: Some(5),
+            max_crashes: Some(2),
+            backoff: Some(Backoff::Fixed(Duration::from_secs(3))),
+            attempt_timeout: Some(Duration::from_mins(1)),
+            expires_in: Some(Duration::from_mins(10)),
+            heartbeat_timeout: Some(Duration::from_secs(30)),
+            deadline: Some(Duration::from_hours(2)),
+            priority: Some(Priority::Normal),
+            slots: Some(3),
+            required_labels: BTreeMap::from([("gpu".into(), "a100".into())]),
+            preferred_labels: BTreeMap::from([("zone".into(), "1".into())]),
+            unique_until: Some(UniqueUntil::For(Duration::from_secs(9))),
+            on_conflict: Some(OnConflict::Reject),
+        };
+        for defaults in [all, JobDefaults::default()] {
+            assert_eq!(JobDefaults::from_proto(Some(defaults.to_proto().unwrap())), defaults);
+        }
+    }
+}

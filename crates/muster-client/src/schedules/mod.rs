@@ -1,0 +1,423 @@
+//! Schedules: jobs that are made again and again.
+
+pub(crate) mod views;
+
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use muster_proto::v1;
+use muster_proto::v1::schedule_service_client::ScheduleServiceClient;
+use muster_proto::v1::tenant_service_client::TenantServiceClient;
+
+use crate::client::Client;
+use crate::connection::rpc::rpc;
+use crate::duration::{length, optional};
+use crate::error::Result;
+use crate::jobs::Enqueued;
+use crate::jobs::definition::{Enqueue, Job, RawJob};
+use crate::schedules::views::{PreviewedInstant, ScheduleChange, ScheduleInfo};
+
+/// Schedules of one page.
+const PAGE: u32 = 200;
+
+/// What becomes of a tick while an earlier run of the schedule has not ended.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Overlap {
+    /// It is skipped.
+    #[default]
+    Skip,
+    /// It runs after the earlier one. While one waits, others are skipped.
+    BufferOne,
+    /// All run, one after the other.
+    BufferAll,
+    /// The earlier run is cancelled, and the tick runs once that has ended.
+    CancelRunning,
+    /// It runs at the same time.
+    Allow,
+}
+
+impl Overlap {
+    /// All of them, with the names that people use.
+    pub const ALL: [(Self, &'static str); 5] = [
+        (Self::Skip, "skip"),
+        (Self::BufferOne, "buffer-one"),
+        (Self::BufferAll, "buffer-all"),
+        (Self::CancelRunning, "cancel-running"),
+        (Self::Allow, "allow"),
+    ];
+
+    fn to_proto(self) -> v1::OverlapPolicy {
+        match self {
+            Self::Skip => v1::OverlapPolicy::Skip,
+            Self::BufferOne => v1::OverlapPolicy::BufferOne,
+            Self::BufferAll => v1::OverlapPolicy::BufferAll,
+            Self::CancelRunning => v1::OverlapPolicy::CancelRunning,
+            Self::Allow => v1::OverlapPolicy::Allow,
+        }
+    }
+}
+
+/// Which ticks run late that could not run within a minute, since no leader was there or no room for jobs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CatchUp {
+    /// None of them.
+    None,
+    /// The last one, if it is no older than this and no later one runs in time. The default, with an hour.
+    Last(Duration),
+    /// The last ones, 1–1,000, oldest first.
+    All(u32),
+}
+
+/// A schedule to be made: a time, and the job that each tick enqueues.
+///
+/// ```no_run
+/// # async fn example(client: muster_client::Client) -> muster_client::Result<()> {
+/// use muster_client::{Enqueue, RawJob, Schedule};
+///
+/// let report = RawJob::new("report", "{}");
+/// let nightly = Schedule::cron("nightly", "0 2 * * *", report, Enqueue::new())?.zone("Europe/Berlin");
+/// client.create_schedule(nightly).await?;
+/// # Ok(()) }
+/// ```
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Schedule {
+    spec: v1::Schedule,
+}
+
+impl Schedule {
+    fn new(name: &str, job: v1::JobSpec) -> Self {
+        // Each job gets an id of its own. Where payloads are encrypted, equal ones of a schedule have to look equal.
+        let job = v1::JobSpec {
+            id: String::new(),
+            nonce: 0,
+            ..job
+        };
+        let spec = v1::Schedule {
+            name: name.to_owned(),
+            job: Some(job),
+            ..v1::Schedule::default()
+        };
+        Self { spec }
+    }
+
+    fn with_cron(mut self, pattern: &str) -> Self {
+        pattern.clone_into(&mut self.spec.cron);
+        self
+    }
+
+    fn with_period(mut self, period: Duration) -> Result<Self> {
+        self.spec.every = Some(length("every", period)?);
+        Ok(self)
+    }
+
+    /// Ticks at the times of a cron pattern: five fields, or six with seconds first.
+    pub fn cron(name: &str, pattern: &str, job: RawJob, options: Enqueue) -> Result<Self> {
+        Ok(Self::new(name, options.raw(job)?.1).with_cron(pattern))
+    }
+
+    /// Ticks again and again after the same time, 1 s to 366 days.
+    pub fn every(name: &str, period: Duration, job: RawJob, options: Enqueue) -> Result<Self> {
+        Self::new(name, options.raw(job)?.1).with_period(period)
+    }
+
+    /// As [`Self::cron`], for a job with a Rust type.
+    pub fn typed_cron<J: Job>(name: &str, pattern: &str, job: &J, options: Enqueue) -> Result<Self> {
+        Ok(Self::new(name, options.typed(job)?.1).with_cron(pattern))
+    }
+
+    /// As [`Self::every`], for a job with a Rust type.
+    pub fn typed_every<J: Job>(name: &str, period: Duration, job: &J, options: Enqueue) -> Result<Self> {
+        Self::new(name, options.typed(job)?.1).with_period(period)
+    }
+
+    /// The IANA zone whose clocks the pattern means, e.g. `Europe/Berlin`. Default: UTC.
+    pub fn zone(mut self, zone: impl Into<String>) -> Self {
+        self.spec.zone = zone.into();
+        self
+    }
+
+    /// No tick before this instant. Intervals count from it.
+    pub fn starts_at(mut self, at: SystemTime) -> Self {
+        self.spec.starts_at = Some(at.into());
+        self
+    }
+
+    /// No tick at this instant or later.
+    pub fn ends_at(mut self, at: SystemTime) -> Self {
+        self.spec.ends_at = Some(at.into());
+        self
+    }
+
+    /// Each tick runs later by a time below this, up to a day; for a tick it is always the same.
+    pub fn jitter(mut self, jitter: Duration) -> Result<Self> {
+        self.spec.jitter = Some(length("jitter", jitter)?);
+        Ok(self)
+    }
+
+    /// No tick on the days of this calendar; at most 8 calendars.
+    pub fn except(mut self, calendar: impl Into<String>) -> Self {
+        self.spec.except.push(calendar.into());
+        self
+    }
+
+    /// What becomes of a tick while an earlier run has not ended.
+    pub fn overlap(mut self, overlap: Overlap) -> Self {
+        self.spec.overlap = overlap.to_proto().into();
+        self
+    }
+
+    /// Which missed ticks run late.
+    pub fn catch_up(mut self, catch_up: CatchUp) -> Result<Self> {
+        use v1::catch_up::Policy;
+        let (policy, within, max) = match catch_up {
+            CatchUp::None => (Policy::None, None, 0),
+            CatchUp::Last(within) => (Policy::Last, Some(within), 0),
+            CatchUp::All(max) => (Policy::All, None, max),
+        };
+        self.spec.catch_up = Some(v1::CatchUp {
+            policy: policy.into(),
+            within: optional("catch_up", within)?,
+            max,
+        });
+        Ok(self)
+    }
+}
+
+impl Client {
+    /// As it goes over the wire, encrypted if the client has a keyring.
+    fn sealed(&self, mut schedule: Schedule) -> Result<v1::Schedule> {
+        if let Some(job) = &mut schedule.spec.job {
+            job.id.clone_from(&schedule.spec.name);
+            self.codec().seal_job(self.tenant(), job)?;
+            job.id.clear();
+        }
+        Ok(schedule.spec)
+    }
+
+    fn opened(&self, schedule: Option<v1::Schedule>) -> ScheduleInfo {
+        let mut schedule = schedule.unwrap_or_default();
+        if let Some(job) = &mut schedule.job
+            && let Some(payload) = &mut job.payload
+        {
+            let (data, content_type) = (payload.data.clone(), payload.content_type.clone());
+            if let Ok(plain) = self.codec().open_payload(self.tenant(), &job.kind, data, content_type) {
+                (payload.data, payload.content_type) = plain;
+            }
+        }
+        schedule.into()
+    }
+
+    /// Makes a schedule. Refused with `SCHEDULE_EXISTS` if the tenant has one of that name.
+    pub async fn create_schedule(&self, schedule: Schedule) -> Result<ScheduleInfo> {
+        let message = v1::CreateScheduleRequest {
+            schedule: Some(self.sealed(schedule)?),
+        };
+        let response = self
+            .change(rpc!(ScheduleServiceClient::create_schedule), message)
+            .await?;
+        Ok(self.opened(response.schedule))
+    }
+
+    /// Makes a schedule, or describes the one of that name anew, and says what changed. `dry_run`: nothing changes.
+    pub async fn put_schedule(&self, schedule: Schedule, dry_run: bool) -> Result<ScheduleChange> {
+        let message = v1::UpdateScheduleRequest {
+            schedule: Some(self.sealed(schedule)?),
+            create_missing: true,
+            dry_run,
+        };
+        let response = self
+            .change(rpc!(ScheduleServiceClient::update_schedule), message)
+            .await?;
+        Ok(ScheduleChange {
+            schedule: self.opened(response.schedule),
+            created: response.created,
+            changed: response.changed,
+        })
+    }
+
+    /// Removes a schedule; its jobs go on. A success also when there is none.
+    pub async fn delete_schedule(&self, name: &str) -> Result<()> {
+        let message = v1::DeleteScheduleRequest { name: name.to_owned() };
+        self.change(rpc!(ScheduleServiceClient::delete_schedule), message)
+            .await
+            .map(drop)
+    }
+
+    /// One schedule, with what became of its last ticks.
+    pub async fn schedule(&self, name: &str) -> Result<ScheduleInfo> {
+        let message = v1::GetScheduleRequest { name: name.to_owned() };
+        let response = self.ask(rpc!(ScheduleServiceClient::get_schedule), message).await?;
+        Ok(self.opened(response.schedule))
+    }
+
+    /// All schedules of the tenant by name, without payloads and ticks.
+    pub async fn schedules(&self) -> Result<Vec<ScheduleInfo>> {
+        let mut schedules: Vec<ScheduleInfo> = Vec::new();
+        loop {
+            let message = v1::ListSchedulesRequest {
+                page_size: PAGE,
+                after: schedules.last().map(|last| last.name.clone()).unwrap_or_default(),
+            };
+            let response = self.ask(rpc!(ScheduleServiceClient::list_schedules), message).await?;
+            schedules.extend(response.schedules.into_iter().map(ScheduleInfo::from));
+            if !response.more {
+                return Ok(schedules);
+            }
+        }
+    }
+
+    /// Lets a schedule rest; its jobs go on. `note` (at most 1 KiB) tells the next operator why.
+    pub async fn pause_schedule(&self, name: &str, note: &str) -> Result<()> {
+        let message = v1::PauseScheduleRequest {
+            name: name.to_owned(),
+            note: note.to_owned(),
+        };
+        self.change(rpc!(ScheduleServiceClient::pause_schedule), message)
+            .await
+            .map(drop)
+    }
+
+    /// Ends a pause. What would have ticked meanwhile does not run.
+    pub async fn resume_schedule(&self, name: &str) -> Result<()> {
+        let message = v1::ResumeScheduleRequest { name: name.to_owned() };
+        self.change(rpc!(ScheduleServiceClient::resume_schedule), message)
+            .await
+            .map(drop)
+    }
+
+    /// Enqueues the job of a schedule now, whatever else runs.
+    pub async fn trigger_schedule(&self, name: &str) -> Result<Enqueued> {
+        let message = v1::TriggerScheduleRequest { name: name.to_owned() };
+        let response = self
+            .change(rpc!(ScheduleServiceClient::trigger_schedule), message)
+            .await?;
+        let job = response.job.unwrap_or_default();
+        job.id.parse().map(|id| Enqueued {
+            id,
+            state: crate::JobState::from_proto(job.state),
+            existed: job.existed,
+        })
+    }
+
+    /// Runs the ticks from one instant on and before another (`None`: now), oldest first, at most 1,000; what had run runs again. Returns how
+    /// many there are.
+    pub async fn backfill_schedule(&self, name: &str, from: SystemTime, until: Option<SystemTime>) -> Result<u32> {
+        let message = v1::BackfillScheduleRequest {
+            name: name.to_owned(),
+            from: Some(from.into()),
+            until: until.map(Into::into),
+        };
+        let response = self
+            .change(rpc!(ScheduleServiceClient::backfill_schedule), message)
+            .await?;
+        Ok(response.runs)
+    }
+
+    /// The next instants of a schedule, 1–1,000, after one (`None`: now).
+    pub async fn preview_schedule(
+        &self,
+        name: &str,
+        after: Option<SystemTime>,
+        count: u32,
+    ) -> Result<Vec<PreviewedInstant>> {
+        self.preview(v1::PreviewScheduleRequest {
+            name: name.to_owned(),
+            after: after.map(Into::into),
+            count,
+            schedule: None,
+        })
+        .await
+    }
+
+    /// The same of a schedule that need not be there.
+    pub async fn preview_new_schedule(
+        &self,
+        schedule: Schedule,
+        after: Option<SystemTime>,
+        count: u32,
+    ) -> Result<Vec<PreviewedInstant>> {
+        self.preview(v1::PreviewScheduleRequest {
+            name: String::new(),
+            after: after.map(Into::into),
+            count,
+            schedule: Some(v1::Schedule {
+                job: None,
+                ..schedule.spec
+            }),
+        })
+        .await
+    }
+
+    async fn preview(&self, message: v1::PreviewScheduleRequest) -> Result<Vec<PreviewedInstant>> {
+        let response = self.ask(rpc!(ScheduleServiceClient::preview_schedule), message).await?;
+        Ok(response.instants.into_iter().map(PreviewedInstant::from).collect())
+    }
+
+    /// Makes a calendar of days like `2026-12-25`, or replaces its days. Schedules leave them out ([`Schedule::except`]).
+    pub async fn set_calendar(&self, name: &str, days: &[String]) -> Result<()> {
+        let message = v1::SetCalendarRequest {
+            calendar: Some(v1::Calendar {
+                name: name.to_owned(),
+                days: days.to_vec(),
+            }),
+        };
+        self.change(rpc!(ScheduleServiceClient::set_calendar), message)
+            .await
+            .map(drop)
+    }
+
+    /// Removes a calendar that no schedule names.
+    pub async fn delete_calendar(&self, name: &str) -> Result<()> {
+        let message = v1::DeleteCalendarRequest { name: name.to_owned() };
+        self.change(rpc!(ScheduleServiceClient::delete_calendar), message)
+            .await
+            .map(drop)
+    }
+
+    /// Names and days of the tenant's calendars.
+    pub async fn calendars(&self) -> Result<Vec<(String, Vec<String>)>> {
+        let response = self
+            .ask(rpc!(ScheduleServiceClient::list_calendars), v1::ListCalendarsRequest {})
+            .await?;
+        let calendars = response.calendars.into_iter();
+        Ok(calendars.map(|calendar| (calendar.name, calendar.days)).collect())
+    }
+
+    /// How many schedules a tenant may have, up to 1,000,000; 0: 10,000, as at first.
+    pub async fn set_tenant_schedules_max(&self, tenant: &str, schedules: u32) -> Result<()> {
+        let message = v1::UpdateTenantRequest {
+            name: tenant.to_owned(),
+            schedules_max: Some(schedules),
+            ..v1::UpdateTenantRequest::default()
+        };
+        self.change(rpc!(TenantServiceClient::update_tenant), message)
+            .await
+            .map(drop)
+    }
+}
+
+/// Payload of the job that a schedule makes, and its media type.
+pub(crate) fn payload(job: &v1::JobSpec) -> (Bytes, String) {
+    let payload = job.payload.clone().unwrap_or_default();
+    (payload.data, payload.content_type)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::Error;
+
+    #[test]
+    fn a_schedule_carries_the_options_of_its_job() {
+        let job = RawJob::new("report", "{}");
+        let options = Enqueue::new().queue("slow").max_attempts(2);
+        let schedule = Schedule::every("s", Duration::from_secs(90), job, options).unwrap();
+        let spec = schedule.overlap(Overlap::Allow).catch_up(CatchUp::All(3)).unwrap().spec;
+        let job = spec.job.unwrap();
+        assert_eq!((job.queue.as_str(), job.max_attempts, job.id.as_str()), ("slow", 2, ""));
+        assert_eq!((spec.every.unwrap().seconds, spec.catch_up.unwrap().max), (90, 3));
+        let endless = Schedule::every("s", Duration::MAX, RawJob::new("k", ""), Enqueue::new());
+        assert!(matches!(endless, Err(Error::Invalid { field: "every", .. })));
+    }
+}
