@@ -95,7 +95,7 @@ const LOOKING = ['FIND', 'READ', 'READ_CLUSTER', 'AUDIT'];
 
 /** Whether the caller has a right, such as `OPERATE`, in the tenant that is shown. */
 export const may = (right: string): boolean =>
-  (LOOKING.includes(right) || !caller.value?.dashboardReadOnly) && (caller.value?.rights?.includes(`RIGHT_${right}`) ?? false);
+  (LOOKING.includes(right) || !caller.value?.dashboardReadOnly) && (caller.value?.rights?.some((granted) => granted === `RIGHT_${right}`) ?? false);
 
 const isLeaderless = (): boolean => Boolean(status.value && !leads(status.value));
 

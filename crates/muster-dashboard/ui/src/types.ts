@@ -1,372 +1,542 @@
-// The messages of `muster.v1` as JSON, as far as the pages read them. Fields with their default value are absent, 64-bit numbers are
-// texts, and a duration is `90s`.
+// Generated from proto/muster/v1 by scripts/dashboard. Do not edit.
 
 export type Count = string | number;
 export type Time = string;
+export type Timestamp = string;
 export type Duration = string;
+export type Value = unknown;
 
-export type JobState =
-  | 'JOB_STATE_SCHEDULED'
-  | 'JOB_STATE_BLOCKED'
-  | 'JOB_STATE_AVAILABLE'
-  | 'JOB_STATE_RUNNING'
-  | 'JOB_STATE_RETRYING'
-  | 'JOB_STATE_SUCCEEDED'
-  | 'JOB_STATE_DEAD'
-  | 'JOB_STATE_CANCELLED'
-  | 'JOB_STATE_EXPIRED';
+export type BackupStatus = GetBackupStatusResponse;
+export type Callback = BatchCallback;
+export type Caller = GetCallerResponse;
+export type DeadGroups = ListDeadGroupsResponse;
+export type Explanation = ExplainJobResponse;
+export type JobPage = ListJobsResponse;
+export type JobStep = Step;
+export type LimitState = ExplainLimitResponse;
+export type Rate = RateLimit;
+export type Status = GetStatusResponse;
+export type Unroutable = UnroutableJobs;
+export type Worker = WorkerInfo;
 
-export interface Freshness {
-  age?: Duration;
-  appliedAt?: Time;
-  nodeId?: Count;
-}
+export type ListQueuesRequest = {
+  consistency?: Consistency;
+};
 
-export interface JobError {
-  class?: string;
-  message?: string;
-}
+export type ListQueuesResponse = {
+  queues?: Queue[];
+  freshness?: Freshness;
+};
 
-export interface Payload {
-  json?: unknown;
-  data?: string;
-  contentType?: string;
-  encoding?: string;
-  storedBytes?: Count;
-}
+export type Queue = {
+  name: string;
+  paused?: boolean;
+  note?: string;
+  scheduled?: string;
+  available?: string;
+  running?: string;
+  retrying?: string;
+  oldestWait?: Duration;
+  unroutable?: string;
+  blocked?: string;
+  weight?: number;
+  defaults?: JobDefaults;
+};
 
-export interface LimitKey {
-  key: string;
-  cost?: number;
-}
+export type PauseQueueRequest = {
+  queue?: string;
+  note?: string;
+};
 
-export interface Job {
-  id: string;
-  tenant: string;
-  queue: string;
-  kind: string;
-  schemaVersion?: number;
-  payload?: Payload;
-  priority?: string;
-  state: JobState;
-  enqueuedAt?: Time;
-  availableAt?: Time;
-  startedAt?: Time;
-  endedAt?: Time;
-  attempts?: number;
+export type PauseQueueResponse = {
+};
+
+export type ResumeQueueRequest = {
+  queue?: string;
+};
+
+export type ResumeQueueResponse = {
+};
+
+export type SetQueueWeightRequest = {
+  queue?: string;
+  weight?: number;
+};
+
+export type SetQueueWeightResponse = {
+};
+
+export type ListKindsRequest = {
+  pageSize?: number;
+  after?: string;
+  consistency?: Consistency;
+};
+
+export type ListKindsResponse = {
+  kinds?: Kind[];
+  more?: boolean;
+  freshness?: Freshness;
+};
+
+export type Kind = {
+  name: string;
+  paused?: boolean;
+  note?: string;
+  available?: string;
+  running?: string;
+  meanRun?: Duration;
+  workers?: string;
+  defaults?: JobDefaults;
+};
+
+export type PauseKindRequest = {
+  kind?: string;
+  note?: string;
+};
+
+export type PauseKindResponse = {
+};
+
+export type ResumeKindRequest = {
+  kind?: string;
+};
+
+export type ResumeKindResponse = {
+};
+
+export type JobDefaults = {
   maxAttempts?: number;
-  crashes?: number;
   maxCrashes?: number;
-  error?: JobError;
-  attemptError?: JobError;
-  result?: string;
-  resultJson?: unknown;
-  redrivenFrom?: string;
-  redrivenAs?: string;
-  idempotencyKey?: string;
-  metadata?: Record<string, string>;
-  changedIndex?: Count;
-  limitKeys?: LimitKey[];
-  cost?: number;
-  orderingKey?: string;
-  orderingPolicy?: string;
-  requiredLabels?: Record<string, string>;
-  preferredLabels?: Record<string, string>;
-  slots?: number;
-  returns?: number;
-  schedule?: string;
-  scheduledFor?: Time;
-  group?: string;
   backoff?: Backoff;
   attemptTimeout?: Duration;
   expiresIn?: Duration;
-  runAt?: Time;
-  unique?: Unique;
-  progress?: Progress;
-  expectedEnd?: Time;
-  attemptHistory?: Attempt[];
-  attemptsLeftOut?: number;
-  dataWithheld?: boolean;
-  cancelAsked?: boolean;
-  cancelUntil?: Time;
-  cancelOutcome?: string;
-  onCancel?: string;
-  cancelledParent?: string;
-  steps?: JobStep[];
-  heartbeatTimeout?: Duration;
-  deadline?: Time;
-  suspectedStuck?: boolean;
-  workflow?: string;
-  workflowJob?: string;
-  batch?: string;
-  parent?: string;
-  origin?: string;
-  waitFor?: EventWait;
-  event?: { name: string; payload?: Payload };
-}
-
-export interface Backoff {
-  fixed?: { delay?: Duration };
-  linear?: { base?: Duration; cap?: Duration };
-  exponential?: { base?: Duration; cap?: Duration; jitterPercent?: number };
-}
-
-export interface Unique {
-  key: string;
-  until?: string;
-  holdFor?: Duration;
-  onConflict?: string;
-}
-
-export interface Progress {
-  done?: Count;
-  total?: Count;
-  unit?: string;
-  message?: string;
-  at?: Time;
-}
-
-export interface Attempt {
-  number: number;
-  fence?: Count;
-  worker?: string;
-  nodeId?: Count;
-  startedAt?: Time;
-  endedAt?: Time;
-  end?: string;
-  error?: JobError;
-  log?: { before?: Count; lines?: { at?: Time; text?: string }[] };
-}
-
-export interface JobStep {
-  name: string;
-  result?: string;
-}
-
-export interface JobPage {
-  jobs?: Job[];
-  nextPageToken?: string;
-  freshness?: Freshness;
-}
-
-export interface WorkerMatch {
-  open?: Count;
-  tenant?: Count;
-  queue?: Count;
-  kind?: Count;
-  version?: Count;
-  labels?: Count;
-  accept?: Count;
-  quiet?: Count;
-  running?: Count;
-  free?: Count;
-  mostFree?: Count;
-}
-
-export interface LimitWait {
-  level: string;
-  name?: string;
-  cause?: string;
-  opensAt?: Time;
-  rule?: Limit;
-  cost?: number;
-  tokens?: number;
-  running?: Count;
-  waiting?: Count;
-  holders?: string[];
-}
-
-export interface WaitReason {
-  notDue?: { at?: Time; backoff?: boolean };
-  ordering?: { orderingKey?: string; heldBy?: string; first?: string; firstState?: JobState; before?: Count };
-  noWorker?: object;
-  paused?: { level: string; name?: string; note?: string };
-  limit?: LimitWait;
-  noSlot?: object;
-  event?: { wait: EventWait; until?: Time };
-  parents?: { count?: number; first?: { id: string; state?: JobState }[] };
-  uniqueKey?: { key?: string; holder?: string; holderState?: JobState; until?: Time };
-}
-
-export interface Holder {
-  sessionId?: string;
-  worker?: string;
-  nodeId?: Count;
-}
-
-export interface Explanation {
-  job: Job;
-  reasons?: WaitReason[];
-  holder?: Holder;
-  gatherer?: Holder;
-  position?: { before?: Count; available?: Count };
-  share?: { weight?: number; tenants?: Count; weights?: Count; before?: Count };
-  workers?: WorkerMatch;
-  expectedStart?: Time;
-  backlog?: { before?: Count; wait?: Duration };
-}
-
-export interface Unroutable {
-  queue: string;
-  kind: string;
-  schemaVersion?: number;
-  requiredLabels?: Record<string, string>;
-  jobs?: Count;
-  oldestWait?: Duration;
-  workers?: WorkerMatch;
+  priority?: Priority;
   slots?: number;
-}
-
-export interface JobDefaults extends Pick<Job, 'maxAttempts' | 'maxCrashes' | 'backoff' | 'attemptTimeout' | 'expiresIn' | 'priority' | 'slots' | 'requiredLabels' | 'preferredLabels'> {
+  requiredLabels?: { [key: string]: string };
+  preferredLabels?: { [key: string]: string };
+  uniqueUntil?: UniqueUntil;
+  uniqueHoldFor?: Duration;
+  onConflict?: OnConflict;
   heartbeatTimeout?: Duration;
   deadline?: Duration;
-  uniqueUntil?: string;
-  uniqueHoldFor?: Duration;
-  onConflict?: string;
-}
+};
 
-export interface Queue {
-  name: string;
+export type GetQueueRequest = {
+  queue?: string;
+};
+
+export type GetQueueResponse = {
+  queue?: Queue;
+};
+
+export type SetQueueDefaultsRequest = {
+  queue?: string;
+  set?: JobDefaults;
+  clear?: string[];
+};
+
+export type SetQueueDefaultsResponse = {
   defaults?: JobDefaults;
-  paused?: boolean;
-  note?: string;
-  scheduled?: Count;
-  available?: Count;
-  running?: Count;
-  retrying?: Count;
-  blocked?: Count;
-  oldestWait?: Duration;
-  unroutable?: Count;
-  weight?: number;
-}
+};
 
-export interface HeldOrder {
+export type GetKindRequest = {
+  kind?: string;
+};
+
+export type GetKindResponse = {
+  kind?: Kind;
+};
+
+export type SetKindDefaultsRequest = {
+  kind?: string;
+  set?: JobDefaults;
+  clear?: string[];
+};
+
+export type SetKindDefaultsResponse = {
+  defaults?: JobDefaults;
+};
+
+export type ListHeldOrdersRequest = {
+  queue?: string;
+  pageSize?: number;
+  after?: string;
+};
+
+export type ListHeldOrdersResponse = {
+  orders?: HeldOrder[];
+  more?: boolean;
+};
+
+export type HeldOrder = {
   orderingKey: string;
   heldBy?: string;
   next?: string;
-  waiting?: Count;
-}
+  waiting?: string;
+};
 
-export interface Kind {
-  name: string;
-  defaults?: JobDefaults;
-  paused?: boolean;
-  note?: string;
-  available?: Count;
-  running?: Count;
-  meanRun?: Duration;
-  workers?: Count;
-}
+export type ReleaseOrderRequest = {
+  queue?: string;
+  orderingKey?: string;
+};
 
-export interface Rate {
-  count: number;
-  period?: Duration;
-  burst?: number;
-}
+export type ReleaseOrderResponse = {
+};
 
-export interface Tenant {
+export type Tenant = {
   name: string;
   weight?: number;
-  totals?: {
-    enqueued?: Count;
-    started?: Count;
-    succeeded?: Count;
-    dead?: Count;
-    cancelled?: Count;
-    expired?: Count;
-    failures?: Count;
-    crashes?: Count;
-    runTime?: Duration;
-  };
-  scheduled?: Count;
-  available?: Count;
-  running?: Count;
-  retrying?: Count;
-  blocked?: Count;
-  quota?: { jobsMax?: Count; bytesMax?: Count; enqueueRate?: Rate };
-  bytes?: Count;
+  totals?: TenantTotals;
+  scheduled?: string;
+  available?: string;
+  running?: string;
+  retrying?: string;
+  payloadBytesMax?: number;
+  blocked?: string;
+  quota?: Quota;
+  bytes?: string;
+  enqueueTokens?: number;
   concurrency?: number;
+  priorityOrder?: PriorityOrder;
+  aging?: Duration;
   guaranteedSlots?: number;
-  runningSlots?: Count;
-  /** Why nothing is accepted or started for it; absent: it goes on. */
+  runningSlots?: string;
+  retention?: Retention;
   suspended?: string;
-}
+};
 
-/** Who asks, and what it may do in the tenant of the call. */
-export interface Caller {
+export type Quota = {
+  jobsMax?: string;
+  bytesMax?: string;
+  enqueueRate?: RateLimit;
+  schedulesMax?: number;
+};
+
+export type TenantTotals = {
+  enqueued?: string;
+  started?: string;
+  succeeded?: string;
+  dead?: string;
+  cancelled?: string;
+  expired?: string;
+  failures?: string;
+  crashes?: string;
+  runTime?: Duration;
+};
+
+export type CreateTenantRequest = {
+  tenant?: Tenant;
+};
+
+export type CreateTenantResponse = {
+  tenant?: Tenant;
+};
+
+export type SuspendTenantRequest = {
   name?: string;
-  tenant?: string;
-  rights?: string[];
-  dashboardReadOnly?: boolean;
-}
-
-export interface DeadGroup {
-  id: string;
-  jobs?: Count;
-  firstAt?: Time;
-  lastAt?: Time;
-  kind: string;
-  error?: JobError;
-  lastJobId?: string;
-  commonMessage?: string;
-}
-
-export interface DeadGroups {
-  groups?: DeadGroup[];
-  moreGroups?: Count;
-  moreJobs?: Count;
-  incomplete?: boolean;
-}
-
-export interface Redrive {
-  id: string;
-  jobs?: { group?: string; kind?: string; queue?: string };
-  rate?: Rate;
-  limit?: Count;
-  revived?: Count;
-  notRevived?: Count;
-  waits?: string;
-  begunAt?: Time;
-  endedAt?: Time;
-  stopped?: boolean;
-}
-
-export interface Schedule {
-  name: string;
-  cron?: string;
-  every?: Duration;
-  zone?: string;
-  startsAt?: Time;
-  endsAt?: Time;
-  jitter?: Duration;
-  except?: string[];
-  overlap?: string;
-  catchUp?: { policy?: string; within?: Duration; max?: number };
-  job?: { kind: string; queue?: string; payload?: Payload; priority?: string };
-  paused?: boolean;
   note?: string;
-  createdAt?: Time;
-  next?: Time;
-  live?: string[];
-  waiting?: number;
-  ticks?: ScheduleTick[];
-}
+  cancelRunning?: boolean;
+};
 
-export interface ScheduleTick {
-  instant: Time;
-  last?: Time;
-  count?: number;
-  decidedAt?: Time;
-  outcome?: string;
-  cause?: string;
+export type SuspendTenantResponse = {
+  tenant?: Tenant;
+};
+
+export type ResumeTenantRequest = {
+  name?: string;
+};
+
+export type ResumeTenantResponse = {
+  tenant?: Tenant;
+};
+
+export type PurgeTenantRequest = {
+  name?: string;
+};
+
+export type PurgeTenantResponse = {
+  left?: string;
+  receipt?: PurgeReceipt;
+};
+
+export type PurgeReceipt = {
+  liveJobs?: string;
+  endedJobs?: string;
+  keys?: string;
+  limits?: string;
+  at?: Timestamp;
+  record?: AuditRecord;
+};
+
+export type UpdateTenantRequest = {
+  name?: string;
+  weight?: number;
+  payloadBytesMax?: number;
+  jobsMax?: string;
+  bytesMax?: string;
+  enqueueRate?: RateLimit;
+  priorityOrder?: PriorityOrder;
+  aging?: Duration;
+  guaranteedSlots?: number;
+  retention?: Retention;
+  schedulesMax?: number;
+};
+
+export type UpdateTenantResponse = {
+  tenant?: Tenant;
+};
+
+export type ListTenantsRequest = {
+  consistency?: Consistency;
+  pageSize?: number;
+  after?: string;
+  nameContains?: string;
+  order?: TenantOrder;
+};
+
+export type TenantSums = {
+  tenants?: string;
+  available?: string;
+  runningSlots?: string;
+};
+
+export type ListTenantsResponse = {
+  tenants?: Tenant[];
+  freshness?: Freshness;
+  more?: boolean;
+  sums?: TenantSums;
+};
+
+export type GetTenantRequest = {
+  name?: string;
+  consistency?: Consistency;
+};
+
+export type GetTenantResponse = {
+  tenant?: Tenant;
+  freshness?: Freshness;
+};
+
+export type GetStatusRequest = {
+};
+
+export type GetStatusResponse = {
+  clusterId?: string;
+  nodeId?: string;
+  term?: string;
+  leaderId?: string;
+  lastLogIndex?: string;
+  committedIndex?: string;
+  appliedIndex?: string;
+  members?: Member[];
+  version?: string;
+  scheduled?: string;
+  available?: string;
+  running?: string;
+  retrying?: string;
+  stateHash?: string;
+  durability?: string;
+  blocked?: string;
+  membershipIndex?: string;
+  joint?: boolean;
+  change?: MembershipChange;
+  lastChange?: MembershipChange;
+  nextNodeId?: string;
+  storage?: NodeStorage;
+  memory?: JobsMemory;
+  timeAheadMs?: string;
+};
+
+export type JobsMemory = {
+  usedBytes?: string;
+  limitBytes?: string;
+};
+
+export type MembershipChange = {
+  id?: string;
+  change?: string;
+  nodeId?: string;
+  begunAt?: Timestamp;
+  endedAt?: Timestamp;
+  outcome?: MembershipChange_Outcome;
   reason?: string;
-  jobId?: string;
-  jobState?: JobState;
-}
+  stage?: string;
+};
 
-export interface AuditRecord {
-  number: Count;
-  at: Time;
+export type MembershipChange_Outcome = "OUTCOME_UNSPECIFIED" | "OUTCOME_UNDER_WAY" | "OUTCOME_ABORTING" | "OUTCOME_DONE" | "OUTCOME_UNDONE";
+
+export type NodeStorage = {
+  refilling?: boolean;
+  room?: NodeStorage_Room;
+  diskFreeBytes?: string;
+  diskReserveBytes?: string;
+};
+
+export type NodeStorage_Room = "ROOM_UNSPECIFIED" | "ROOM_ENOUGH" | "ROOM_LOW" | "ROOM_OUT";
+
+export type Member = {
+  nodeId?: string;
+  apiAddress?: string;
+  peerAddress?: string;
+  role?: Member_Role;
+  matchedIndex?: string;
+  reachable?: boolean;
+  drained?: boolean;
+  drainNote?: string;
+  workerSessions?: number;
+  clockAheadMs?: string;
+};
+
+export type Member_Role = "ROLE_UNSPECIFIED" | "ROLE_LEARNER" | "ROLE_FOLLOWER" | "ROLE_LEADER";
+
+export type GetUpgradeRequest = {
+};
+
+export type GetUpgradeResponse = {
+  level?: number;
+  levelPossible?: number;
+  members?: MemberLevel[];
+};
+
+export type MemberLevel = {
+  nodeId?: string;
+  version?: string;
+  levelMax?: number;
+};
+
+export type UpgradeRequest = {
+  level?: number;
+};
+
+export type UpgradeResponse = {
+  level?: number;
+  levelBefore?: number;
+};
+
+export type ResetClockRequest = {
+};
+
+export type ResetClockResponse = {
+  aheadMs?: string;
+};
+
+export type GetLeaderRequest = {
+};
+
+export type GetLeaderResponse = {
+  nodeId?: string;
+  apiAddress?: string;
+};
+
+export type CreateJoinTokenRequest = {
+  nodeId?: string;
+  ttl?: Duration;
+  learner?: boolean;
+  replacesNodeId?: string;
+  peerAddress?: string;
+  apiAddress?: string;
+};
+
+export type CreateJoinTokenResponse = {
+  token?: string;
+  expiresAt?: Timestamp;
+};
+
+export type ListJoinTokensRequest = {
+};
+
+export type ListJoinTokensResponse = {
+  tokens?: JoinToken[];
+};
+
+export type JoinToken = {
+  nodeId?: string;
+  createdAt?: Timestamp;
+  expiresAt?: Timestamp;
+  learner?: boolean;
+  replacesNodeId?: string;
+  peerAddress?: string;
+  apiAddress?: string;
+};
+
+export type RevokeJoinTokenRequest = {
+  nodeId?: string;
+};
+
+export type RevokeJoinTokenResponse = {
+};
+
+export type RemoveNodeRequest = {
+  nodeId?: string;
+};
+
+export type RemoveNodeResponse = {
+  changeId?: string;
+};
+
+export type PromoteNodeRequest = {
+  nodeId?: string;
+};
+
+export type PromoteNodeResponse = {
+  changeId?: string;
+};
+
+export type DemoteNodeRequest = {
+  nodeId?: string;
+};
+
+export type DemoteNodeResponse = {
+  changeId?: string;
+};
+
+export type SetNodeAddressRequest = {
+  nodeId?: string;
+  peerAddress?: string;
+  apiAddress?: string;
+};
+
+export type SetNodeAddressResponse = {
+  changeId?: string;
+};
+
+export type AbortChangeRequest = {
+  changeId?: string;
+  reason?: string;
+};
+
+export type AbortChangeResponse = {
+};
+
+export type DrainNodeRequest = {
+  nodeId?: string;
+  note?: string;
+};
+
+export type DrainNodeResponse = {
+};
+
+export type UndrainNodeRequest = {
+  nodeId?: string;
+};
+
+export type UndrainNodeResponse = {
+};
+
+export type TransferLeaderRequest = {
+  nodeId?: string;
+};
+
+export type TransferLeaderResponse = {
+};
+
+export type PriorityOrder = "PRIORITY_ORDER_UNSPECIFIED" | "PRIORITY_ORDER_AGING" | "PRIORITY_ORDER_STRICT" | "PRIORITY_ORDER_FIFO";
+
+export type TenantOrder = "TENANT_ORDER_UNSPECIFIED" | "TENANT_ORDER_BUSIEST" | "TENANT_ORDER_TROUBLED";
+
+export type AuditRecord = {
+  number: string;
+  at: Timestamp;
   caller?: string;
   keyId?: string;
   address?: string;
@@ -376,114 +546,1608 @@ export interface AuditRecord {
   refused?: string;
   count?: number;
   request?: string;
-}
+  requestId?: string;
+  logIndex?: string;
+  hash?: string;
+};
 
-export interface Limit {
-  level: string;
-  tenants?: string;
-  names?: string;
-  rate?: Rate;
-  concurrency?: number;
-  unlimited?: boolean;
-  note?: string;
-  use?: { names?: Count; running?: Count; waiting?: Count; closed?: Count };
-}
+export type ListAuditRequest = {
+  tenant?: string;
+  caller?: string;
+  action?: string;
+  object?: string;
+  from?: Timestamp;
+  before?: Timestamp;
+  oldestFirst?: boolean;
+  pageSize?: number;
+  after?: string;
+};
 
-export interface LimitState {
-  rules?: Limit[];
-  tokens?: number;
-  running?: Count;
-  waiting?: Count;
-  state?: string;
-  opensAt?: Time;
-  holders?: string[];
-  waiters?: string[];
-  tooCostly?: string[];
-}
+export type ListAuditResponse = {
+  records?: AuditRecord[];
+  next?: string;
+};
 
-export interface Worker {
-  sessionId: string;
-  name?: string;
-  nodeId?: Count;
-  tenants?: string[];
-  queues?: string[];
-  kinds?: { kind: string }[];
-  labels?: Record<string, string>;
-  openedAt?: Time;
-  running?: number;
-  credits?: number;
-  quiet?: boolean;
-  drained?: boolean;
-  slots?: number;
-}
+export type VerifyAuditRequest = {
+  number?: string;
+  hash?: string;
+};
 
-export interface Member {
-  nodeId: Count;
-  apiAddress?: string;
-  peerAddress?: string;
-  role?: string;
-  matchedIndex?: Count;
-  reachable?: boolean;
-  drained?: boolean;
-  drainNote?: string;
-  workerSessions?: number;
-  clockAheadMs?: Count;
-}
+export type VerifyAuditResponse = {
+  number?: string;
+  hash?: string;
+  more?: boolean;
+  fault?: string;
+};
 
-export interface MembershipChange {
-  change?: string;
-  begunAt?: Time;
-  endedAt?: Time;
-  outcome?: string;
-  reason?: string;
-  stage?: string;
-}
+export type GetAuditRequest = {
+};
 
-export interface Status {
-  clusterId?: string;
-  nodeId?: Count;
-  term?: Count;
-  leaderId?: Count;
-  lastLogIndex?: Count;
-  committedIndex?: Count;
-  appliedIndex?: Count;
-  members?: Member[];
-  version?: string;
-  scheduled?: Count;
-  available?: Count;
-  running?: Count;
-  retrying?: Count;
-  blocked?: Count;
-  durability?: string;
-  joint?: boolean;
-  change?: MembershipChange;
-  lastChange?: MembershipChange;
-  storage?: { refilling?: boolean; room?: string; diskFreeBytes?: Count; diskReserveBytes?: Count };
-  memory?: { usedBytes?: Count; limitBytes?: Count };
-  clockAheadMs?: Count;
-}
+export type GetAuditResponse = {
+  audit?: Audit;
+};
 
-export interface BackupStatus {
-  nodeId?: Count;
+export type Audit = {
+  first?: string;
+  last?: string;
+  hash?: string;
+  keep?: Duration;
+  bytesMax?: string;
+  bytes?: string;
+};
+
+export type SetAuditRequest = {
+  keep?: Duration;
+  bytesMax?: string;
+};
+
+export type SetAuditResponse = {
+  audit?: Audit;
+};
+
+export type CreateBackupRequest = {
+};
+
+export type CreateBackupResponse = {
+  progress?: BackupProgress;
+  backup?: Backup;
+};
+
+export type BackupProgress = {
+  step?: string;
+  done?: string;
+  total?: string;
+};
+
+export type Backup = {
+  id?: string;
+  logIndex?: string;
+  stateHash?: string;
+  files?: string;
+  bytes?: string;
+  newFiles?: string;
+  newBytes?: string;
+  liveJobs?: string;
+  took?: Duration;
+  signedBy?: string;
+};
+
+export type GetBackupStatusRequest = {
+};
+
+export type GetBackupStatusResponse = {
+  nodeId?: string;
   location?: string;
   signedBy?: string;
   running?: boolean;
   lastId?: string;
-  lastFinished?: Time;
-  lastBytes?: Count;
-  lastNewBytes?: Count;
+  lastFinished?: Timestamp;
+  lastLogIndex?: string;
+  lastBytes?: string;
+  lastNewBytes?: string;
   lastTook?: Duration;
   error?: string;
   interval?: Duration;
-  archive?: { active?: boolean; lagEntries?: Count; lag?: Duration; lastSent?: Time; gaps?: Count; error?: string };
-}
+  archive?: ArchiveStatus;
+  encryptedTo?: string;
+};
 
-export interface Workflow {
+export type ArchiveStatus = {
+  active?: boolean;
+  archivedIndex?: string;
+  lagEntries?: string;
+  lag?: Duration;
+  lastSent?: Timestamp;
+  gaps?: string;
+  error?: string;
+};
+
+export type OpenBatchRequest = {
+  id?: string;
+  name?: string;
+  parent?: string;
+  onSuccess?: JobSpec;
+  onComplete?: JobSpec;
+  onFailure?: JobSpec;
+};
+
+export type OpenBatchResponse = {
+  id?: string;
+};
+
+export type SealBatchRequest = {
+  id?: string;
+};
+
+export type SealBatchResponse = {
+};
+
+export type ExtendBatchRequest = {
+  jobId?: string;
+  fence?: string;
+  jobs?: JobSpec[];
+};
+
+export type ExtendBatchResponse = {
+  jobs?: Enqueued[];
+};
+
+export type GetBatchRequest = {
+  id?: string;
+};
+
+export type GetBatchResponse = {
+  batch?: Batch;
+};
+
+export type ListBatchesRequest = {
+  pageSize?: number;
+  after?: string;
+  parent?: string;
+};
+
+export type ListBatchesResponse = {
+  batches?: Batch[];
+  more?: boolean;
+};
+
+export type CancelBatchRequest = {
+  id?: string;
+  grace?: Duration;
+};
+
+export type CancelBatchResponse = {
+  jobs?: string;
+};
+
+export type RetryBatchRequest = {
+  id?: string;
+};
+
+export type RetryBatchResponse = {
+  jobs?: string;
+  redrive?: string;
+};
+
+export type Batch = {
   id: string;
   name?: string;
-  state: string;
-  createdAt?: Time;
-  endedAt?: Time;
+  state: BatchState;
+  parent?: string;
+  createdAt?: Timestamp;
+  endedAt?: Timestamp;
+  expectedEnd?: Timestamp;
+  jobs?: string;
+  pending?: string;
+  succeeded?: string;
+  dead?: string;
+  cancelled?: string;
+  expired?: string;
+  retried?: string;
+  pendingBatches?: number;
+  onSuccess?: BatchCallback;
+  onComplete?: BatchCallback;
+  onFailure?: BatchCallback;
+};
+
+export type BatchCallback = {
+  kind?: string;
+  jobId?: string;
+};
+
+export type BatchState = "BATCH_STATE_UNSPECIFIED" | "BATCH_STATE_OPEN" | "BATCH_STATE_RUNNING" | "BATCH_STATE_SUCCEEDED" | "BATCH_STATE_FAILED" | "BATCH_STATE_CANCELLED" | "BATCH_STATE_CANCELLING";
+
+export type DeadGroup = {
+  id: string;
+  jobs?: string;
+  firstAt?: Timestamp;
+  lastAt?: Timestamp;
+  kind: string;
+  error?: JobError;
+  lastJobId?: string;
+  commonMessage?: string;
+};
+
+export type ListDeadGroupsRequest = {
+  consistency?: Consistency;
+};
+
+export type ListDeadGroupsResponse = {
+  groups?: DeadGroup[];
+  moreGroups?: string;
+  moreJobs?: string;
+  incomplete?: boolean;
+  freshness?: Freshness;
+};
+
+export type StartRedriveRequest = {
+  jobs?: EndedJobs;
+  rate?: RateLimit;
+  limit?: string;
+  payload?: Payload;
+  mergeJson?: string;
+};
+
+export type StartRedriveResponse = {
+  id?: string;
+};
+
+export type Redrive = {
+  id: string;
+  jobs?: EndedJobs;
+  rate?: RateLimit;
+  limit?: string;
+  revived?: string;
+  notRevived?: string;
+  waits?: string;
+  begunAt?: Timestamp;
+  endedAt?: Timestamp;
+  stopped?: boolean;
+};
+
+export type ListRedrivesRequest = {
+};
+
+export type ListRedrivesResponse = {
+  redrives?: Redrive[];
+};
+
+export type StopRedriveRequest = {
+  id?: string;
+};
+
+export type StopRedriveResponse = {
+};
+
+export type PublishEventRequest = {
+  name?: string;
+  id?: string;
+  payload?: Payload;
+  metadata?: { [key: string]: string };
+  key?: string;
+  keepFor?: Duration;
+};
+
+export type PublishEventResponse = {
+  id?: string;
+  existed?: boolean;
+  jobs?: EventJob[];
+  woken?: number;
+};
+
+export type EventJob = {
+  rule?: string;
+  job?: Enqueued;
+};
+
+export type EventRule = {
+  name: string;
+  event: string;
+  filter?: { [key: string]: string };
+  job: JobSpec;
+  matched?: string;
+  matchedAt?: Timestamp;
+};
+
+export type SetEventRuleRequest = {
+  rule?: EventRule;
+};
+
+export type SetEventRuleResponse = {
+};
+
+export type DeleteEventRuleRequest = {
+  name?: string;
+};
+
+export type DeleteEventRuleResponse = {
+};
+
+export type ListEventRulesRequest = {
+  pageSize?: number;
+  after?: string;
+};
+
+export type ListEventRulesResponse = {
+  rules?: EventRule[];
+  more?: boolean;
+};
+
+export type Retention = {
+  rules?: RetentionRule[];
+};
+
+export type RetentionRule = {
+  kind?: string;
+  state?: JobState;
+  time?: Duration;
+  queue?: string;
+};
+
+export type GetHistoryRequest = {
+};
+
+export type GetHistoryResponse = {
+  history?: History;
+};
+
+export type History = {
+  retention?: Retention;
+  diskPercent?: number;
+  bytesMax?: string;
+  stoppedAt?: Timestamp;
+  bytes?: string;
+};
+
+export type SetHistoryRequest = {
+  retention?: Retention;
+  diskPercent?: number;
+  bytesMax?: string;
+};
+
+export type SetHistoryResponse = {
+  history?: History;
+};
+
+export type EndedJobs = {
+  queue?: string;
+  kind?: string;
+  states?: JobState[];
+  endedFrom?: Timestamp;
+  endedBefore?: Timestamp;
+  tag?: string;
+  correlationId?: string;
+  group?: string;
+  notRedriven?: boolean;
+  batch?: string;
+  parent?: string;
+  origin?: JobOrigin;
+};
+
+export type PurgeHistoryRequest = {
+  jobs?: EndedJobs;
+};
+
+export type PurgeHistoryResponse = {
+};
+
+export type CountHistoryRequest = {
+  jobs?: EndedJobs;
+  pageToken?: string;
+  purgeable?: boolean;
+};
+
+export type CountHistoryResponse = {
+  jobs?: string;
+  nextPageToken?: string;
+};
+
+export type Grant = {
+  tenant?: string;
+  role?: Role;
+};
+
+export type Key = {
+  id?: string;
+  name?: string;
+  grants?: Grant[];
+  createdAt?: Timestamp;
+  expiresAt?: Timestamp;
+  usedAt?: Timestamp;
+};
+
+export type CreateKeyRequest = {
+  name?: string;
+  grants?: Grant[];
+  ttl?: Duration;
+};
+
+export type CreateKeyResponse = {
+  secret?: string;
+  key?: Key;
+};
+
+export type ListKeysRequest = {
+  allTenants?: boolean;
+  pageSize?: number;
+  after?: string;
+};
+
+export type ListKeysResponse = {
+  keys?: Key[];
+  more?: boolean;
+};
+
+export type RevokeKeyRequest = {
+  id?: string;
+};
+
+export type RevokeKeyResponse = {
+};
+
+export type GetCallerRequest = {
+};
+
+export type GetCallerResponse = {
+  name?: string;
+  tenant?: string;
+  rights?: Right[];
+  dashboardReadOnly?: boolean;
+};
+
+export type Role = "ROLE_UNSPECIFIED" | "ROLE_VIEWER" | "ROLE_PRODUCER" | "ROLE_WORKER" | "ROLE_OPERATOR" | "ROLE_TENANT_ADMIN" | "ROLE_CLUSTER_ADMIN" | "ROLE_AUDITOR";
+
+export type LimitKey = {
+  key?: string;
+  cost?: number;
+};
+
+export type Payload = {
+  data?: string;
+  contentType?: string;
+  encoding?: Encoding;
+  json?: Value;
+  digest?: string;
+  storedBytes?: string;
+};
+
+export type Backoff = {
+  fixed?: FixedBackoff;
+  linear?: LinearBackoff;
+  exponential?: ExponentialBackoff;
+};
+
+export type FixedBackoff = {
+  delay?: Duration;
+};
+
+export type LinearBackoff = {
+  base?: Duration;
+  cap?: Duration;
+};
+
+export type ExponentialBackoff = {
+  base?: Duration;
+  cap?: Duration;
+  jitterPercent?: number;
+};
+
+export type Unique = {
+  key?: string;
+  until?: UniqueUntil;
+  holdFor?: Duration;
+  onConflict?: OnConflict;
+};
+
+export type JobSpec = {
+  id?: string;
+  queue?: string;
+  kind?: string;
+  schemaVersion?: number;
+  payload?: Payload;
+  priority?: Priority;
+  runAt?: Timestamp;
+  delay?: Duration;
+  idempotencyKey?: string;
+  maxAttempts?: number;
+  maxCrashes?: number;
+  backoff?: Backoff;
+  attemptTimeout?: Duration;
+  expiresIn?: Duration;
+  requiredLabels?: { [key: string]: string };
+  metadata?: { [key: string]: string };
+  limitKeys?: LimitKey[];
+  cost?: number;
+  orderingKey?: string;
+  orderingPolicy?: OrderingPolicy;
+  preferredLabels?: { [key: string]: string };
+  slots?: number;
+  tenant?: string;
+  nonce?: string;
+  onCancel?: JobSpec;
+  unique?: Unique;
+  tags?: string[];
+  heartbeatTimeout?: Duration;
+  deadline?: Duration;
+  batch?: string;
+  waitFor?: EventWait;
+};
+
+export type EventWait = {
+  name?: string;
+  key?: string;
+  timeout?: Duration;
+  runOnTimeout?: boolean;
+  onlyNew?: boolean;
+};
+
+export type ReceivedEvent = {
+  name?: string;
+  id?: string;
+  payload?: Payload;
+};
+
+export type EnqueueRequest = {
+  job?: JobSpec;
+};
+
+export type EnqueueResponse = {
+  job?: Enqueued;
+};
+
+export type Enqueued = {
+  id?: string;
+  state?: JobState;
+  existed?: boolean;
+};
+
+export type EnqueueManyRequest = {
+  jobs?: JobSpec[];
+  allOrNothing?: boolean;
+};
+
+export type EnqueueManyResponse = {
+  results?: EnqueueResult[];
+};
+
+export type EnqueueResult = {
+  job?: Enqueued;
+  error?: ItemError;
+};
+
+export type ItemError = {
+  code?: number;
+  reason?: string;
+  message?: string;
+  field?: string;
+  retryAfter?: Duration;
+  facts?: { [key: string]: string };
+};
+
+export type EnqueueStreamRequest = {
+  sequence?: string;
+  jobs?: JobSpec[];
+  timeout?: Duration;
+};
+
+export type EnqueueStreamResponse = {
+  sequence?: string;
+  results?: EnqueueResult[];
+  leader?: string;
+};
+
+export type Job = {
+  id: string;
+  tenant: string;
+  queue: string;
+  kind: string;
+  schemaVersion?: number;
+  payload?: Payload;
+  priority?: Priority;
+  state: JobState;
+  enqueuedAt?: Timestamp;
+  availableAt?: Timestamp;
+  startedAt?: Timestamp;
+  endedAt?: Timestamp;
+  attempts?: number;
+  maxAttempts?: number;
+  crashes?: number;
+  error?: JobError;
+  result?: string;
+  redrivenFrom?: string;
+  idempotencyKey?: string;
+  metadata?: { [key: string]: string };
+  changedIndex?: string;
+  maxCrashes?: number;
+  limitKeys?: LimitKey[];
+  cost?: number;
+  orderingKey?: string;
+  orderingPolicy?: OrderingPolicy;
+  sequence?: string;
+  requiredLabels?: { [key: string]: string };
+  preferredLabels?: { [key: string]: string };
+  slots?: number;
+  attemptError?: JobError;
+  returns?: number;
+  dataWithheld?: boolean;
+  resultJson?: Value;
+  redrivenAs?: string;
+  schedule?: string;
+  scheduledFor?: Timestamp;
+  group?: string;
+  backoff?: Backoff;
+  attemptTimeout?: Duration;
+  expiresIn?: Duration;
+  runAt?: Timestamp;
+  unique?: Unique;
+  progress?: Progress;
+  expectedEnd?: Timestamp;
+  attemptHistory?: Attempt[];
+  attemptsLeftOut?: number;
+  cancelAsked?: boolean;
+  cancelUntil?: Timestamp;
+  cancelOutcome?: CancelOutcome;
+  onCancel?: string;
+  cancelledParent?: string;
+  steps?: Step[];
+  tags?: string[];
+  heartbeatTimeout?: Duration;
+  deadline?: Timestamp;
+  suspectedStuck?: boolean;
+  leaseUntil?: Timestamp;
+  onCancelJob?: JobSpec;
+  workflow?: string;
+  workflowJob?: string;
+  batch?: string;
+  waitFor?: EventWait;
+  event?: ReceivedEvent;
+  origin?: JobOrigin;
+  parent?: string;
+};
+
+export type Progress = {
+  done?: string;
+  total?: string;
+  unit?: string;
+  message?: string;
+  at?: Timestamp;
+};
+
+export type Step = {
+  name?: string;
+  result?: string;
+};
+
+export type Attempt = {
+  number: number;
+  fence?: string;
+  worker?: string;
+  nodeId?: string;
+  startedAt?: Timestamp;
+  endedAt?: Timestamp;
+  end?: AttemptEnd;
+  error?: JobError;
+  log?: JobLog;
+};
+
+export type JobLog = {
+  before?: string;
+  lines?: LogLine[];
+};
+
+export type LogLine = {
+  at?: Timestamp;
+  text?: string;
+};
+
+export type JobError = {
+  class?: string;
+  message?: string;
+};
+
+export type Freshness = {
+  appliedIndex?: string;
+  age?: Duration;
+  appliedAt?: Timestamp;
+  nodeId?: string;
+};
+
+export type GetJobRequest = {
+  id?: string;
+  consistency?: Consistency;
+};
+
+export type GetJobResponse = {
+  job?: Job;
+  freshness?: Freshness;
+};
+
+export type ExplainJobRequest = {
+  id?: string;
+  consistency?: Consistency;
+};
+
+export type ExplainJobResponse = {
+  job: Job;
+  reasons?: WaitReason[];
+  holder?: AttemptHolder;
+  position?: LanePosition;
+  share?: TenantShare;
+  workers?: WorkerMatch;
+  expectedStart?: Timestamp;
+  freshness?: Freshness;
+  gatherer?: AttemptHolder;
+  backlog?: Backlog;
+};
+
+export type Backlog = {
+  before?: string;
+  wait?: Duration;
+};
+
+export type WaitReason = {
+  notDue?: NotDue;
+  ordering?: OrderingWait;
+  noWorker?: NoWorker;
+  paused?: Paused;
+  limit?: LimitWait;
+  noSlot?: NoSlot;
+  uniqueKey?: UniqueKeyWait;
+  parents?: ParentsWait;
+  event?: EventMissing;
+};
+
+export type NotDue = {
+  at?: Timestamp;
+  backoff?: boolean;
+};
+
+export type OrderingWait = {
+  orderingKey?: string;
+  heldBy?: string;
+  first?: string;
+  firstState?: JobState;
+  before?: string;
+};
+
+export type UniqueKeyWait = {
+  key?: string;
+  holder?: string;
+  holderState?: JobState;
+  until?: Timestamp;
+};
+
+export type ParentsWait = {
+  count?: number;
+  first?: WaitedJob[];
+};
+
+export type EventMissing = {
+  wait: EventWait;
+  until?: Timestamp;
+};
+
+export type WaitedJob = {
+  id: string;
+  state?: JobState;
+};
+
+export type NoWorker = {
+};
+
+export type Paused = {
+  level: LimitLevel;
+  name?: string;
+  note?: string;
+};
+
+export type LimitWait = {
+  level: LimitLevel;
+  name?: string;
+  cause?: LimitWait_Cause;
+  opensAt?: Timestamp;
+  rule?: Limit;
+  cost?: number;
+  tokens?: number;
+  running?: string;
+  waiting?: string;
+  parked?: boolean;
+  holders?: string[];
+};
+
+export type LimitWait_Cause = "CAUSE_UNSPECIFIED" | "CAUSE_FULL" | "CAUSE_RATE" | "CAUSE_THROTTLED" | "CAUSE_TOO_COSTLY";
+
+export type NoSlot = {
+};
+
+export type AttemptHolder = {
+  sessionId?: string;
+  worker?: string;
+  nodeId?: string;
+};
+
+export type LanePosition = {
+  before?: string;
+  approximate?: boolean;
+  available?: string;
+};
+
+export type TenantShare = {
+  weight?: number;
+  tenants?: string;
+  weights?: string;
+  before?: string;
+  queueWeight?: number;
+  queueWeights?: string;
+  beforeByGuarantee?: string;
+  guaranteedSlots?: number;
+  runningSlots?: string;
+};
+
+export type WorkerMatch = {
+  open?: string;
+  tenant?: string;
+  queue?: string;
+  kind?: string;
+  version?: string;
+  accept?: string;
+  quiet?: string;
+  running?: string;
+  free?: string;
+  labels?: string;
+  mostFree?: string;
+};
+
+export type ListUnroutableRequest = {
+  consistency?: Consistency;
+};
+
+export type ListUnroutableResponse = {
+  groups?: UnroutableJobs[];
+  more?: boolean;
+  freshness?: Freshness;
+};
+
+export type UnroutableJobs = {
+  queue: string;
+  kind: string;
+  schemaVersion?: number;
+  requiredLabels?: { [key: string]: string };
+  jobs?: string;
+  oldestWait?: Duration;
+  workers?: WorkerMatch;
+  slots?: number;
+};
+
+export type ListJobsRequest = {
+  queue?: string;
+  kind?: string;
+  states?: JobState[];
+  pageSize?: number;
+  pageToken?: string;
+  consistency?: Consistency;
+  endedFrom?: Timestamp;
+  endedBefore?: Timestamp;
+  tag?: string;
+  correlationId?: string;
+  group?: string;
+  notRedriven?: boolean;
+  suspectedStuck?: boolean;
+  batch?: string;
+  parent?: string;
+  origin?: JobOrigin;
+};
+
+export type ListJobsResponse = {
+  jobs?: Job[];
+  nextPageToken?: string;
+  freshness?: Freshness;
+};
+
+export type SetPriorityRequest = {
+  ids?: string[];
+  filter?: JobFilter;
+  priority?: Priority;
+  pageToken?: string;
+};
+
+export type JobFilter = {
+  queue?: string;
+  kind?: string;
+  states?: JobState[];
+  tag?: string;
+  correlationId?: string;
+  batch?: string;
+  parent?: string;
+  origin?: JobOrigin;
+};
+
+export type SetPriorityResponse = {
+  changed?: number;
+  notLive?: string[];
+  nextPageToken?: string;
+};
+
+export type CancelJobRequest = {
+  id?: string;
+  grace?: Duration;
+};
+
+export type CancelJobResponse = {
+  state?: JobState;
+};
+
+export type CancelJobsRequest = {
+  ids?: string[];
+  filter?: JobFilter;
+  grace?: Duration;
+  dryRun?: boolean;
+  pageToken?: string;
+};
+
+export type CancelJobsResponse = {
+  cancelled?: number;
+  running?: number;
+  states?: JobState[];
+  nextPageToken?: string;
+};
+
+export type SetCancelGraceRequest = {
+  level?: LimitLevel;
+  name?: string;
+  grace?: Duration;
+};
+
+export type SetCancelGraceResponse = {
+};
+
+export type ListCancelGracesRequest = {
+};
+
+export type ListCancelGracesResponse = {
+  graces?: CancelGrace[];
+};
+
+export type CancelGrace = {
+  level?: LimitLevel;
+  name?: string;
+  grace?: Duration;
+};
+
+export type RedriveJobRequest = {
+  id?: string;
+  newId?: string;
+};
+
+export type RedriveJobResponse = {
+  job?: Enqueued;
+};
+
+export type WaitJobRequest = {
+  id?: string;
+};
+
+export type WaitJobResponse = {
+  job?: Job;
+};
+
+export type WatchJobRequest = {
+  id?: string;
+};
+
+export type WatchJobResponse = {
+  job?: Job;
+};
+
+export type RunJobsNowRequest = {
+  ids?: string[];
+  filter?: JobFilter;
+  dryRun?: boolean;
+  pageToken?: string;
+};
+
+export type RunJobsNowResponse = {
+  changed?: number;
+  refused?: RefusedJob[];
+  nextPageToken?: string;
+};
+
+export type RefusedJob = {
+  id?: string;
+  error?: ItemError;
+};
+
+export type DeleteJobsRequest = {
+  ids?: string[];
+};
+
+export type DeleteJobsResponse = {
+  deleted?: number;
+  refused?: RefusedJob[];
+};
+
+export type WatchJobsRequest = {
+  filter?: JobFilter;
+};
+
+export type WatchJobsResponse = {
+  job?: Job;
+  missed?: boolean;
+};
+
+export type JobState = "JOB_STATE_UNSPECIFIED" | "JOB_STATE_SCHEDULED" | "JOB_STATE_BLOCKED" | "JOB_STATE_AVAILABLE" | "JOB_STATE_RUNNING" | "JOB_STATE_RETRYING" | "JOB_STATE_SUCCEEDED" | "JOB_STATE_DEAD" | "JOB_STATE_CANCELLED" | "JOB_STATE_EXPIRED";
+
+export type Priority = "PRIORITY_UNSPECIFIED" | "PRIORITY_CRITICAL" | "PRIORITY_HIGH" | "PRIORITY_NORMAL" | "PRIORITY_LOW" | "PRIORITY_BULK";
+
+export type Encoding = "ENCODING_UNSPECIFIED" | "ENCODING_ZSTD";
+
+export type OrderingPolicy = "ORDERING_POLICY_UNSPECIFIED" | "ORDERING_POLICY_SKIP_DEAD" | "ORDERING_POLICY_STRICT";
+
+export type UniqueUntil = "UNIQUE_UNTIL_UNSPECIFIED" | "UNIQUE_UNTIL_FINISHED" | "UNIQUE_UNTIL_STARTED";
+
+export type OnConflict = "ON_CONFLICT_UNSPECIFIED" | "ON_CONFLICT_REJECT" | "ON_CONFLICT_RETURN_EXISTING" | "ON_CONFLICT_REPLACE" | "ON_CONFLICT_DEBOUNCE" | "ON_CONFLICT_SUPERSEDE";
+
+export type JobOrigin = "JOB_ORIGIN_UNSPECIFIED" | "JOB_ORIGIN_API" | "JOB_ORIGIN_REDRIVE" | "JOB_ORIGIN_CANCEL" | "JOB_ORIGIN_SCHEDULE" | "JOB_ORIGIN_PARENT" | "JOB_ORIGIN_CALLBACK" | "JOB_ORIGIN_EVENT";
+
+export type AttemptEnd = "ATTEMPT_END_UNSPECIFIED" | "ATTEMPT_END_SUCCEEDED" | "ATTEMPT_END_FAILED" | "ATTEMPT_END_TIMED_OUT" | "ATTEMPT_END_CRASHED" | "ATTEMPT_END_HANDED_BACK" | "ATTEMPT_END_SNOOZED" | "ATTEMPT_END_THROTTLED" | "ATTEMPT_END_CANCELLED" | "ATTEMPT_END_GRACE_OVER" | "ATTEMPT_END_WORKER_LEFT";
+
+export type CancelOutcome = "CANCEL_OUTCOME_UNSPECIFIED" | "CANCEL_OUTCOME_CANCELLED" | "CANCEL_OUTCOME_SUCCEEDED" | "CANCEL_OUTCOME_UNKNOWN";
+
+export type Consistency = "CONSISTENCY_UNSPECIFIED" | "CONSISTENCY_STALE";
+
+export type RateLimit = {
+  count?: number;
+  period?: Duration;
+  burst?: number;
+};
+
+export type Limit = {
+  level?: LimitLevel;
+  tenants?: string;
+  names?: string;
+  rate?: RateLimit;
+  concurrency?: number;
+  unlimited?: boolean;
+  note?: string;
+  use?: LimitUse;
+};
+
+export type LimitUse = {
+  names?: string;
+  running?: string;
+  waiting?: string;
+  closed?: string;
+};
+
+export type SetLimitRequest = {
+  limit?: Limit;
+};
+
+export type SetLimitResponse = {
+  limit?: Limit;
+};
+
+export type DeleteLimitRequest = {
+  level?: LimitLevel;
+  tenants?: string;
+  names?: string;
+};
+
+export type DeleteLimitResponse = {
+};
+
+export type ListLimitsRequest = {
+  allTenants?: boolean;
+};
+
+export type ListLimitsResponse = {
+  limits?: Limit[];
+};
+
+export type ExplainLimitRequest = {
+  level?: LimitLevel;
+  name?: string;
+};
+
+export type ExplainLimitResponse = {
+  rules?: Limit[];
+  tokens?: number;
+  running?: string;
+  waiting?: string;
+  state?: ExplainLimitResponse_State;
+  opensAt?: Timestamp;
+  holders?: string[];
+  waiters?: string[];
+  tooCostly?: string[];
+};
+
+export type ExplainLimitResponse_State = "STATE_UNSPECIFIED" | "STATE_OPEN" | "STATE_FULL" | "STATE_SHUT" | "STATE_THROTTLED" | "STATE_PAUSED";
+
+export type OpenLimitKeyRequest = {
+  key?: string;
+};
+
+export type OpenLimitKeyResponse = {
+};
+
+export type LimitLevel = "LIMIT_LEVEL_UNSPECIFIED" | "LIMIT_LEVEL_CLUSTER" | "LIMIT_LEVEL_TENANT" | "LIMIT_LEVEL_QUEUE" | "LIMIT_LEVEL_KIND" | "LIMIT_LEVEL_KEY";
+
+export type Right = "RIGHT_UNSPECIFIED" | "RIGHT_FIND" | "RIGHT_READ" | "RIGHT_ENQUEUE" | "RIGHT_CANCEL" | "RIGHT_WORK" | "RIGHT_OPERATE" | "RIGHT_LIMIT" | "RIGHT_READ_KEYS" | "RIGHT_MANAGE_KEYS" | "RIGHT_READ_CLUSTER" | "RIGHT_MANAGE_TENANTS" | "RIGHT_MANAGE_CLUSTER" | "RIGHT_AUDIT" | "RIGHT_AUTOMATE" | "RIGHT_READ_PAYLOADS";
+
+export type CatchUp = {
+  policy?: CatchUp_Policy;
+  within?: Duration;
+  max?: number;
+};
+
+export type CatchUp_Policy = "POLICY_UNSPECIFIED" | "POLICY_NONE" | "POLICY_LAST" | "POLICY_ALL";
+
+export type Schedule = {
+  name: string;
+  cron?: string;
+  every?: Duration;
+  zone?: string;
+  startsAt?: Timestamp;
+  endsAt?: Timestamp;
+  jitter?: Duration;
+  except?: string[];
+  overlap?: OverlapPolicy;
+  catchUp?: CatchUp;
+  job?: JobSpec;
+  paused?: boolean;
+  note?: string;
+  createdAt?: Timestamp;
+  next?: Timestamp;
+  live?: string[];
+  waiting?: number;
+  ticks?: ScheduleTick[];
+};
+
+export type ScheduleTick = {
+  instant: Timestamp;
+  last?: Timestamp;
+  count?: number;
+  decidedAt?: Timestamp;
+  outcome?: ScheduleTick_Outcome;
+  cause?: ScheduleTick_Cause;
+  reason?: string;
+  jobId?: string;
+  jobState?: JobState;
+};
+
+export type ScheduleTick_Outcome = "OUTCOME_UNSPECIFIED" | "OUTCOME_FIRED" | "OUTCOME_MISSED" | "OUTCOME_OVERLAPPED" | "OUTCOME_REPLACED" | "OUTCOME_PAUSED" | "OUTCOME_REFUSED";
+
+export type ScheduleTick_Cause = "CAUSE_UNSPECIFIED" | "CAUSE_TRIGGER" | "CAUSE_BACKFILL";
+
+export type CreateScheduleRequest = {
+  schedule?: Schedule;
+};
+
+export type CreateScheduleResponse = {
+  schedule?: Schedule;
+};
+
+export type UpdateScheduleRequest = {
+  schedule?: Schedule;
+  createMissing?: boolean;
+  dryRun?: boolean;
+};
+
+export type UpdateScheduleResponse = {
+  schedule?: Schedule;
+  created?: boolean;
+  changed?: string[];
+};
+
+export type DeleteScheduleRequest = {
+  name?: string;
+};
+
+export type DeleteScheduleResponse = {
+};
+
+export type GetScheduleRequest = {
+  name?: string;
+};
+
+export type GetScheduleResponse = {
+  schedule?: Schedule;
+};
+
+export type ListSchedulesRequest = {
+  pageSize?: number;
+  after?: string;
+};
+
+export type ListSchedulesResponse = {
+  schedules?: Schedule[];
+  more?: boolean;
+};
+
+export type PauseScheduleRequest = {
+  name?: string;
+  note?: string;
+};
+
+export type PauseScheduleResponse = {
+};
+
+export type ResumeScheduleRequest = {
+  name?: string;
+};
+
+export type ResumeScheduleResponse = {
+};
+
+export type TriggerScheduleRequest = {
+  name?: string;
+};
+
+export type TriggerScheduleResponse = {
+  job?: Enqueued;
+};
+
+export type BackfillScheduleRequest = {
+  name?: string;
+  from?: Timestamp;
+  until?: Timestamp;
+};
+
+export type BackfillScheduleResponse = {
+  runs?: number;
+};
+
+export type PreviewScheduleRequest = {
+  name?: string;
+  schedule?: Schedule;
+  after?: Timestamp;
+  count?: number;
+};
+
+export type PreviewScheduleResponse = {
+  instants?: ScheduledInstant[];
+  zoneRules?: string;
+};
+
+export type ScheduledInstant = {
+  at?: Timestamp;
+  local?: string;
+};
+
+export type Calendar = {
+  name?: string;
+  days?: string[];
+};
+
+export type SetCalendarRequest = {
+  calendar?: Calendar;
+};
+
+export type SetCalendarResponse = {
+};
+
+export type DeleteCalendarRequest = {
+  name?: string;
+};
+
+export type DeleteCalendarResponse = {
+};
+
+export type ListCalendarsRequest = {
+};
+
+export type ListCalendarsResponse = {
+  calendars?: Calendar[];
+};
+
+export type OverlapPolicy = "OVERLAP_POLICY_UNSPECIFIED" | "OVERLAP_POLICY_SKIP" | "OVERLAP_POLICY_BUFFER_ONE" | "OVERLAP_POLICY_BUFFER_ALL" | "OVERLAP_POLICY_CANCEL_RUNNING" | "OVERLAP_POLICY_ALLOW";
+
+export type GetStatsRequest = {
+  since?: Duration;
+  allTenants?: boolean;
+  consistency?: Consistency;
+};
+
+export type GetStatsResponse = {
+  step?: Duration;
+  points?: StatsPoint[];
+  freshness?: Freshness;
+};
+
+export type StatsPoint = {
+  from?: Timestamp;
+  enqueued?: string;
+  started?: string;
+  succeeded?: string;
+  failed?: string;
+  dead?: string;
+  cancelled?: string;
+  expired?: string;
+  meanWait?: Duration;
+  longestWait?: Duration;
+  atLeast?: boolean;
+};
+
+export type WorkRequest = {
+  hello?: WorkerHello;
+  work?: WorkerFrame;
+};
+
+export type WorkerHello = {
+  name?: string;
+  tenants?: string[];
+  queues?: string[];
+  kinds?: WorkerKind[];
+  labels?: { [key: string]: string };
+  sessionTtl?: Duration;
+  slots?: number;
+  messageBytesMax?: number;
+};
+
+export type WorkerKind = {
+  kind: string;
+  minVersion?: number;
+  maxVersion?: number;
+};
+
+export type WorkerFrame = {
+  reports?: AttemptReport[];
+  credits?: number;
+  quiet?: boolean;
+  bye?: boolean;
+  notes?: JobNote[];
+};
+
+export type JobNote = {
+  jobId?: string;
+  fence?: string;
+  checkpoint?: string;
+  progress?: Progress;
+  checkpointJson?: Value;
+  log?: JobLog;
+};
+
+export type HeartbeatRequest = {
+  note?: JobNote;
+};
+
+export type HeartbeatResponse = {
+  cancelAsked?: boolean;
+  timeLeft?: Duration;
+};
+
+export type AttemptReport = {
+  jobId?: string;
+  fence?: string;
+  succeeded?: Succeeded;
+  failed?: Failed;
+  preempted?: Preempted;
+  snoozed?: Snoozed;
+  cancelled?: AttemptCancelled;
+  throttled?: Throttled;
+};
+
+export type Succeeded = {
+  result?: string;
+  resultJson?: Value;
+  children?: JobSpec[];
+};
+
+export type Failed = {
+  error?: JobError;
+  notRetryable?: boolean;
+  retryAfter?: Duration;
+};
+
+export type Preempted = {
+};
+
+export type Snoozed = {
+  delay?: Duration;
+  error?: JobError;
+};
+
+export type AttemptCancelled = {
+};
+
+export type Throttled = {
+  key?: string;
+  retryAfter?: Duration;
+  error?: JobError;
+};
+
+export type WorkResponse = {
+  welcome?: WorkerWelcome;
+  work?: NodeFrame;
+};
+
+export type WorkerWelcome = {
+  sessionId?: string;
+  nodeId?: string;
+  sessionTtl?: Duration;
+};
+
+export type NodeFrame = {
+  jobs?: LeasedJob[];
+  acks?: ReportAck[];
+  stops?: StopAttempt[];
+  goElsewhere?: boolean;
+  drained?: boolean;
+};
+
+export type LeasedJob = {
+  id?: string;
+  tenant?: string;
+  queue?: string;
+  kind?: string;
+  schemaVersion?: number;
+  payload?: Payload;
+  metadata?: { [key: string]: string };
+  fence?: string;
+  attempt?: number;
+  deadline?: Timestamp;
+  availableAt?: Timestamp;
+  maxAttempts?: number;
+  limitKeys?: string[];
+  orderingKey?: string;
+  sequence?: string;
+  slots?: number;
+  timeLeft?: Duration;
+  checkpoint?: string;
+  checkpointJson?: Value;
+  steps?: Step[];
+  heartbeatTimeout?: Duration;
+  parents?: ParentResult[];
+  batch?: string;
+  event?: ReceivedEvent;
+};
+
+export type ReportAck = {
+  jobId?: string;
+  fence?: string;
+  result?: ReportAck_Result;
+  state?: JobState;
+};
+
+export type ReportAck_Result = "RESULT_UNSPECIFIED" | "RESULT_ACCEPTED" | "RESULT_LEASE_LOST";
+
+export type StopAttempt = {
+  jobId?: string;
+  fence?: string;
+  reason?: StopAttempt_Reason;
+};
+
+export type StopAttempt_Reason = "REASON_UNSPECIFIED" | "REASON_CANCEL" | "REASON_LEASE_LOST";
+
+export type FetchJobsRequest = {
+  kinds?: WorkerKind[];
+  queues?: string[];
+  labels?: { [key: string]: string };
+  slots?: number;
+  wait?: Duration;
+  leaseFor?: Duration;
+  name?: string;
+};
+
+export type FetchJobsResponse = {
+  jobs?: LeasedJob[];
+};
+
+export type ReportAttemptRequest = {
+  report?: AttemptReport;
+};
+
+export type ReportAttemptResponse = {
+  state?: JobState;
+};
+
+export type KeepStepRequest = {
+  jobId?: string;
+  fence?: string;
+  step?: Step;
+};
+
+export type KeepStepResponse = {
+};
+
+export type ListWorkersRequest = {
+  consistency?: Consistency;
+};
+
+export type ListWorkersResponse = {
+  workers?: WorkerInfo[];
+  freshness?: Freshness;
+};
+
+export type WorkerInfo = {
+  sessionId: string;
+  name?: string;
+  nodeId?: string;
+  tenants?: string[];
+  queues?: string[];
+  kinds?: WorkerKind[];
+  labels?: { [key: string]: string };
+  openedAt?: Timestamp;
+  running?: number;
+  credits?: number;
+  quiet?: boolean;
+  slots?: number;
+  gathers?: number;
+  drained?: boolean;
+};
+
+export type DrainWorkerRequest = {
+  sessionId?: string;
+};
+
+export type DrainWorkerResponse = {
+  running?: number;
+};
+
+export type WorkflowParent = {
+  name: string;
+  need?: ParentNeed;
+};
+
+export type WorkflowJob = {
+  name?: string;
+  job?: JobSpec;
+  after?: WorkflowParent[];
+};
+
+export type RunWorkflowRequest = {
+  id?: string;
+  name?: string;
+  jobs?: WorkflowJob[];
+};
+
+export type RunWorkflowResponse = {
+  id?: string;
+  existed?: boolean;
+};
+
+export type GetWorkflowRequest = {
+  id?: string;
+};
+
+export type GetWorkflowResponse = {
+  workflow?: Workflow;
+};
+
+export type ListWorkflowsRequest = {
+  pageSize?: number;
+  after?: string;
+};
+
+export type ListWorkflowsResponse = {
+  workflows?: Workflow[];
+  more?: boolean;
+};
+
+export type CancelWorkflowRequest = {
+  id?: string;
+  grace?: Duration;
+};
+
+export type CancelWorkflowResponse = {
+  cancelled?: number;
+  running?: number;
+};
+
+export type RetryWorkflowRequest = {
+  id?: string;
+};
+
+export type RetryWorkflowResponse = {
+  jobs?: number;
+};
+
+export type Workflow = {
+  id: string;
+  name?: string;
+  state: WorkflowState;
+  createdAt?: Timestamp;
+  endedAt?: Timestamp;
   jobs?: number;
   succeeded?: number;
   dead?: number;
@@ -492,49 +2156,30 @@ export interface Workflow {
   skipped?: number;
   retries?: number;
   members?: WorkflowMember[];
-}
+};
 
-export interface WorkflowMember {
+export type WorkflowMember = {
   name: string;
   state?: JobState;
   jobId: string;
   kind?: string;
-  after?: { name: string; need?: string }[];
+  after?: WorkflowParent[];
   error?: JobError;
-  startedAt?: Time;
-  endedAt?: Time;
-}
+  startedAt?: Timestamp;
+  endedAt?: Timestamp;
+};
 
-export interface Callback {
-  kind: string;
-  jobId?: string;
-}
-
-export interface Batch extends Partial<Record<'jobs' | 'pending' | 'succeeded' | 'dead' | 'cancelled' | 'expired' | 'retried', Count>> {
-  id: string;
+export type ParentResult = {
   name?: string;
-  state: string;
-  parent?: string;
-  createdAt?: Time;
-  endedAt?: Time;
-  expectedEnd?: Time;
-  pendingBatches?: number;
-  onSuccess?: Callback;
-  onComplete?: Callback;
-  onFailure?: Callback;
-}
+  jobId?: string;
+  kind?: string;
+  state?: JobState;
+  result?: string;
+  leftOut?: boolean;
+  error?: JobError;
+  resultJson?: Value;
+};
 
-export interface EventWait {
-  name: string;
-  key?: string;
-  runOnTimeout?: boolean;
-}
+export type ParentNeed = "PARENT_NEED_UNSPECIFIED" | "PARENT_NEED_SUCCEEDED" | "PARENT_NEED_ENDED" | "PARENT_NEED_FAILED";
 
-export interface EventRule {
-  name: string;
-  event: string;
-  filter?: Record<string, string>;
-  job: { kind: string; queue?: string };
-  matched?: Count;
-  matchedAt?: Time;
-}
+export type WorkflowState = "WORKFLOW_STATE_UNSPECIFIED" | "WORKFLOW_STATE_RUNNING" | "WORKFLOW_STATE_SUCCEEDED" | "WORKFLOW_STATE_FAILED" | "WORKFLOW_STATE_CANCELLED";
