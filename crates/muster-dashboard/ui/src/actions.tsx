@@ -42,8 +42,8 @@ export const Notice = () =>
 
 const why = (error: unknown): string => {
   const { code, message } = error as CallError;
-  if (error instanceof SyntaxError) return `The payload is no JSON: ${message}`;
-  return UNKNOWN.includes(code) ? `It is not known whether this was done: ${message}` : `Not done: ${message}`;
+  if (error instanceof SyntaxError) return `The payload is not valid JSON: ${message}`;
+  return UNKNOWN.includes(code) ? `The request may or may not have been applied: ${message}` : `The request failed: ${message}`;
 };
 
 /** Does it, tells how it went, and has the page look again. Answers whether it was done. */
@@ -149,11 +149,11 @@ export const Dialog = () => {
         <div class="buttons">
           {asked.run && (
             <button type="button" onClick={close}>
-              Leave it
+              Go back
             </button>
           )}
           <button type="submit" class="first" disabled={busy}>
-            {busy ? 'Working …' : asked.button}
+            {busy ? 'Working…' : asked.button}
           </button>
         </div>
       </form>
@@ -189,10 +189,10 @@ const each = async <T,>(jobs: T[], work: (job: T) => Promise<void>): Promise<voi
 export const cancelJobs = (jobs: Job[]): void =>
   ask({
     title: `Cancel ${counted(jobs.length, 'job')}?`,
-    text: 'Jobs that wait end at once. Workers are told to stop those that run. This cannot be undone.',
+    text: 'Waiting jobs are cancelled immediately, and workers are asked to stop running jobs. This cannot be undone.',
     button: `Cancel ${counted(jobs.length, 'job')}`,
     fields: jobs.some((job) => job.state === 'JOB_STATE_RUNNING')
-      ? [{ name: 'grace', least: 0, label: 'Seconds until one that goes on is taken from its worker', hint: 'Empty: as its kind or queue says, else until its attempt times out' }]
+      ? [{ name: 'grace', least: 0, label: 'Grace period for running jobs (seconds)', hint: 'A job that is still running after this period loses its lease. The default is the grace period of the kind or queue, or else the attempt timeout.' }]
       : [],
     run: ({ grace }) =>
       act(async () => {
@@ -204,7 +204,7 @@ export const cancelJobs = (jobs: Job[]): void =>
           done += answer.cancelled ?? 0;
           told += answer.running ?? 0;
         }
-        return `${counted(done, 'job')} cancelled${told ? `; the workers of ${count(told)} more are told to stop` : ''}.`;
+        return `${counted(done, 'job')} cancelled${told ? `; cancellation requested for ${counted(told, 'running job')}` : ''}.`;
       }),
   });
 
@@ -217,7 +217,7 @@ const redrive = (jobs: Pick<Job, 'id'>[]): Promise<boolean> =>
       if (job?.existed) before += 1;
       else revived += 1;
     });
-    return `${counted(revived, 'job')} redriven${before ? `; ${count(before)} had been before` : ''}.`;
+    return `${counted(revived, 'job')} redriven${before ? `; ${count(before)} already redriven earlier` : ''}.`;
   });
 
 /** One job is redriven at once: a repeat makes no second one. */
@@ -226,7 +226,7 @@ export const redriveJobs = (jobs: Pick<Job, 'id'>[]): Promise<boolean> | void =>
     ? redrive(jobs)
     : ask({
         title: `Redrive ${counted(jobs.length, 'job')}?`,
-        text: 'Each becomes a new job with all its attempts. If the cause is still there, they will die again.',
+        text: 'Each job is enqueued again as a new job with a full set of attempts. Fix the cause of the failure first.',
         button: `Redrive ${counted(jobs.length, 'job')}`,
         run: () => redrive(jobs),
       });
@@ -249,16 +249,16 @@ const touch = (name: string, jobs: Job[], did: 'changed' | 'deleted', said: stri
 export const runJobsNow = (jobs: Job[]): void =>
   ask({
     title: `Run ${counted(jobs.length, 'job')} now?`,
-    text: 'The rest of a delay or a backoff is skipped. Limits, order and pauses hold.',
+    text: 'The remaining delay or backoff is skipped. Limits, ordering keys and pauses still apply.',
     button: `Run ${counted(jobs.length, 'job')}`,
-    run: () => touch('JobService/RunJobsNow', jobs, 'changed', 'may start now'),
+    run: () => touch('JobService/RunJobsNow', jobs, 'changed', 'made available'),
   });
 
 /** `then`: where to go when they are gone. */
 export const deleteJobs = (jobs: Job[], then?: string): void =>
   ask({
     title: `Delete ${counted(jobs.length, 'job')}?`,
-    text: 'Payload, result and logs leave the history. This cannot be undone.',
+    text: 'Payloads, results and logs are deleted too. This cannot be undone.',
     button: `Delete ${counted(jobs.length, 'job')}`,
     run: () => touch('JobService/DeleteJobs', jobs, 'deleted', 'deleted', then),
   });
@@ -268,20 +268,20 @@ export const redriveGroup = (group: DeadGroup): Promise<boolean> | void =>
   number(group.jobs) === 1 && group.lastJobId
     ? redrive([{ id: group.lastJobId }])
     : ask({
-        title: `Redrive ${counted(group.jobs, 'dead job')} of ${group.kind}?`,
-        text: 'Each becomes a new job with all its attempts. The cluster goes on with it when you close the page.',
-        button: 'Redrive them',
+        title: `Redrive ${counted(group.jobs, 'dead job')} of kind ${group.kind}?`,
+        text: 'Each job is enqueued again as a new job with a full set of attempts. The redrive continues if you close this page.',
+        button: 'Start redrive',
         fields: [
-          { name: 'limit', least: 1, label: 'How many, the newest first', hint: 'Try a few, and see whether they succeed. Empty: all' },
-          { name: 'rate', least: 1, label: 'How many per second', hint: 'Spares the service behind their handler. Empty: as fast as it goes' },
-          { name: 'changes', label: 'Changes of their payloads, JSON', hint: 'These fields take the place of theirs; null removes one. Empty: none' },
+          { name: 'limit', least: 1, label: 'Maximum number of jobs', hint: 'Use a small number to test a fix on the newest jobs. Leave empty to redrive all jobs.' },
+          { name: 'rate', least: 1, label: 'Jobs per second', hint: 'Limits the load on downstream services. Leave empty for no limit.' },
+          { name: 'changes', label: 'Payload changes (JSON merge patch)', hint: 'Optional. These fields replace the same fields in each payload; null removes a field.' },
         ],
         run: ({ limit, rate, changes }) =>
           act(async () => {
             const request = { jobs: { group: group.id }, limit: given(limit), rate: given(rate) && { count: given(rate) }, mergeJson: given(changes) };
             await write('DeadJobService/StartRedrive', request);
             go(address('dead'));
-            return 'The redrive has begun.';
+            return 'Redrive started.';
           }),
       });
 
@@ -300,8 +300,8 @@ export const discardGroup = async (group: DeadGroup): Promise<void> => {
     return complain(error);
   }
   ask({
-    title: `Delete ${counted(found, 'dead job')} of ${group.kind}?`,
-    text: 'This cannot be undone. Jobs that hold up their ordering keys stay.',
+    title: `Delete ${counted(found, 'dead job')} of kind ${group.kind}?`,
+    text: 'This cannot be undone. Dead jobs that block an ordering key are not deleted.',
     button: `Delete ${counted(found, 'job')}`,
     run: () => change('HistoryService/PurgeHistory', { jobs }, `${counted(found, 'job')} deleted.`),
   });
@@ -312,7 +312,7 @@ export const PRIORITIES = ['critical', 'high', 'normal', 'low', 'bulk'];
 export const prioritise = (jobs: Job[], now = 'normal'): void =>
   ask({
     title: `Change the priority of ${counted(jobs.length, 'job')}`,
-    text: 'What runs goes on; the priority counts when a job starts again.',
+    text: 'Running jobs are not interrupted. The new priority applies from their next attempt.',
     button: `Change ${counted(jobs.length, 'job')}`,
     fields: [{ name: 'priority', label: 'Priority', options: PRIORITIES, value: now }],
     run: ({ priority }) =>
@@ -325,7 +325,7 @@ export const prioritise = (jobs: Job[], now = 'normal'): void =>
           });
           changed += answer.changed ?? 0;
         }
-        return `${counted(changed, 'job')} changed to ${priority}.`;
+        return `Priority set to ${priority} for ${counted(changed, 'job')}.`;
       }),
   });
 
@@ -339,17 +339,17 @@ const pausing = (what: Pausable, does: 'Pause' | 'Resume', name: string, note?: 
 /** Pauses it, and keeps why. */
 const pause = (what: Pausable, name: string): void =>
   ask({
-    title: `Pause the ${what} ${name}?`,
+    title: `Pause ${what} ${name}?`,
     text:
       what === 'schedule'
-        ? 'It makes no jobs until somebody resumes it, and what it misses does not run later. Its jobs go on.'
-        : 'None of its jobs starts until somebody resumes it. What runs goes on.',
-    button: `Pause the ${what}`,
-    fields: [{ name: 'note', label: 'Why, for the next one who looks' }],
-    run: ({ note }) => change(...pausing(what, 'Pause', name, note), `The ${what} ${name} is paused.`),
+        ? 'The schedule enqueues no jobs until it is resumed, and missed runs are skipped. Existing jobs are not affected.'
+        : `No jobs start until the ${what} is resumed. Running jobs continue.`,
+    button: `Pause ${what}`,
+    fields: [{ name: 'note', label: 'Reason (optional)' }],
+    run: ({ note }) => change(...pausing(what, 'Pause', name, note), `${capital(what)} ${name} paused.`),
   });
 
-export const resume = (what: Pausable, name: string): Promise<boolean> => change(...pausing(what, 'Resume', name), `The ${what} ${name} goes on.`);
+export const resume = (what: Pausable, name: string): Promise<boolean> => change(...pausing(what, 'Resume', name), `${capital(what)} ${name} resumed.`);
 
 /** The button that pauses it, or the one that resumes it. */
 export const Pause = ({ what, of }: { what: Pausable; of: { name: string; paused?: boolean } }) => (
@@ -358,20 +358,20 @@ export const Pause = ({ what, of }: { what: Pausable; of: { name: string; paused
   </May>
 );
 
-export const resumeTenant = (name: string): Promise<boolean> => change('TenantService/ResumeTenant', { name }, `The tenant ${name} goes on.`);
+export const resumeTenant = (name: string): Promise<boolean> => change('TenantService/ResumeTenant', { name }, `Tenant ${name} resumed.`);
 
 /** Asks for the reason, which its callers are told. */
 export const suspendTenant = (name: string): void =>
   ask({
-    title: `Suspend the tenant ${name}?`,
-    text: 'None of its jobs is accepted or started until somebody resumes it. Its people can still look at everything.',
+    title: `Suspend tenant ${name}?`,
+    text: 'No jobs are accepted or started for this tenant until it is resumed. Its users keep read access.',
     button: `Suspend ${name}`,
     fields: [
-      { name: 'note', label: 'Why', hint: 'Its callers are told' },
-      { name: 'running', label: 'Jobs that run', options: ['go on', 'are asked to stop'] },
+      { name: 'note', label: 'Reason (optional)', hint: 'Included in the error that the tenant’s clients receive.' },
+      { name: 'running', label: 'Running jobs', options: ['Let them finish', 'Cancel them'] },
     ],
     run: ({ note, running }) =>
-      change('TenantService/SuspendTenant', { name, note, cancelRunning: running !== 'go on' }, `The tenant ${name} is suspended.`),
+      change('TenantService/SuspendTenant', { name, note, cancelRunning: running === 'Cancel them' }, `Tenant ${name} suspended.`),
   });
 
 /** What a job takes from one that it is like. */
@@ -401,14 +401,14 @@ export const enqueue = (model?: Job): void => {
   // However often the button is pressed while the answers get lost, there is one job.
   const id = newId();
   ask({
-    title: model ? 'Enqueue one like it' : 'Enqueue a job',
-    text: model && 'A new job with the options of this one, but for its keys and its deadline.',
+    title: model ? 'Enqueue a copy' : 'Enqueue a job',
+    text: model && 'The copy has the same options as this job, except for the unique key, idempotency key, start time and deadline.',
     button: 'Enqueue',
     fields: [
       { name: 'kind', label: 'Kind', value: model?.kind },
       { name: 'queue', label: 'Queue', value: model?.queue ?? 'default' },
       { name: 'priority', label: 'Priority', options: PRIORITIES, value: priority(model?.priority) },
-      ...(bytes ? [] : [{ name: 'payload', label: 'Payload, JSON', long: true, value: json === undefined ? '' : JSON.stringify(json, null, 2) }]),
+      ...(bytes ? [] : [{ name: 'payload', label: 'Payload (JSON)', long: true, value: json === undefined ? '' : JSON.stringify(json, null, 2) }]),
     ],
     run: ({ kind, queue, priority, payload }) =>
       act(async () => {
@@ -416,7 +416,7 @@ export const enqueue = (model?: Job): void => {
         const job = { ...(model && like(model)), id, kind, queue, priority: `PRIORITY_${priority?.toUpperCase()}`, payload: bytes ? model?.payload : given };
         const answer = await write<{ job: { id: string } }>('JobService/Enqueue', { job });
         go(address('job', { id: answer.job.id }));
-        return 'The job is accepted.';
+        return 'Job enqueued.';
       }),
   });
 };

@@ -101,7 +101,7 @@ const isLeaderless = (): boolean => Boolean(status.value && !leads(status.value)
 
 /** A read that needs a leader. Without one it is not sent: it would hold one of the browser's six connections until its deadline. */
 export const readFresh = async <T>(name: string, request: object = {}): Promise<T> => {
-  if (isLeaderless()) throw new CallError('unavailable', 'this is shown only while there is a leader');
+  if (isLeaderless()) throw new CallError('unavailable', 'this information is unavailable while the cluster has no leader');
   return call<T>(name, request);
 };
 

@@ -42,7 +42,7 @@ interface Page {
 
 const PAGES: Record<string, Page> = {
   '': { title: 'Overview', show: Overview },
-  find: { title: 'Find', show: FindPage },
+  find: { title: 'Search', show: FindPage },
   jobs: { title: 'Jobs', show: JobsPage, right: 'READ' },
   job: { title: 'Job', show: JobPage, within: 'jobs' },
   dead: { title: 'Dead jobs', show: DeadPage, right: 'READ' },
@@ -68,9 +68,9 @@ const PAGES: Record<string, Page> = {
 
 const MENU: [string, string[]][] = [
   ['', ['', 'jobs', 'dead', 'queues', 'kinds']],
-  ['Make work', ['schedules', 'workflows', 'batches', 'events']],
-  ['Share', ['tenants', 'limits']],
-  ['Run', ['workers', 'cluster', 'backups', 'audit']],
+  ['Automation', ['schedules', 'workflows', 'batches', 'events']],
+  ['Capacity', ['tenants', 'limits']],
+  ['Operations', ['workers', 'cluster', 'backups', 'audit']],
 ];
 
 /** Staleness that nobody would notice. */
@@ -78,8 +78,8 @@ const FRESH = 3000;
 
 const Health = ({ silent }: { silent: boolean }) => {
   const now = status.value;
-  if (silent) return <Pill tone="bad">no answer</Pill>;
-  if (!now) return <Pill tone="calm">Connecting …</Pill>;
+  if (silent) return <Pill tone="bad">unreachable</Pill>;
+  if (!now) return <Pill tone="calm">Connecting…</Pill>;
   const wrong = faults(now);
   const worst = wrong.find((fault) => fault.bad) ?? wrong[0];
   return (
@@ -102,10 +102,10 @@ const inTenant = (name: string): string => address(PAGES[route.value.page]?.with
 
 const chooseTenant = () =>
   ask({
-    title: 'Whose jobs?',
+    title: 'Switch tenant',
     text: <TenantLinks />,
-    button: 'Show them',
-    fields: [{ name: 'name', label: 'Or by its name' }],
+    button: 'Switch',
+    fields: [{ name: 'name', label: 'Tenant name' }],
     run: async ({ name }) => {
       go(inTenant(name?.trim() || tenant.value));
       return true;
@@ -126,16 +126,16 @@ const Header = ({ silent }: { silent: boolean }) => (
   <header>
     <To page="" class="name">Muster</To>
     <form class="find" role="search" onSubmit={find}>
-      <input name="find" type="search" placeholder="Find by id, tag, error or name" aria-label="Find by id, tag, error or name" maxLength={256} autoComplete="off" />
+      <input name="find" type="search" placeholder="Search by ID, tag, error or name" aria-label="Search by ID, tag, error or name" maxLength={256} autoComplete="off" />
       <kbd>/</kbd>
     </form>
     <div class="right">
       {caller.value?.dashboardReadOnly && <Pill tone="calm">read-only</Pill>}
       <Health silent={silent} />
-      <button type="button" class="quiet" onClick={chooseTenant}>tenant <b>{tenant.value}</b></button>
+      <button type="button" class="quiet" onClick={chooseTenant}>Tenant: <b>{tenant.value}</b></button>
       {caller.value?.name && <small class="wide">{caller.value.name}</small>}
       {proof.value && <button type="button" class="quiet" onClick={logOut}>Log out</button>}
-      <button type="button" class="quiet wide" aria-label="Keys" onClick={showKeys}><kbd>?</kbd></button>
+      <button type="button" class="quiet wide" aria-label="Keyboard shortcuts" onClick={showKeys}><kbd>?</kbd></button>
     </div>
   </header>
 );
@@ -171,7 +171,7 @@ const Others = () => {
   if (!others.length) return null;
   return (
     <p class="aside bad links" role="status">
-      <b>Node {status.value?.nodeId} does not answer.</b> The same page is at
+      <b>Node {status.value?.nodeId} is not responding.</b> Open this page on another node:
       {others.map(({ nodeId, apiAddress }) => <a key={nodeId} href={`//${apiAddress}/${route.value.page}${location.search}`}>node {nodeId}</a>)}
     </p>
   );
@@ -182,24 +182,24 @@ const Age = () => {
   if (!status.value || (leads(status.value) && (age === undefined || age < FRESH))) return null;
   return (
     <p class="aside warn" role="status">
-      <b>Not up to date.</b> You see what this node knew {age ? `${span(age)} ago` : 'last'}.{' '}
-      {!leads(status.value) && 'Without a leader nothing can be changed; running jobs go on.'}
+      <b>This data may be out of date.</b> {age ? `This node was last updated ${span(age)} ago` : 'The page shows this node’s last known state'}.{' '}
+      {!leads(status.value) && 'Changes are rejected until a leader is elected. Running jobs continue.'}
     </p>
   );
 };
 
 const KEYS: [string, string][] = [
-  ['/', 'find'],
-  ['↓ ↑', 'walk a list'],
-  ['Enter', 'open'],
-  ['x', 'choose the job'],
-  ['← →', 'walk a chart'],
-  ['?', 'these keys'],
+  ['/', 'Search'],
+  ['↓ ↑', 'Move between rows'],
+  ['Enter', 'Open the focused row'],
+  ['x', 'Select the focused job'],
+  ['← →', 'Move along a chart'],
+  ['?', 'Show keyboard shortcuts'],
 ];
 
 const showKeys = () =>
   ask({
-    title: 'Keys',
+    title: 'Keyboard shortcuts',
     text: (
       <span class="keys">
         {KEYS.map(([key, does]) => (
@@ -257,7 +257,7 @@ const Frame = () => {
       <main>
         {node.error && <Others />}
         <Age />
-        {ready ? <page.show key={tenant.value} /> : error ? <Problem error={error} /> : <div class="state loading">Loading …</div>}
+        {ready ? <page.show key={tenant.value} /> : error ? <Problem error={error} /> : <div class="state loading">Loading…</div>}
       </main>
       <Notice />
       <Dialog />

@@ -40,7 +40,7 @@ export const Chart = ({ times, series, show }: { times: Time[]; series: Series[]
         {series.map((one) => (
           <span key={one.name}><i class={`dot ${one.tone}`} /> {one.name} <b>{chosen === undefined ? one.whole : show(one.values[chosen] ?? 0)}</b></span>
         ))}
-        {chosen !== undefined && <span>at {hour(times[chosen])}{chosen === last && ', so far'}</span>}
+        {chosen !== undefined && <span>at {hour(times[chosen])}{chosen === last && ' (in progress)'}</span>}
       </p>
       <small class="scale"><span>{show(top)}</span><span>{show(top / 2)}</span><span>0</span></small>
       <div role="img" aria-label={series.map((one) => `${one.name}: ${one.whole}`).join(', ')} tabIndex={0} onPointerMove={point} onPointerLeave={leave} onKeyDown={press} onBlur={leave}>

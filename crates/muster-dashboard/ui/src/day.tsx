@@ -69,16 +69,16 @@ export const Figures = ({ all, queues, busy }: { all: boolean; queues?: Queue[];
   const lately = hour?.points.slice(-5);
   return (
     <section class="figures">
-      <Figure name="Finished" value={hour && rate(hour.finished)} unit="per second">
+      <Figure name="Throughput" value={hour && rate(hour.finished)} unit="successful jobs per second">
         <Trend values={whole.map((point) => number(point.succeeded))} tone="good" />
       </Figure>
-      <Figure name="Failed" value={lately && percent(failedPart(lately))} unit="of attempts in 5 min">
+      <Figure name="Failure rate" value={lately && percent(failedPart(lately))} unit="of attempts, last 5 min">
         <Trend values={whole.map((point) => failedPart([point]))} tone="bad" />
       </Figure>
-      <Figure name="Start after" value={lately && span(meanWait(lately))} unit="mean of 5 min">
+      <Figure name="Start latency" value={lately && span(meanWait(lately))} unit="mean, last 5 min">
         <Trend values={whole.map((point) => millis(point.meanWait))} tone="run" />
       </Figure>
-      <Figure name="Oldest wait" value={queues && (wait ? span(wait) : 'none')} unit={wait ? `queue ${slowest?.name} of ${tenant.value}` : `tenant ${tenant.value}`}>
+      <Figure name="Longest wait" value={queues && (wait ? span(wait) : 'none')} unit={wait ? `queue ${slowest?.name}, tenant ${tenant.value}` : `tenant ${tenant.value}`}>
         {queues && <small>{counted(sum(queues, (queue) => queue.available), 'job')} waiting</small>}
       </Figure>
       <Figure name="Busy slots" value={busy === undefined ? undefined : `${count(busy)} of ${count(slots)}`} unit={counted(workers.length, 'worker')}>
@@ -100,7 +100,7 @@ const waits = (points: Point[]): Series[] => {
   const longest = points.map((point) => millis(point.longestWait));
   return [
     { name: 'mean', tone: 'run', values: points.map((point) => millis(point.meanWait)), whole: span(meanWait(points)) },
-    { name: 'longest', tone: 'warn', values: longest, whole: span(Math.max(...longest)) },
+    { name: 'maximum', tone: 'warn', values: longest, whole: span(Math.max(...longest)) },
   ];
 };
 
@@ -110,14 +110,14 @@ export const Day = ({ all }: { all: boolean }) => {
   const live = useLive(`stats ${isDay} ${all}`, () => findPoints(isDay ? '86400s' : '3600s', all), { pause: isDay ? 30_000 : 5000 });
   return (
     <Card
-      title={ofWaits ? 'Wait before a start' : `Jobs per ${isDay ? '10 minutes' : 'minute'}`}
-      note={<><Choice name="chart" options={{ '': 'Jobs', waits: 'Waits' }} /> <Choice name="span" options={{ '': 'Hour', day: 'Day' }} /></>}
+      title={ofWaits ? 'Start latency' : `Jobs per ${isDay ? '10 minutes' : 'minute'}`}
+      note={<><Choice name="chart" options={{ '': 'Jobs', waits: 'Latency' }} /> <Choice name="span" options={{ '': 'Hour', day: 'Day' }} /></>}
     >
       <Shown live={live}>
         {(points) => (
           <>
             <Chart times={points.map((point) => point.from)} series={ofWaits ? waits(points) : jobs(points)} show={ofWaits ? span : count} />
-            {points.some((point) => point.atLeast) && <p class="aside">More than 1,000 tenants did something at a time: some of what this one did may be missing.</p>}
+            {points.some((point) => point.atLeast) && <p class="aside">These figures may be too low, because more than 1,000 tenants were active in the same interval.</p>}
           </>
         )}
       </Shown>

@@ -10,57 +10,57 @@ const seconds = (time: Duration | undefined): string => (time ? String(millis(ti
 
 /** By the names that `clear` takes. */
 const fields = (now: JobDefaults) => [
-  { name: 'max_attempts', label: 'Attempts', least: 1, value: String(now.maxAttempts ?? ''), read: Number },
-  { name: 'max_crashes', label: 'Lost workers', least: 1, value: String(now.maxCrashes ?? ''), read: Number },
-  { name: 'attempt_timeout', label: 'Longest attempt, seconds', least: 0.001, value: seconds(now.attemptTimeout), read: (text: string) => `${text}s` },
-  { name: 'expires_in', label: 'Expires unless begun in, seconds', least: 0.001, value: seconds(now.expiresIn), read: (text: string) => `${text}s` },
-  { name: 'heartbeat_timeout', label: 'Longest silence, seconds', least: 1, value: seconds(now.heartbeatTimeout), read: (text: string) => `${text}s` },
-  { name: 'deadline', label: 'Longest life, seconds', least: 1, value: seconds(now.deadline), read: (text: string) => `${text}s` },
+  { name: 'max_attempts', label: 'Maximum attempts', least: 1, value: String(now.maxAttempts ?? ''), read: Number },
+  { name: 'max_crashes', label: 'Maximum worker crashes', least: 1, value: String(now.maxCrashes ?? ''), read: Number },
+  { name: 'attempt_timeout', label: 'Attempt timeout (seconds)', least: 0.001, value: seconds(now.attemptTimeout), read: (text: string) => `${text}s` },
+  { name: 'expires_in', label: 'Expires if not started within (seconds)', least: 0.001, value: seconds(now.expiresIn), read: (text: string) => `${text}s` },
+  { name: 'heartbeat_timeout', label: 'Heartbeat timeout (seconds)', least: 1, value: seconds(now.heartbeatTimeout), read: (text: string) => `${text}s` },
+  { name: 'deadline', label: 'Deadline after enqueue (seconds)', least: 1, value: seconds(now.deadline), read: (text: string) => `${text}s` },
   { name: 'priority', label: 'Priority', options: ['', ...PRIORITIES], value: plain(now.priority), read: (text: string) => `PRIORITY_${text.toUpperCase()}` },
   { name: 'slots', label: 'Slots', least: 1, value: String(now.slots ?? ''), read: Number },
-  { name: 'required_labels', label: 'Needs labels', hint: 'Such as gpu=a100, zone=eu', value: pairs(now.requiredLabels), read: readPairs },
+  { name: 'required_labels', label: 'Required labels', hint: 'Example: gpu=a100, zone=eu', value: pairs(now.requiredLabels), read: readPairs },
 ];
 
 const edit = (what: string, name: string, now: JobDefaults) =>
   ask({
-    title: `Defaults of the ${what} ${name}`,
-    text: 'For jobs that are accepted from now on. Empty: none.',
+    title: `Job defaults for ${what} ${name}`,
+    text: 'Defaults apply to jobs enqueued from now on. Clear a field to remove its default.',
     button: 'Save',
     fields: fields(now),
     run: (values) =>
       act(async () => {
         // What was left alone is not sent: somebody else may have changed it meanwhile.
         const touched = fields(now).map((field) => ({ ...field, typed: values[field.name]?.trim() ?? '' })).filter((field) => field.typed !== field.value);
-        if (!touched.length) return 'Nothing was changed.';
+        if (!touched.length) return 'No changes to save.';
         const set = Object.fromEntries(touched.filter((field) => field.typed).map((field) => [field.name, field.read(field.typed)]));
         const clear = touched.filter((field) => !field.typed).map((field) => field.name);
         await write(`${capital(what)}Service/Set${capital(what)}Defaults`, { [what]: name, set, clear });
-        return `The defaults of ${name} are in force.`;
+        return `Defaults for ${name} saved.`;
       }),
   });
 
 export const Defaults = ({ what, name, of }: { what: 'queue' | 'kind'; name: string; of?: JobDefaults }) => (
-  <Card title="Defaults of its jobs" note={<May right="OPERATE"><button type="button" onClick={() => edit(what, name, of ?? {})}>Change</button></May>}>
+  <Card title="Job defaults" note={<May right="OPERATE"><button type="button" onClick={() => edit(what, name, of ?? {})}>Edit</button></May>}>
     {of ? (
       <Facts
         of={[
-          ['Attempts', of.maxAttempts],
-          ['Lost workers', of.maxCrashes],
-          ['Wait after a failure', of.backoff && backoff(of.backoff)],
-          ['Longest attempt', of.attemptTimeout && span(millis(of.attemptTimeout))],
-          ['Expires unless begun in', of.expiresIn && span(millis(of.expiresIn))],
-          ['Longest silence', of.heartbeatTimeout && span(millis(of.heartbeatTimeout))],
-          ['Longest life', of.deadline && span(millis(of.deadline))],
+          ['Maximum attempts', of.maxAttempts],
+          ['Maximum worker crashes', of.maxCrashes],
+          ['Retry backoff', of.backoff && backoff(of.backoff)],
+          ['Attempt timeout', of.attemptTimeout && span(millis(of.attemptTimeout))],
+          ['Expires if not started within', of.expiresIn && span(millis(of.expiresIn))],
+          ['Heartbeat timeout', of.heartbeatTimeout && span(millis(of.heartbeatTimeout))],
+          ['Deadline after enqueue', of.deadline && span(millis(of.deadline))],
           ['Priority', plain(of.priority)],
           ['Slots', of.slots],
-          ['Needs labels', pairs(of.requiredLabels)],
-          ['Prefers labels', pairs(of.preferredLabels)],
+          ['Required labels', pairs(of.requiredLabels)],
+          ['Preferred labels', pairs(of.preferredLabels)],
           ['Unique keys are held', of.uniqueHoldFor ? `for ${span(millis(of.uniqueHoldFor))}` : of.uniqueUntil && `until ${plain(of.uniqueUntil)}`],
-          ['If the key is taken', plain(of.onConflict)],
+          ['On unique key conflict', plain(of.onConflict)],
         ]}
       />
     ) : (
-      <Empty title="None">A job’s own options come first, then those of its kind, then those of its queue.</Empty>
+      <Empty title="No defaults">A job’s own options override kind defaults, which override queue defaults.</Empty>
     )}
   </Card>
 );

@@ -26,9 +26,9 @@ const look = async (owner: Tenant): Promise<Trouble> => {
   const paused = queues.filter((queue) => queue.paused).length;
   const pausedKinds = kinds.filter((kind) => kind.paused).length;
   const what = [
-    owner.suspended !== undefined && 'been suspended',
+    owner.suspended !== undefined && 'suspended',
     dead && counted(dead, 'dead job'),
-    lost && `${counted(lost, 'job')} without a worker`,
+    lost && `${counted(lost, 'job')} with no matching worker`,
     paused && counted(paused, 'paused queue'),
     pausedKinds && counted(pausedKinds, 'paused kind'),
   ];

@@ -23,10 +23,10 @@ export const lack = (match: WorkerMatch | undefined, job: Pick<Job & Unroutable,
   if (!has(match?.tenant)) return 'no worker serves this tenant';
   if (!has(match?.queue)) return `no worker serves the queue ${job.queue}`;
   if (!has(match?.kind)) return `no worker has a handler for ${job.kind}`;
-  if (!has(match?.version)) return `no worker takes version ${job.schemaVersion ?? 1} of ${job.kind}`;
-  if (!has(match?.labels)) return `no worker with that handler has the labels ${pairs(job.requiredLabels)}`;
+  if (!has(match?.version)) return `no worker supports schema version ${job.schemaVersion ?? 1} of ${job.kind}`;
+  if (!has(match?.labels)) return `no worker for this kind has the labels ${pairs(job.requiredLabels)}`;
   if (!has(match?.accept)) return `no worker has ${count(job.slots)} slots`;
-  return 'the workers that could run it are leaving';
+  return 'all matching workers are draining or shutting down';
 };
 
 const scope = (wait: { level: string; name?: string }): string => {
@@ -40,17 +40,17 @@ const limit = (wait: LimitWait): Sentence => {
       {scope(wait)}
     </To>
   );
-  const behind = number(wait.waiting) > 1 ? ` ${counted(wait.waiting, 'job')} wait at this limit.` : '';
+  const behind = number(wait.waiting) > 1 ? ` ${counted(wait.waiting, 'job')} are waiting for this limit.` : '';
   switch (wait.cause) {
     case 'CAUSE_FULL':
       return {
-        title: <>The limit of {link} is full</>,
+        title: <>The concurrency limit for {link} has been reached</>,
         more: (
           <>
-            {count(wait.running)} run, and no more may at once. The next one starts when one of them ends.{behind}
+            The next job starts when a running job finishes ({count(wait.running)} running).{behind}
             {wait.holders?.slice(0, 3).map((id) => (
               <span key={id} class="line">
-                runs: <JobLink id={id} />
+                Running: <JobLink id={id} />
               </span>
             ))}
           </>
@@ -58,18 +58,18 @@ const limit = (wait: LimitWait): Sentence => {
       };
     case 'CAUSE_RATE':
       return {
-        title: <>The limit of {link} lets no more start for now</>,
-        more: `${wait.rule?.rate ? `It allows ${perTime(wait.rule.rate)}. ` : ''}${wait.opensAt ? `The next start is ${ago(wait.opensAt)}.` : ''}${behind}`,
+        title: <>The rate limit for {link} has been reached</>,
+        more: `${wait.rule?.rate ? `The limit is ${perTime(wait.rule.rate)}. ` : ''}${wait.opensAt ? `The next job can start ${ago(wait.opensAt)}.` : ''}${behind}`,
       };
     case 'CAUSE_THROTTLED':
       return {
-        title: <>The service behind {link} asked for a break</>,
-        more: `${wait.opensAt ? `It opens ${ago(wait.opensAt)}.` : ''}${behind}`,
+        title: <>A downstream service has throttled {link}</>,
+        more: `${wait.opensAt ? `Throttling ends ${ago(wait.opensAt)}.` : ''}${behind}`,
       };
     default:
       return {
-        title: <>It costs more than {link} ever allows</>,
-        more: `A start takes ${counted(wait.cost, 'token')}. Raise the burst of the rule, or it never starts.`,
+        title: <>The job’s cost exceeds the burst size for {link}</>,
+        more: `The job needs ${counted(wait.cost, 'token')} and cannot start until you increase the limit’s burst size.`,
       };
   }
 };
@@ -79,76 +79,76 @@ const sentence = (reason: WaitReason, told: Explanation): Sentence => {
   if (reason.notDue) {
     const at = reason.notDue.at;
     return reason.notDue.backoff
-      ? { title: `It is tried again ${ago(at)}`, more: 'The last attempt failed, and the job waits for its backoff.' }
-      : { title: `Its time comes ${ago(at)}` };
+      ? { title: `The job will be retried ${ago(at)}`, more: 'The last attempt failed, and the retry backoff has not elapsed yet.' }
+      : { title: `The job is scheduled to start ${ago(at)}` };
   }
   if (reason.ordering) {
     const { heldBy, first, before, orderingKey } = reason.ordering;
     return heldBy
       ? {
-          title: <>A dead job holds its ordering key {orderingKey}</>,
+          title: <>A dead job is blocking the ordering key {orderingKey}</>,
           more: (
             <>
-              Redrive <JobLink id={heldBy} />, or release the key in{' '}
+              Redrive <JobLink id={heldBy} />, or release the key on the{' '}
               <To page="queue" query={{ name: job.queue }}>
-                its queue
+                queue page
               </To>
               .
             </>
           ),
         }
       : {
-          title: <>{counted(before, 'job')} of its ordering key {orderingKey} come first</>,
+          title: <>{counted(before, 'earlier job')} with the ordering key {orderingKey} must finish first</>,
           more: first && (
             <>
-              The first one is <JobLink id={first} />.
+              The first job in line is <JobLink id={first} />.
             </>
           ),
         };
   }
   if (reason.noWorker) {
-    return { title: 'No connected worker accepts it', more: `${capital(lack(workers, job))}.`, help: <To page="workers" class="button">See the workers</To> };
+    return { title: 'No connected worker can run this job', more: `${capital(lack(workers, job))}.`, help: <To page="workers" class="button">View workers</To> };
   }
   if (reason.uniqueKey) {
     const { key, holder, holderState, until } = reason.uniqueKey;
     return {
-      title: `Another job holds its unique key ${key}`,
+      title: `Another job holds the unique key ${key}`,
       more: (
         <>
-          {holder && <JobLink id={holder} />} {holderState ? `is ${plain(holderState)}.` : 'has succeeded, and keeps the key for a time.'}
-          {until && ` The key is free ${ago(until)} at the latest.`}
+          {holder && <JobLink id={holder} />} {holderState ? `is ${plain(holderState)}.` : 'has succeeded and holds the key until its hold period ends.'}
+          {until && ` The key will be released ${ago(until)} at the latest.`}
         </>
       ),
     };
   }
   if (reason.paused?.level === 'LIMIT_LEVEL_TENANT') {
-    return { title: `The tenant ${job.tenant} is suspended`, more: reason.paused.note ? `“${reason.paused.note}”` : 'Nobody said why.' };
+    return { title: `The tenant ${job.tenant} is suspended`, more: reason.paused.note ? `“${reason.paused.note}”` : 'No reason was given.' };
   }
   if (reason.paused) {
     return {
       title: `The ${scope(reason.paused)} is paused`,
       help: <Pause what={plain(reason.paused.level) as 'queue' | 'kind'} of={{ name: reason.paused.name ?? '', paused: true }} />,
-      more: reason.paused.note ? `“${reason.paused.note}”` : 'Nobody said why.',
+      more: reason.paused.note ? `“${reason.paused.note}”` : 'No reason was given.',
     };
   }
   if (reason.parents) {
     return {
-      title: `It waits for ${counted(reason.parents.count, 'job')} of its workflow`,
+      title: `Waiting for ${counted(reason.parents.count, 'earlier workflow step')}`,
       more: reason.parents.first?.slice(0, 5).map(({ id, state }) => <span key={id} class="line"><JobLink id={id} /> is {plain(state)}</span>),
     };
   }
   if (reason.event) {
     const { wait, until } = reason.event;
     return {
-      title: `It waits for the event ${wait.name}${wait.key ? ` of ${wait.key}` : ''}`,
-      more: until && `If none comes, it ${wait.runOnTimeout ? 'runs' : 'expires'} ${ago(until)}.`,
+      title: `Waiting for the event ${wait.name}${wait.key ? ` with key ${wait.key}` : ''}`,
+      more: until && `If the event does not arrive, the job ${wait.runOnTimeout ? 'runs' : 'expires'} ${ago(until)}.`,
     };
   }
   if (reason.limit) return limit(reason.limit);
-  if (!reason.noSlot) return { title: 'It waits for something that this page does not know', more: <code>muster job explain {job.id}</code> };
+  if (!reason.noSlot) return { title: 'The dashboard cannot display the reason; run this command for details', more: <code>muster job explain {job.id}</code> };
   return {
-    title: 'All workers that accept it are busy',
-    more: `${counted(workers?.running, 'job')} at ${counted(workers?.accept, 'worker')}.`,
+    title: 'All matching workers are busy',
+    more: `${counted(workers?.running, 'job')} running on ${counted(workers?.accept, 'worker')}.`,
   };
 };
 
@@ -157,10 +157,10 @@ export const reasons = (told: Explanation): Sentence[] => {
   const { job } = told;
   if (job.state === 'JOB_STATE_RUNNING') {
     const at = told.holder;
-    return [{ title: `It runs on ${at?.worker || 'a worker'}${at?.nodeId ? `, connected to node ${at.nodeId}` : ''}` }];
+    return [{ title: `Running on ${at?.worker || 'a worker'}${at?.nodeId ? `, connected to node ${at.nodeId}` : ''}` }];
   }
   const found = (told.reasons ?? []).map((reason) => sentence(reason, told));
-  return found.length ? found : [{ title: 'Nothing keeps it: it is about to start' }];
+  return found.length ? found : [{ title: 'The job is about to start' }];
 };
 
 /** A sentence without its links. */
@@ -173,12 +173,12 @@ const words = (said: ComponentChildren): string => {
 /** When it starts, as far as that can be known. */
 export const outlook = (told: Explanation): string => {
   const said: string[] = [];
-  if (told.position && number(told.position.before)) said.push(`It comes after ${counted(told.position.before, 'job')} like it.`);
+  if (told.position && number(told.position.before)) said.push(`The job is queued behind ${counted(told.position.before, 'similar job')}.`);
   if (told.expectedStart) said.push(`It is expected to start ${ago(told.expectedStart)}.`);
-  else if (told.backlog?.wait) said.push(`It starts in about ${span(millis(told.backlog.wait))}, by the usual run times.`);
+  else if (told.backlog?.wait) said.push(`Based on average run times, the job will start in about ${span(millis(told.backlog.wait))}.`);
   const share = told.share;
   if (share && number(share.tenants) > 1 && number(share.before)) {
-    said.push(`${count(share.before)} of ${counted(share.tenants, 'tenant')} are served before its own.`);
+    said.push(`Fair scheduling will serve ${count(share.before)} of ${counted(share.tenants, 'tenant')} before this job’s tenant.`);
   }
   return said.join(' ');
 };

@@ -11,7 +11,7 @@ import { param, type Query, refine } from './route';
 import type { Kind, Queue } from './types';
 
 /** Filters as the address has them, and what people call them. */
-export const FILTERS = { state: 'state', queue: 'queue', kind: 'kind', group: 'error group', origin: 'made by', parent: 'made by the job', tag: 'tag', correlation: 'correlation id', ended: 'ended within', stuck: 'far slower than usual' };
+export const FILTERS = { state: 'state', queue: 'queue', kind: 'kind', group: 'error group', origin: 'origin', parent: 'parent job', tag: 'tag', correlation: 'correlation ID', ended: 'finished within', stuck: 'possibly stuck' };
 
 const MINUTES: Record<string, number> = { '15 min': 15, '1 h': 60, '24 h': 1440, '7 d': 10_080 };
 
@@ -61,7 +61,7 @@ const Facet = ({ title, name, options, choose }: { title: string; name: string; 
           <span>{label}</span> {jobs !== undefined && <small>{count(jobs)}</small>}
         </button>
       ))}
-      {options.length > FEW && most === FEW && <button type="button" class="faint" onClick={() => setMost(MANY)}>more …</button>}
+      {options.length > FEW && most === FEW && <button type="button" class="faint" onClick={() => setMost(MANY)}>Show more</button>}
     </div>
   );
 };
@@ -95,15 +95,15 @@ export const Facets = () => {
       <Facet title="Queue" name="queue" options={queues.map((queue) => ({ value: queue.name, jobs: only('state', 'queue') ? within([queue], states(), LIVE) : undefined }))} />
       <Facet title="Kind" name="kind" options={kinds.map((kind) => ({ value: kind.name, jobs: only('state', 'kind') ? within([kind], states(), OF_KINDS) : undefined }))} />
       <Facet
-        title="Died of"
+        title="Error"
         name="group"
         options={groups
           .filter(({ kind }) => ['', kind].includes(param('kind')))
           .map((group) => ({ value: group.id, label: failure(group.error) || group.kind, jobs: only('state', 'kind', 'group') ? number(group.jobs) : undefined }))}
         choose={() => ({ state: '', stuck: '' })}
       />
-      <Facet title="Ended within" name="ended" options={Object.keys(MINUTES).map((value) => ({ value }))} choose={() => ({ state: states().filter(isEnd).join(','), stuck: '' })} />
-      <Facet title="Made by" name="origin" options={['api', 'schedule', 'event', 'parent', 'callback', 'redrive', 'cancel'].map((value) => ({ value }))} />
+      <Facet title="Finished within" name="ended" options={Object.keys(MINUTES).map((value) => ({ value }))} choose={() => ({ state: states().filter(isEnd).join(','), stuck: '' })} />
+      <Facet title="Origin" name="origin" options={['api', 'schedule', 'event', 'parent', 'callback', 'redrive', 'cancel'].map((value) => ({ value }))} />
       <Facet title="Running" name="stuck" options={[{ value: 'yes', label: FILTERS.stuck }]} choose={() => ({ state: '', group: '', ended: '' })} />
     </aside>
   );

@@ -24,7 +24,7 @@ export const rate = (value: number): string =>
 
 export const percent = (part: number): string => {
   const value = part * 100;
-  return `${value > 0 && value < 9.95 ? value.toFixed(1) : Math.round(value)} %`;
+  return `${value > 0 && value < 9.95 ? value.toFixed(1) : Math.round(value)}%`;
 };
 
 /** Of a duration as JSON has it, in milliseconds. */
@@ -82,7 +82,7 @@ export const failure = (error: JobError | undefined): string =>
   [error?.class, error?.message].filter(Boolean).join(': ').replace(/^(http_(\d+): )answered \2 [\w -]*: /, '$1');
 
 export const perTime = (limit: Rate): string => {
-  const burst = limit.burst && limit.burst !== limit.count ? `, ${count(limit.burst)} at once` : '';
+  const burst = limit.burst && limit.burst !== limit.count ? `, burst of ${count(limit.burst)}` : '';
   const ms = millis(limit.period) || 1000;
   const unit = { 1000: 'second', 60_000: 'minute', 3_600_000: 'hour', 86_400_000: 'day' }[ms];
   return `${count(limit.count)} per ${unit ?? span(ms)}${burst}`;
@@ -90,9 +90,9 @@ export const perTime = (limit: Rate): string => {
 
 export const backoff = ({ fixed, linear, exponential }: Backoff): string => {
   const time = (value: string | undefined) => span(millis(value));
-  if (fixed) return `always ${time(fixed.delay)}`;
-  if (linear) return `${time(linear.base)} longer each time, up to ${time(linear.cap)}`;
-  return exponential ? `${time(exponential.base)}, doubled each time up to ${time(exponential.cap)}` : '';
+  if (fixed) return `Fixed, ${time(fixed.delay)}`;
+  if (linear) return `Linear, in steps of ${time(linear.base)} up to ${time(linear.cap)}`;
+  return exponential ? `Exponential, from ${time(exponential.base)} up to ${time(exponential.cap)}` : '';
 };
 
 export const pairs = (labels: Record<string, string> | undefined): string =>
@@ -104,7 +104,7 @@ export const readPairs = (text: string): Record<string, string> =>
   Object.fromEntries(
     text.split(',').filter((pair) => pair.trim()).map((pair) => {
       const [, name, value] = pair.trim().match(/^([^=]+)=(.*)$/) ?? [];
-      if (!name) throw new Error(`“${pair.trim()}” is not of the form name=value`);
+      if (!name) throw new Error(`“${pair.trim()}” must have the form name=value`);
       return [name.trim(), value?.trim() ?? ''];
     }),
   );

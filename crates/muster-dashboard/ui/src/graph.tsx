@@ -21,7 +21,7 @@ const Drawn = ({ box, workflow }: { box: Box; workflow: string }) => {
   const [first, second] = box.members;
   if (!first) return <path d={`M${left(box)},${middle(box)}h${WIDTH}`} />;
   const state = URGENT.find((state) => box.members.some((member) => member.state === state));
-  const said = plain(state) || 'ended';
+  const said = plain(state) || 'finished';
   const name = second ? (first.kind ?? 'jobs') : first.name;
   const more = second
     ? `${count(box.members.filter((member) => member.state === state).length)} of ${count(box.members.length)} ${said}`
@@ -46,7 +46,7 @@ const line = (from: Box, to: Box): string => {
 
 export const Graph = ({ of }: { of: Workflow }) => {
   const boxes = useMemo(() => layout(of.members ?? []), [of]);
-  if (!boxes?.length) return <Empty title="Too large to draw">The list below has all its jobs.</Empty>;
+  if (!boxes?.length) return <Empty title="This workflow is too large to draw">All steps are listed below.</Empty>;
   return (
     <div class="scroll">
       <svg class="graph" width={Math.max(...boxes.map(left)) + WIDTH + EDGE} height={Math.max(...boxes.map(middle)) + HEIGHT / 2 + EDGE} role="group" aria-label="Graph">

@@ -30,30 +30,30 @@ export const faults = (status: Status | undefined): Fault[] => {
   const add = (bad: boolean, label: string, title: string, more: string) => found.push({ bad, label, title, more });
   const able = leads(status);
   if (!able) {
-    add(true, 'no leader', `Node ${status.nodeId} sees no majority of nodes with a leader`, 'New jobs and changes are refused until there is one. Reading works, and running jobs go on.');
+    add(true, 'no leader', `Node ${status.nodeId} cannot reach a leader with a quorum`, 'New jobs and other changes are rejected until a leader is elected. Reads still work, and running jobs continue.');
   }
   for (const member of status.members ?? []) {
     const name = `Node ${member.nodeId}`;
     const lag = number(status.committedIndex) - number(member.matchedIndex);
     if (member.reachable === false) {
-      add(true, 'node down', `${name} does not answer`, `${able ? 'The others do its work. ' : ''}Start it again, or look at its log.`);
+      add(true, 'node down', `${name} is unreachable`, `${able ? 'The remaining nodes have taken over. ' : ''}Check the node’s log and restart it.`);
     } else if (member.matchedIndex !== undefined && lag > LAG_MAX) {
-      add(false, 'behind', `${name} is ${count(lag)} log entries behind`, 'It catches up by itself unless its disk or network is too slow.');
+      add(false, 'lagging', `${name} is ${count(lag)} log entries behind`, 'The node will catch up automatically unless its disk or network is too slow.');
     }
     const off = Math.abs(number(member.clockAheadMs));
     if (off > CLOCK_MAX) {
-      add(false, 'clock', `The clock of node ${member.nodeId} is ${span(off)} ${number(member.clockAheadMs) > 0 ? 'ahead' : 'behind'}`, 'Set it right, for example with NTP.');
+      add(false, 'clock skew', `The clock on node ${member.nodeId} is ${span(off)} ${number(member.clockAheadMs) > 0 ? 'ahead' : 'behind'}`, 'Synchronize the clock, for example with NTP.');
     }
-    if (member.drained) add(false, 'drained', `${name} is drained`, member.drainNote || 'It takes no workers until the drain is ended.');
+    if (member.drained) add(false, 'drained', `${name} is drained`, member.drainNote || 'The node accepts no worker connections until you undrain it.');
   }
   const storage = status.storage;
-  if (storage?.refilling) add(false, 'refilling', `Node ${status.nodeId} fetches its data from the others`, 'It votes again when that is done.');
+  if (storage?.refilling) add(false, 'recovering', `Node ${status.nodeId} is copying its data from the other nodes`, 'The node resumes voting when the copy is complete.');
   if (storage?.room && storage.room !== 'ROOM_ENOUGH') {
-    add(true, 'disk', `The disk of node ${status.nodeId} is nearly full`, `${bytes(storage.diskFreeBytes)} are left. When most nodes are so, new jobs are refused.`);
+    add(true, 'disk', `The disk on node ${status.nodeId} is nearly full`, `${bytes(storage.diskFreeBytes)} free. New jobs are rejected when a majority of nodes are low on disk space.`);
   }
   const memory = status.memory;
   if (number(memory?.limitBytes) && number(memory?.usedBytes) > MEMORY_MAX * number(memory?.limitBytes)) {
-    add(true, 'memory', 'Live jobs take nearly all of their memory', `${bytes(memory?.usedBytes)} of ${bytes(memory?.limitBytes)}. The tenants with most jobs are refused first.`);
+    add(true, 'memory', 'Unfinished jobs are close to the memory limit', `${bytes(memory?.usedBytes)} of ${bytes(memory?.limitBytes)} used. New jobs from the tenants with the largest backlogs are rejected first.`);
   }
   return found;
 };

@@ -67,16 +67,16 @@ export const Empty = ({ title, children }: { title: string; children?: Component
 export const sentence = (text: string): string => `${capital(text).replace(/\.$/, '')}.`;
 
 const ADVICE: Record<string, [string, string]> = {
-  permission_denied: ['You may not see that', 'Ask an administrator for the right that is missing.'],
-  not_found: ['There is no such thing', 'Check the name, and the tenant at the top right.'],
-  invalid_argument: ['That cannot be looked for', 'Check what you typed, and the address.'],
-  unreachable: ['This node does not answer', 'The page goes on trying. Other nodes show the same under their own addresses.'],
+  permission_denied: ['Permission denied', 'Ask an administrator for access.'],
+  not_found: ['Not found', 'Check the name or ID, and the tenant selected at the top right.'],
+  invalid_argument: ['Invalid request', 'Check your input and the URL.'],
+  unreachable: ['This node is not responding', 'The page retries automatically. You can also open the dashboard on any other node.'],
 };
 
 /** Why something cannot be shown, and what to do. */
 export const Problem = ({ error, again }: { error: Error; again?: () => void }) => {
   const code = error instanceof CallError ? error.code : '';
-  const [title, advice] = ADVICE[code] ?? ['That did not work', 'The page goes on trying.'];
+  const [title, advice] = ADVICE[code] ?? ['The request failed', 'The page retries automatically.'];
   return (
     <div class="state" role="alert">
       <b>{title}</b>
@@ -95,7 +95,7 @@ export const Shown = <T,>({ live, children }: { live: Live<T>; children: (value:
     <>
       {live.error && (
         <p class="aside warn" role="alert">
-          Not up to date: {live.error.message}
+          Could not refresh: {live.error.message}
         </p>
       )}
       {children(live.value)}
@@ -104,7 +104,7 @@ export const Shown = <T,>({ live, children }: { live: Live<T>; children: (value:
     <Problem error={live.error} again={live.again} />
   ) : (
     <div class="state loading">
-      <p>Loading …</p>
+      <p>Loading…</p>
     </div>
   );
 
@@ -181,17 +181,17 @@ export const Long = <T,>({ rows, name, children }: { rows: T[]; name: (row: T) =
           <input
             type="search"
             aria-label="Filter by name"
-            placeholder={`Filter ${rows.length.toLocaleString('en')} by name`}
+            placeholder={`Filter ${rows.length.toLocaleString('en')} rows by name`}
             value={wanted}
             onInput={(event) => setWanted(event.currentTarget.value)}
           />
         </div>
       )}
-      {fit.length ? children(fit.slice(0, most)) : <Empty title="None has such a name" />}
+      {fit.length ? children(fit.slice(0, most)) : <Empty title="No matching names" />}
       {fit.length > most && (
         <div class="foot">
           <button type="button" onClick={() => setMost(most + 400)}>
-            Show more of {fit.length.toLocaleString('en')}
+            Show more ({fit.length.toLocaleString('en')} in total)
           </button>
         </div>
       )}
@@ -283,7 +283,7 @@ export const Tally = ({ all, ends }: { all?: Count; ends: Record<string, Count |
       <svg viewBox={`0 0 ${number(all) || 1} 1`} preserveAspectRatio="none" aria-hidden="true">
         {some.map(([end, jobs], at) => <rect key={end} class={toneOf(end)} x={before(at)} width={number(jobs)} height="1" />)}
       </svg>
-      <small>{[...some.map(([end, jobs]) => `${count(jobs)} ${end}`), open > 0 && `${count(open)} to go`].filter(Boolean).join(', ') || 'no jobs'}</small>
+      <small>{[...some.map(([end, jobs]) => `${count(jobs)} ${end}`), open > 0 && `${count(open)} remaining`].filter(Boolean).join(', ') || 'no jobs'}</small>
     </span>
   );
 };

@@ -22,7 +22,7 @@ export interface Refusal {
 export const post = async (path: string, request: object, signal: AbortSignal, headers: Record<string, string> = {}): Promise<Response> => {
   const sent = { method: 'POST', headers: { 'content-type': 'application/json', ...headers }, body: JSON.stringify(request), signal };
   const answer = await fetch(path, sent).catch((error: Error) => {
-    throw error.name === 'AbortError' ? error : new CallError('unreachable', 'This node does not answer.');
+    throw error.name === 'AbortError' ? error : new CallError('unreachable', 'This node is not responding.');
   });
   if (answer.ok) return answer;
   const refusal = (await answer.json().catch(() => ({}))) as Refusal;

@@ -58,7 +58,7 @@ const keep = (next: Proof | undefined): void => {
 export const useKey = (token: string): void => {
   // A browser refuses to send such a header, which would look like a node that is down.
   if (/^[!-~]+$/.test(token)) keep({ token });
-  else turnedAway.value = 'a key has no spaces or special letters, and begins with mst_';
+  else turnedAway.value = 'an API key starts with mst_ and contains only ASCII characters, without spaces';
 };
 
 const step = async <T>(request: object): Promise<T> => (await post('login', request, AbortSignal.timeout(PATIENCE))).json();
@@ -92,7 +92,7 @@ export const refused = (shown: string | undefined, error: CallError): void => {
   if (shown !== proof.value?.token) return;
   if (shown) {
     adopt(undefined);
-    turnedAway.value = error.reason === 'TOKEN_EXPIRED' ? 'your login has ended' : error.message;
+    turnedAway.value = error.reason === 'TOKEN_EXPIRED' ? 'your session has expired' : error.message;
   } else {
     locked.value = { issuer: error.facts.issuer };
   }
@@ -108,7 +108,7 @@ const failed = (error: unknown): void => {
 
 /** Goes to the identity provider, which sends the browser back to `arrive`. */
 export const logIn = async (): Promise<void> => {
-  if (!isSecureContext) return failed(new Error('browsers allow this login only at addresses with https://'));
+  if (!isSecureContext) return failed(new Error('single sign-on requires an https:// address'));
   const [state, verifier] = [random(), random()];
   const challenge = text(new Uint8Array(await crypto.subtle.digest('SHA-256', new TextEncoder().encode(verifier))));
   sessionStorage.setItem(DEPARTURE, JSON.stringify({ state, verifier, from: location.href }));
@@ -125,8 +125,8 @@ export const arrive = async (): Promise<void> => {
   const departure = kept<{ state: string; verifier: string; from: string }>(DEPARTURE);
   sessionStorage.removeItem(DEPARTURE);
   replace(departure?.from ?? HOME);
-  if (departure?.state !== query.get('state')) return failed(new Error('this login was not begun in this tab'));
-  if (query.has('error')) return failed(new Error(`the identity provider refuses the login: ${query.get('error_description') ?? query.get('error')}`));
+  if (departure?.state !== query.get('state')) return failed(new Error('this login was not started in this tab, so you need to log in again'));
+  if (query.has('error')) return failed(new Error(`the identity provider rejected the login: ${query.get('error_description') ?? query.get('error')}`));
   await redeem({ code: { code: query.get('code'), verifier: departure.verifier, redirectUri: HOME } }).then(keep, failed);
 };
 

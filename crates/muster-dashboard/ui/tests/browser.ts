@@ -49,7 +49,7 @@ const enqueue = async (job: object | string): Promise<string> => {
 
 const firstPage = async (page: Page) => {
   await page.goto(`${cluster.url}/`);
-  await page.getByText('nothing is paused, and all nodes are well').waitFor();
+  await page.getByText('nothing is paused, and all nodes are healthy').waitFor();
 };
 
 /** A job that no worker takes is found by its id, explained and cancelled. */
@@ -58,7 +58,7 @@ const findExplainCancel = async (page: Page) => {
   const json = `{"text": ${JSON.stringify(MARKUP)}, "order": 12345678901234567890, "price": 12.10}`;
   const id = await enqueue(`{"kind": "unknown-kind", "payload": {"json": ${json}}}`);
   await search(page, id);
-  await page.getByText('No connected worker accepts it').waitFor();
+  await page.getByText('No connected worker can run this job').waitFor();
   await page.getByText('no worker has a handler for unknown-kind').waitFor();
   const shown = await page.locator('pre').innerText();
   for (const part of [JSON.stringify(MARKUP), '12345678901234567890', '12.10']) assert(shown.includes(part), `${part} is not in ${shown}`);
@@ -80,7 +80,7 @@ const redrive = async (page: Page) => {
   await page.getByText('1 job redriven.').waitFor();
   await page.getByText('no such person').waitFor({ state: 'detached' });
   await page.goto(`${cluster.url}/job?id=${id}`);
-  await page.locator('.story').getByText('Attempt 1 at app').waitFor();
+  await page.locator('.story').getByText('Attempt 1 on app').waitFor();
   await page.locator('.story').getByRole('link').click();
   await page.locator('h1').getByText('succeeded').waitFor();
   await page.getByText('"greeted"').waitFor();
@@ -93,7 +93,7 @@ const bring = async (page: Page) => {
   await page.getByLabel('Kind').last().fill('greet');
   await page.getByLabel('Payload').fill('{"name": ');
   await page.getByRole('button', { name: 'Enqueue', exact: true }).click();
-  await page.getByText('The payload is no JSON').first().waitFor();
+  await page.getByText('The payload is not valid JSON').first().waitFor();
   await page.getByLabel('Payload').fill('{"name": 98765432109876543210}');
   await page.getByRole('button', { name: 'Enqueue', exact: true }).click();
   await page.locator('h1').getByText('succeeded').waitFor();
@@ -104,8 +104,8 @@ const bring = async (page: Page) => {
 const cancelSeveral = async (page: Page) => {
   for (let count = 0; count < 3; count += 1) await enqueue({ kind: 'several', delay: '3600s' });
   await page.goto(`${cluster.url}/jobs?kind=several`);
-  await page.getByRole('button', { name: 'Choose these 3' }).click();
-  await page.getByRole('button', { name: 'Cancel 3' }).click();
+  await page.getByRole('button', { name: 'Select 3 jobs' }).click();
+  await page.getByRole('button', { name: 'Cancel (3)' }).click();
   await page.getByRole('button', { name: 'Cancel 3 jobs' }).click();
   await page.getByText('3 jobs cancelled.').waitFor();
   await page.locator('tbody').getByText('cancelled').nth(2).waitFor();
@@ -115,19 +115,19 @@ const cancelSeveral = async (page: Page) => {
 const deadGroup = async (page: Page) => {
   for (let count = 0; count < 3; count += 1) await enqueue({ kind: 'ship' });
   await page.goto(`${cluster.url}/dead`);
-  await page.getByText('3 dead in 1 group').waitFor();
+  await page.getByText('3 dead jobs in 1 group').waitFor();
   broken = false;
   await page.locator('tbody').getByRole('link', { name: 'ship' }).click();
   await page.getByRole('button', { name: 'Redrive 3' }).click();
-  await page.getByLabel('How many, the newest first').fill('1');
-  await page.getByLabel('How many per second').fill('100');
-  await page.getByRole('button', { name: 'Redrive them' }).click();
+  await page.getByLabel('Maximum number of jobs').fill('1');
+  await page.getByLabel('Jobs per second').fill('100');
+  await page.getByRole('button', { name: 'Start redrive' }).click();
   await page.locator('tr').filter({ hasText: '1 of at most 1' }).getByText('done').waitFor();
-  await page.getByText('2 dead in 1 group').waitFor();
+  await page.getByText('2 dead jobs in 1 group').waitFor();
   await page.locator('tbody').getByRole('link', { name: 'ship' }).click();
-  await page.getByRole('button', { name: 'Delete …' }).click();
+  await page.getByRole('button', { name: 'Delete…' }).click();
   await page.getByRole('button', { name: 'Delete 2 jobs' }).click();
-  await page.getByText('None is left').waitFor();
+  await page.getByText('No jobs left in this group').waitFor();
 };
 
 /** A schedule is made, run by hand and paused, and tells of it. */
@@ -138,21 +138,21 @@ const schedule = async (page: Page) => {
   await page.getByText(' 02:00:00+05:30').nth(4).waitFor();
   await page.getByRole('button', { name: 'Create a schedule' }).click();
   await page.getByLabel('Name', { exact: true }).fill('nightly');
-  await page.getByLabel('Kind of its jobs').fill('greet');
-  await page.getByLabel('When').fill('0 2 * * *');
-  await page.getByLabel('By the clocks of').fill('Europe/Berlin');
-  await page.getByRole('button', { name: 'Create it' }).click();
+  await page.getByLabel('Job kind').fill('greet');
+  await page.getByRole('dialog').getByLabel('Cron expression').fill('0 2 * * *');
+  await page.getByRole('dialog').getByLabel('Time zone').fill('Europe/Berlin');
+  await page.getByRole('button', { name: 'Create schedule' }).click();
   await page.getByText(' 02:00:00+0').nth(9).waitFor();
   await page.getByRole('button', { name: 'Run now' }).click();
   await page.locator('h1').getByText('succeeded').waitFor();
   await page.locator('.story').getByRole('link', { name: 'nightly' }).click();
-  await page.locator('tr').filter({ hasText: 'by hand' }).getByText('succeeded').waitFor();
+  await page.locator('tr').filter({ hasText: 'manual' }).getByText('succeeded').waitFor();
   await page.getByRole('button', { name: 'Pause', exact: true }).click();
-  await page.getByLabel('Why').fill('a new database');
-  await page.getByRole('button', { name: 'Pause the schedule' }).click();
+  await page.getByLabel('Reason').fill('a new database');
+  await page.getByRole('button', { name: 'Pause schedule' }).click();
   await page.getByText('“a new database”').waitFor();
   await page.getByRole('button', { name: 'Delete' }).click();
-  await page.getByRole('button', { name: 'Leave it' }).click();
+  await page.getByRole('button', { name: 'Go back' }).click();
 };
 
 /** A tenant is suspended, which its overview tells, and the audit log who did it. */
@@ -160,15 +160,15 @@ const suspend = async (page: Page) => {
   await cluster.call('TenantService/CreateTenant', { tenant: { name: 'shop' } });
   await page.goto(`${cluster.url}/tenants`);
   await page.locator('tr').filter({ hasText: 'shop' }).getByRole('button', { name: 'Suspend' }).click();
-  await page.getByLabel('Why').fill('unpaid');
+  await page.getByLabel('Reason').fill('unpaid');
   await page.getByRole('button', { name: 'Suspend shop' }).click();
-  await page.getByText('The tenant shop is suspended.').waitFor();
+  await page.getByText('Tenant shop suspended.').waitFor();
   await page.goto(`${cluster.url}/`);
-  await page.locator('.attention').getByText('has been suspended').waitFor();
+  await page.locator('.attention').getByText('Tenant shop: suspended').waitFor();
   await page.goto(`${cluster.url}/tenants`);
   await page.locator('tr').filter({ hasText: 'unpaid' }).getByRole('link', { name: 'shop' }).click();
   await page.locator('.attention').getByRole('button', { name: 'Resume' }).click();
-  await page.getByText('The tenant shop goes on.').waitFor();
+  await page.getByText('Tenant shop resumed.').waitFor();
   await page.goto(`${cluster.url}/audit?action=SuspendTenant`);
   await page.locator('tbody').getByText('show').click();
   await page.locator('tbody').getByText('unpaid').waitFor();
@@ -179,14 +179,14 @@ const lowerLimit = async (page: Page) => {
   await cluster.call('LimitService/SetLimit', { limit: { level: 'LIMIT_LEVEL_KIND', names: 'lowered', rate: { count: 1000, period: '1s' } } });
   await page.goto(`${cluster.url}/limits`);
   const row = page.locator('tr').filter({ hasText: 'lowered' });
-  await row.getByRole('button', { name: 'Change' }).click();
-  await page.getByLabel('Most that start in a time').fill('1');
-  await press(page, 'Set the limit');
-  await page.getByText('The limit is in force.').waitFor();
+  await row.getByRole('button', { name: 'Edit' }).click();
+  await page.getByLabel('Maximum starts per period').first().fill('1');
+  await press(page, 'Save limit');
+  await page.getByText('Limit saved.').waitFor();
   const { limits } = await cluster.call<{ limits: { names: string; rate?: { burst: number } }[] }>('LimitService/ListLimits', {});
   assert.equal(limits.find((limit) => limit.names === 'lowered')?.rate?.burst, 1);
   await row.getByRole('button', { name: 'Delete' }).click();
-  await press(page, 'Delete it');
+  await press(page, 'Delete limit');
   await row.waitFor({ state: 'detached' });
 };
 
@@ -208,7 +208,7 @@ const running = async (page: Page) => {
   await page.locator('tr').filter({ hasText: '4,000 of 10,000 rows' }).waitFor();
   await page.keyboard.press('ArrowDown');
   await page.keyboard.press('Enter');
-  for (const said of ['It runs on importer-2', `4,000 of 10,000 rows (40 %): ${MARKUP}`, 'deadlock detected', '17 files']) await page.getByText(said).waitFor();
+  for (const said of ['Running on importer-2', `4,000 of 10,000 rows (40%): ${MARKUP}`, 'deadlock detected', '17 files']) await page.getByText(said).waitFor();
   await page.locator('.log').getByText(MARKUP).waitFor();
   await page.getByText('Log, 1 line').click();
   await page.getByText('fetching spring.csv').waitFor();
@@ -222,7 +222,7 @@ const runNowAndDelete = async (page: Page) => {
   await visit(page, `${cluster.url}/jobs`);
   await press(page, 'scheduled 2');
   await press(page, 'later 1');
-  await page.getByRole('button', { name: 'Choose these 1' }).waitFor();
+  await page.getByRole('button', { name: 'Select 1 job' }).waitFor();
   assert.equal(new URL(page.url()).search, '?state=scheduled&queue=later');
   await page.locator('tbody').getByRole('link').click();
   await press(page, 'Run now');
@@ -238,15 +238,15 @@ const runNowAndDelete = async (page: Page) => {
 const defaults = async (page: Page) => {
   await cluster.call('KindService/SetKindDefaults', { kind: 'several', set: { slots: 2 } });
   await search(page, 'SEVER');
-  await press(page, 'Change');
+  await press(page, 'Edit');
   await page.getByLabel('Attempts').fill('3');
-  await page.getByLabel('Longest attempt').fill('1.5');
+  await page.getByLabel('Attempt timeout').fill('1.5');
   await page.getByLabel('Slots').fill('');
-  await page.getByLabel('Needs labels').fill('gpu');
+  await page.getByLabel('Required labels').fill('gpu');
   await press(page, 'Save');
-  await page.getByText('is not of the form name=value').waitFor();
+  await page.getByText('must have the form name=value').waitFor();
   assert.deepEqual(await barriers(page), []);
-  await page.getByLabel('Needs labels').fill('gpu=a100');
+  await page.getByLabel('Required labels').fill('gpu=a100');
   await press(page, 'Save');
   await page.locator('dd').getByText('gpu=a100').waitFor();
   const { job } = await cluster.call<{ job: Job }>('JobService/GetJob', { id: await enqueue({ kind: 'several' }) });
@@ -265,10 +265,10 @@ const workflow = async (page: Page) => {
   const box = (name: string) => page.locator('.graph').getByRole('link', { name });
   await box('greet 8 of 8 succeeded').waitFor();
   await box('sail dead').click();
-  await page.getByRole('link', { name: 'its workflow' }).click();
+  await page.getByRole('link', { name: 'a workflow' }).click();
   broken = false;
-  await press(page, 'Retry from where it failed');
-  await press(page, 'Retry it');
+  await press(page, 'Retry failed steps');
+  await press(page, 'Retry workflow');
   await box('wave succeeded').waitFor();
   keep(page);
 };
@@ -281,10 +281,10 @@ const batch = async (page: Page) => {
   await page.locator('nav').getByRole('link', { name: 'Batches' }).click();
   await page.getByRole('link', { name: 'fleet' }).click();
   await press(page, 'Seal');
-  await press(page, 'Seal it');
+  await press(page, 'Seal batch');
   await page.getByText('1 succeeded, 2 dead').waitFor();
   broken = false;
-  await press(page, 'Retry what failed');
+  await press(page, 'Retry failed jobs');
   await press(page, 'Retry 2 jobs');
   await page.locator('dd').getByRole('link', { name: 'greet' }).click();
   await page.getByRole('link', { name: 'a batch' }).click();
@@ -295,17 +295,17 @@ const batch = async (page: Page) => {
 /** An event makes a job by a rule, and wakes one that says that it waits for it. */
 const events = async (page: Page) => {
   await search(page, await enqueue({ kind: 'greet', waitFor: { name: 'paid', key: 'order-7' } }));
-  await page.getByText('It waits for the event paid of order-7').waitFor();
+  await page.getByText('Waiting for the event paid with key order-7').waitFor();
   await page.locator('nav').getByRole('link', { name: 'Event rules' }).click();
   const fill = async (opens: string, values: Record<string, string>, closes: string) => {
     await press(page, opens);
     for (const [label, value] of Object.entries(values)) await page.getByLabel(label).fill(value);
     await press(page, closes);
   };
-  await fill('Set a rule', { 'Name of the rule': 'thank', 'On the event': 'paid', 'If its metadata': 'country=DE', 'Kind of the job': 'ship' }, 'Set the rule');
-  await fill('Change', { 'Kind of the job': 'greet' }, 'Set the rule');
-  await fill('Publish an event', { 'Name of the event': 'paid', 'To what': 'order-7', Metadata: 'country=DE' }, 'Publish');
-  await page.getByText('The event made 1 job and woke 1.').waitFor();
+  await fill('Create a rule', { 'Rule name': 'thank', 'Event name': 'paid', 'Metadata filter': 'country=DE', 'Job kind': 'ship' }, 'Save rule');
+  await fill('Edit', { 'Job kind': 'greet' }, 'Save rule');
+  await fill('Publish an event', { 'Event name': 'paid', 'Event key': 'order-7', Metadata: 'country=DE' }, 'Publish');
+  await page.getByText('1 job enqueued, 1 waiting job unblocked.').waitFor();
   await page.getByRole('link', { name: 'greet' }).click();
   await page.locator('.faceted tbody').getByRole('link').click();
   await page.getByText('by the rule thank, for the event paid').waitFor();
@@ -314,7 +314,7 @@ const events = async (page: Page) => {
 const drain = async (page: Page) => {
   await visit(page, `${cluster.url}/workers`);
   await page.getByRole('button', { name: 'Drain' }).first().click();
-  await press(page, 'Drain it');
+  await press(page, 'Drain worker');
   await page.locator('tbody').getByText('drained').waitFor();
 };
 
@@ -344,7 +344,7 @@ const viewer = async (page: Page) => {
   const { secret: other } = await cluster.call<{ secret: string }>('KeyService/CreateKey', { name: 'night shift', grants: own });
   await show(other);
   await page.goto(`${cluster.url}/schedules`);
-  await page.getByRole('button', { name: 'tenant shop' }).waitFor();
+  await page.getByRole('button', { name: 'Tenant: shop' }).waitFor();
   await page.locator('nav').getByRole('link', { name: 'Dead jobs' }).waitFor();
 };
 

@@ -21,7 +21,7 @@ export const leaderKilled = async (page: Page, cluster: Cluster): Promise<void> 
   await visit(page, `${cluster.url}/jobs`);
   await button('Enqueue a job').click();
   await page.getByRole('textbox', { name: 'Kind' }).fill('orphan');
-  await withoutLeader(() => button('Enqueue').click(), 'The job is accepted.');
+  await withoutLeader(() => button('Enqueue').click(), 'Job enqueued.');
   const id = new URL(page.url()).searchParams.get('id') ?? '';
 
   await page.locator('nav').getByRole('link', { name: 'Workers' }).click();
@@ -31,7 +31,7 @@ export const leaderKilled = async (page: Page, cluster: Cluster): Promise<void> 
   await button('Cancel').click();
   await withoutLeader(() => button('Cancel 1 job').click(), '1 job cancelled.');
   await button('Redrive').waitFor();
-  await withoutLeader(() => button('Redrive').click(), 'It was revived as');
+  await withoutLeader(() => button('Redrive').click(), 'Redriven as');
   assert.deepEqual(await states(), ['JOB_STATE_AVAILABLE', 'JOB_STATE_CANCELLED']);
 };
 
@@ -41,14 +41,14 @@ export const answerLost = async (page: Page, cluster: Cluster): Promise<void> =>
   await visit(page, `${cluster.url}/schedule?name=yearly`);
   await page.route('**/TriggerSchedule', (route) => route.fetch().then(() => route.abort()), { times: 1 });
   await page.getByRole('button', { name: 'Run now' }).click();
-  await page.getByText('has enqueued this job').waitFor();
+  await page.getByText('enqueued this job').waitFor();
   assert.equal((await cluster.call<JobPage>('JobService/ListJobs', { kind: 'once' })).jobs?.length, 1);
 };
 
 /** The last node shows what it knows and says so; when that is gone too, the page names the others. */
 export const majorityLost = async (page: Page, cluster: Cluster): Promise<void> => {
   await Promise.all([cluster.kill(2), cluster.kill(3)]);
-  await page.getByText('Without a leader nothing can be changed').waitFor();
+  await page.getByText('Changes are rejected until a leader is elected').waitFor();
   await visit(page, `${cluster.url}/jobs?kind=once`);
   await page.locator('header').getByText('no leader').waitFor();
   await page.locator('tbody').getByText('available').waitFor();

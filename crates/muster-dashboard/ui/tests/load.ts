@@ -45,7 +45,7 @@ export const prepare = async ({ call }: Cluster): Promise<void> => {
   for (const schedule of schedules) await call('ScheduleService/CreateSchedule', { schedule }, 'shop');
   await call('QueueService/SetQueueDefaults', { queue: 'billing', set: { maxAttempts: 5, attemptTimeout: '30s', priority: 'PRIORITY_HIGH' } }, 'shop');
   await call('KindService/SetKindDefaults', { kind: 'send-receipt', set: { maxAttempts: 8, expiresIn: '86400s' } }, 'shop');
-  await call('LimitService/SetLimit', { limit: { level: 'LIMIT_LEVEL_QUEUE', names: 'mail', rate: { count: 50 }, note: 'what the relay takes' } }, 'shop');
+  await call('LimitService/SetLimit', { limit: { level: 'LIMIT_LEVEL_QUEUE', names: 'mail', rate: { count: 50 }, note: 'SMTP relay limit' } }, 'shop');
 };
 
 /** A job in its second attempt at a worker that fetches its jobs, with progress, a step and logs. Answers its id. */
@@ -60,7 +60,7 @@ export const halfDone = async ({ call }: Cluster, tenant: string, message: strin
   const first = await attempt('importer-1', ['fetching spring.csv']);
   await call('WorkerService/KeepStep', { ...first, step: { name: 'download', result: btoa('17 files') } }, tenant);
   await call('WorkerService/ReportAttempt', { report: { ...first, failed: { error: { class: 'Database', message: 'deadlock detected' }, retryAfter: '0.1s' } } }, tenant);
-  await attempt('importer-2', ['the download is there already', 'row 212 has no price: skipped', message], { done: 4000, total: 10_000, unit: 'rows', message });
+  await attempt('importer-2', ['download already complete', 'row 212 has no price: skipped', message], { done: 4000, total: 10_000, unit: 'rows', message });
   return first.jobId;
 };
 

@@ -10,11 +10,11 @@ const byKey = async (page: Page, cluster: Cluster) => {
   const { secret, key } = await cluster.call<{ secret: string; key: { id: string } }>('KeyService/CreateKey', { name: 'guest', grants: [{ role: 'ROLE_VIEWER' }] });
   const use = async (text: string) => {
     await page.getByLabel('API key').fill(text);
-    await page.getByRole('button', { name: 'Use the key' }).click();
+    await page.getByRole('button', { name: 'Log in with key' }).click();
   };
   await page.goto(`${cluster.url}/kinds`);
   await use(secret.slice(0, -1));
-  await page.locator('.login').getByText('The key is mistyped').waitFor();
+  await page.locator('.login').getByRole('alert').waitFor();
   assert.deepEqual(await barriers(page), []);
   await use(` ${secret} `);
   await page.locator('tbody').getByText('greet').waitFor();
@@ -28,18 +28,18 @@ const byProvider = async (page: Page, cluster: Cluster, refreshTokens: Set<unkno
     await page.getByRole('link', { name: answer }).click();
   };
   await page.goto(`${cluster.url}/?code=old&state=old`);
-  await page.getByText('This login was not begun in this tab').waitFor();
+  await page.getByText('This login was not started in this tab').waitFor();
   const shared = `${cluster.url}/jobs?kind=greet`;
   await page.goto(shared);
   await logIn('No');
-  await page.getByText('refuses the login: access_denied').waitFor();
+  await page.getByText('rejected the login: access_denied').waitFor();
   await logIn('I am Ada');
   await page.locator('tbody').getByText('greet').waitFor();
   assert.equal(page.url(), shared);
 
   // Ada may do everything, but not from here.
   await page.locator('header').getByText('read-only').waitFor();
-  assert.equal(await page.getByRole('button', { name: /Enqueue|Choose/ }).count(), 0);
+  assert.equal(await page.getByRole('button', { name: /Enqueue|Select/ }).count(), 0);
 
   const [first] = refreshTokens;
   await Promise.all([page.waitForResponse('**/login'), page.clock.setSystemTime(Date.now() + 540_000)]);

@@ -15,7 +15,7 @@ interface Page {
 }
 
 const PAGE = 50;
-const FILTERS = { caller: 'Caller or key', action: 'Call, such as PauseQueue', object: 'Object', of: 'Tenant' };
+const FILTERS = { caller: 'Caller or key', action: 'Action, e.g. PauseQueue', object: 'Object', of: 'Tenant' };
 
 /** What the call was about, with the way to a job. */
 const about = ({ object = '', tenant }: AuditRecord) =>
@@ -36,7 +36,7 @@ export const AuditPage = () => {
   const filtered = Object.values(request).some(Boolean);
   return (
     <>
-      <Title side="who did what">Audit log</Title>
+      <Title>Audit log</Title>
       <Card>
         <div class="filters">
           {Object.entries(FILTERS).map(([name, label]) => <Filter key={name} name={name} label={label} />)}
@@ -70,7 +70,7 @@ export const AuditPage = () => {
                         ),
                       },
                       {
-                        head: 'Call',
+                        head: 'Action',
                         cell: (record) => (
                           <>
                             {record.action} {(record.count ?? 1) > 1 && `× ${count(record.count)}`} {record.refused && <Pill tone="warn">{record.refused}</Pill>}
@@ -85,7 +85,7 @@ export const AuditPage = () => {
                         cell: (record) =>
                           record.request && (
                             <details>
-                              <summary>show</summary>
+                              <summary>Show</summary>
                               <code class="text">{record.request}</code>
                             </details>
                           ),
@@ -93,13 +93,13 @@ export const AuditPage = () => {
                     ]}
                   />
                 ) : (
-                  <Empty title={filtered ? 'No record matches' : 'No records yet'}>
-                    {number(next) ? 'Older ones may match.' : 'Calls that change settings, end jobs or show payloads leave one, and those that were denied.'}
+                  <Empty title={filtered ? 'No matching records' : 'No records yet'}>
+                    {number(next) ? 'Older records may match.' : 'The audit log records denied requests and requests that change settings, cancel or delete jobs, or read payloads.'}
                   </Empty>
                 )}
                 {number(next) > 0 && (
                   <div class="foot">
-                    <Act run={() => more().catch(complain)}>Show older ones</Act>
+                    <Act run={() => more().catch(complain)}>Show older records</Act>
                   </div>
                 )}
               </>

@@ -24,22 +24,22 @@ export const BackupsPage = () => {
         else setStep(`${progress?.step}: ${bytes(progress?.done)}${progress?.total ? ` of ${bytes(progress.total)}` : ''}`);
       };
       await follow('BackupService/CreateBackup', {}, told, new AbortController().signal).finally(() => setStep(''));
-      return `The backup ${made} is made.`;
+      return `Backup ${made} created.`;
     });
   return (
     <>
-      <Title side={live.value?.location && may('MANAGE_CLUSTER') && <Act run={make}>Make a backup now</Act>}>Backups</Title>
+      <Title side={live.value?.location && may('MANAGE_CLUSTER') && <Act run={make}>Back up now</Act>}>Backups</Title>
       <Shown live={live}>
         {(now) =>
           now.location ? (
             <>
-              {now.error && <p class="aside bad"><b>The last try failed.</b> {now.error}</p>}
+              {now.error && <p class="aside bad"><b>The last backup failed.</b> {now.error}</p>}
               {step && <p class="aside" role="status">{step}</p>}
               <div class="two">
-                <Card title={now.lastId ? `The newest one was made ${ago(now.lastFinished)}` : 'There is none yet'}>
+                <Card title={now.lastId ? `The latest backup finished ${ago(now.lastFinished)}` : 'No backups yet'}>
                   <dl>
-                    <div><dt>Goes to</dt><dd>{now.location}</dd></div>
-                    <div><dt>Made</dt><dd>{now.interval ? `every ${span(millis(now.interval))}` : 'only when asked for'}</dd></div>
+                    <div><dt>Destination</dt><dd>{now.location}</dd></div>
+                    <div><dt>Frequency</dt><dd>{now.interval ? `every ${span(millis(now.interval))}` : 'on demand only'}</dd></div>
                     {now.lastId && <div><dt>Name</dt><dd>{now.lastId}</dd></div>}
                     {now.lastId && <div><dt>Finished</dt><dd>{clock(now.lastFinished)}</dd></div>}
                     {now.lastBytes && <div><dt>Size</dt><dd>{bytes(now.lastBytes)}</dd></div>}
@@ -47,10 +47,10 @@ export const BackupsPage = () => {
                   </dl>
                 </Card>
                 {now.archive && (
-                  <Card title="Archive of the log" note={now.archive.active ? '' : 'the leader archives'}>
+                  <Card title="Log archive" note={now.archive.active ? '' : 'Only the leader archives the log'}>
                     <dl>
                       <div><dt>Not archived yet</dt><dd>{count(now.archive.lagEntries)} entries{now.archive.lag ? `, for ${span(millis(now.archive.lag))}` : ''}</dd></div>
-                      <div><dt>Sent last</dt><dd>{ago(now.archive.lastSent) || 'not by this node'}</dd></div>
+                      <div><dt>Last upload</dt><dd>{ago(now.archive.lastSent) || 'none from this node'}</dd></div>
                       {now.archive.error && <div><dt>Last failure</dt><dd>{now.archive.error}</dd></div>}
                     </dl>
                   </Card>
@@ -59,7 +59,7 @@ export const BackupsPage = () => {
             </>
           ) : (
             <Card>
-              <Empty title="This cluster makes no backups">Set a url under [backup] in cluster.toml on all nodes.</Empty>
+              <Empty title="Backups are not configured">Set <code>url</code> in the <code>[backup]</code> section of cluster.toml on every node.</Empty>
             </Card>
           )
         }

@@ -31,12 +31,12 @@ const Batches = ({ batches, more }: Listed) => (
           { head: 'Batch', cell: (batch) => <To page="batch" query={{ id: batch.id }}>{batch.name || batch.id}</To> },
           { head: 'State', cell: (batch) => <State of={batch.state} /> },
           { head: 'Jobs', cell: (batch) => <Far of={batch} /> },
-          { head: 'Begun', cell: (batch) => ago(batch.createdAt), n: true, wide: true },
-          { head: 'End', cell: (batch) => ago(batch.endedAt ?? batch.expectedEnd), n: true, wide: true },
+          { head: 'Created', cell: (batch) => ago(batch.createdAt), n: true, wide: true },
+          { head: 'Finish time', cell: (batch) => ago(batch.endedAt ?? batch.expectedEnd), n: true, wide: true },
         ]}
       />
     ) : (
-      <Empty title="No batches">A batch counts many jobs together, and enqueues another when they have ended.</Empty>
+      <Empty title="No batches">A batch tracks a group of jobs and can enqueue a callback job when they finish.</Empty>
     )}
     <Pages next={more && batches?.at(-1)?.id} />
   </>
@@ -46,7 +46,7 @@ export const BatchesPage = () => {
   const live = useBatches('');
   return (
     <>
-      <Title side="the newest first">Batches</Title>
+      <Title side="Newest first">Batches</Title>
       <Card><Shown live={live}>{(listed) => <Batches {...listed} />}</Shown></Card>
     </>
   );
@@ -65,14 +65,14 @@ const cancel = ({ id, pending }: Batch) =>
 const seal = ({ id, jobs }: Batch) =>
   ask({
     title: `Seal the batch with ${counted(jobs, 'job')}?`,
-    text: 'It ends when they have ended. A program that still fills it is refused from now on.',
-    button: 'Seal it',
-    run: () => change('BatchService/SealBatch', { id }, 'The batch is sealed.'),
+    text: 'Clients can no longer add jobs to a sealed batch. The batch finishes when all of its jobs have finished.',
+    button: 'Seal batch',
+    run: () => change('BatchService/SealBatch', { id }, 'Batch sealed.'),
   });
 
 const retry = (batch: Batch) =>
   ask({
-    title: 'Retry what failed?',
+    title: 'Retry failed jobs?',
     text: 'Each job that died or expired is redriven, and the new one takes its place in the batch.',
     button: `Retry ${counted(failed(batch), 'job')}`,
     run: () => change('BatchService/RetryBatch', { id: batch.id }, 'The redrive has begun.'),
@@ -82,11 +82,11 @@ const Buttons = ({ of }: { of: Batch }) => (
   <>
     {plain(of.state) === 'open' && may('ENQUEUE') && <button type="button" onClick={() => seal(of)}>Seal</button>}
     {['open', 'running'].includes(plain(of.state)) && may('CANCEL') && <button type="button" onClick={() => cancel(of)}>Cancel</button>}
-    {failed(of) > 0 && !plain(of.state).startsWith('cancel') && may('OPERATE') && <button type="button" class="first" onClick={() => retry(of)}>Retry what failed</button>}
+    {failed(of) > 0 && !plain(of.state).startsWith('cancel') && may('OPERATE') && <button type="button" class="first" onClick={() => retry(of)}>Retry failed jobs</button>}
   </>
 );
 
-const callback = (one?: Callback) => (!one ? 'nothing' : one.jobId ? <><To page="job" query={{ id: one.jobId }}>{one.kind}</To> was enqueued</> : one.kind);
+const callback = (one?: Callback) => (!one ? 'none' : one.jobId ? <><To page="job" query={{ id: one.jobId }}>{one.kind}</To> was enqueued</> : one.kind);
 
 export const BatchPage = () => {
   const id = param('id');
@@ -98,31 +98,31 @@ export const BatchPage = () => {
     <>
       <div class="crumbs">
         <To page="batches">Batches</To>
-        {now?.parent && <> / <To page="batch" query={{ id: now.parent }}>the batch around it</To></>}
+        {now?.parent && <> / <To page="batch" query={{ id: now.parent }}>Parent batch</To></>}
       </div>
       <Title side={now && <Buttons of={now} />}>{now?.name || 'Batch'} {now && <State of={now.state} />} <span class="id">{id}</span></Title>
       <Shown live={live}>
         {({ batch }) => (
           <>
             <div class="two even level">
-              <Card title={`${percent(number(batch.jobs) && 1 - number(batch.pending) / number(batch.jobs))} of ${counted(batch.jobs, 'job')} ended`} note={`begun ${ago(batch.createdAt)}`}>
+              <Card title={`${percent(number(batch.jobs) && 1 - number(batch.pending) / number(batch.jobs))} of ${counted(batch.jobs, 'job')} finished`} note={`Created ${ago(batch.createdAt)}`}>
                 <div class="why"><Far of={batch} /></div>
                 <Facts
                   of={[
-                    ['Waits for', plain(batch.state) === 'open' ? 'its seal: more jobs may come' : batch.pendingBatches && `${count(batch.pendingBatches)} of the batches within it`],
-                    ['Expected to end', ago(batch.expectedEnd)],
-                    ['Took', between(batch.createdAt, batch.endedAt)],
+                    ['Waiting for', plain(batch.state) === 'open' ? 'The batch to be sealed; more jobs can still be added' : batch.pendingBatches && `${count(batch.pendingBatches)} of its nested batches`],
+                    ['Estimated finish', ago(batch.expectedEnd)],
+                    ['Duration', between(batch.createdAt, batch.endedAt)],
                     ['Retried', batch.retried && counted(batch.retried, 'job')],
                   ]}
                 />
               </Card>
-              <Card title="What follows">
-                <Facts of={[['If all succeed', callback(batch.onSuccess)], ['At its end', callback(batch.onComplete)], ['At the first failure', callback(batch.onFailure)]]} />
+              <Card title="Callbacks">
+                <Facts of={[['On success', callback(batch.onSuccess)], ['On completion', callback(batch.onComplete)], ['On first failure', callback(batch.onFailure)]]} />
               </Card>
             </div>
-            {inner?.batches && <Card title="Batches within it"><Batches {...inner} /></Card>}
+            {inner?.batches && <Card title="Nested batches"><Batches {...inner} /></Card>}
             <Card title="Jobs" note={<Choice name="state" options={{ '': 'All', running: 'Running', dead: 'Dead' }} />}>
-              <JobList request={{ batch: id, states }} none={<Empty title="None" />} />
+              <JobList request={{ batch: id, states }} none={<Empty title="No jobs" />} />
             </Card>
           </>
         )}

@@ -10,25 +10,25 @@ import type { Member, Status } from '../types';
 
 const transfer = (member: Member) =>
   ask({
-    title: `Give the lead to node ${member.nodeId}?`,
-    text: 'For a moment no change is accepted; callers try again by themselves.',
-    button: 'Give it the lead',
-    run: () => change('ClusterService/TransferLeader', { nodeId: member.nodeId }, `Node ${member.nodeId} leads.`),
+    title: `Transfer leadership to node ${member.nodeId}?`,
+    text: 'Writes pause briefly during the transfer. Clients retry automatically.',
+    button: 'Transfer leadership',
+    run: () => change('ClusterService/TransferLeader', { nodeId: member.nodeId }, `Node ${member.nodeId} is now the leader.`),
   });
 
 const drain = (member: Member) =>
   ask({
     title: `Drain node ${member.nodeId}?`,
-    text: 'It hands over the lead and its workers, and takes no new ones. It still votes and stores.',
-    button: 'Drain it',
-    fields: [{ name: 'note', label: 'Why, for the next one who looks' }],
+    text: 'The node gives up leadership, moves its workers to other nodes and accepts no new workers. It continues to vote and replicate data.',
+    button: 'Drain node',
+    fields: [{ name: 'note', label: 'Reason (optional)' }],
     run: ({ note }) => change('ClusterService/DrainNode', { nodeId: member.nodeId, note }, `Node ${member.nodeId} is being drained.`),
   });
 
 const Answers = ({ member, own }: { member: Member; own: boolean }) => {
-  if (member.reachable === false) return <Pill tone="bad">does not answer</Pill>;
+  if (member.reachable === false) return <Pill tone="bad">unreachable</Pill>;
   if (member.drained) return <Pill tone="warn">drained</Pill>;
-  return member.reachable || own ? <Pill tone="good">well</Pill> : <Pill tone="calm">not known here</Pill>;
+  return member.reachable || own ? <Pill tone="good">healthy</Pill> : <Pill tone="calm">unknown</Pill>;
 };
 
 /** By how many log entries it is behind; only the leader knows that of others. */
@@ -38,14 +38,14 @@ const lag = (member: Member, status: Status): string =>
 const off = (member: Member): string => {
   if (member.clockAheadMs === undefined) return '';
   const ms = number(member.clockAheadMs);
-  return Math.abs(ms) < 100 ? 'right' : `${span(Math.abs(ms))} ${ms > 0 ? 'ahead' : 'behind'}`;
+  return Math.abs(ms) < 100 ? 'in sync' : `${span(Math.abs(ms))} ${ms > 0 ? 'ahead' : 'behind'}`;
 };
 
 export const ClusterPage = () => {
   const live = useLive('status', () => call<Status>('ClusterService/GetStatus'));
   return (
     <>
-      <Title side={live.value && `as node ${live.value.nodeId} sees it`}>Cluster</Title>
+      <Title side={live.value && `Reported by node ${live.value.nodeId}`}>Cluster</Title>
       <Shown live={live}>
         {(now) => {
           const lead = now.members?.find((member) => member.nodeId === now.leaderId);
@@ -57,7 +57,7 @@ export const ClusterPage = () => {
                   <b>{fault.title}.</b> {fault.more}
                 </p>
               ))}
-              <Card title="Nodes" note={now.leaderId !== now.nodeId && lead?.apiAddress ? <a href={`${location.protocol}//${lead.apiAddress}/cluster`}>the leader knows more</a> : ''}>
+              <Card title="Nodes" note={now.leaderId !== now.nodeId && lead?.apiAddress ? <a href={`${location.protocol}//${lead.apiAddress}/cluster`}>View replication details on the leader</a> : ''}>
                 <Table
                   rows={now.members ?? []}
                   id={(member) => String(member.nodeId)}
@@ -66,7 +66,7 @@ export const ClusterPage = () => {
                     { head: 'Role', cell: (member) => (member.nodeId === now.leaderId ? <Pill tone="run">leader</Pill> : plain(member.role)) },
                     { head: 'State', cell: (member) => <Answers member={member} own={member.nodeId === now.nodeId} /> },
                     { head: 'Address', cell: (member) => <span class="id">{member.apiAddress}</span>, wide: true },
-                    { head: 'Entries behind', cell: (member) => lag(member, now), n: true, wide: true },
+                    { head: 'Lag (entries)', cell: (member) => lag(member, now), n: true, wide: true },
                     { head: 'Clock', cell: off, n: true, wide: true },
                     { head: 'Workers', cell: (member) => count(member.workerSessions), n: true },
                     {
@@ -75,10 +75,10 @@ export const ClusterPage = () => {
                       cell: (member) => may('MANAGE_CLUSTER') && (
                         <span class="buttons">
                           {member.nodeId !== now.leaderId && plain(member.role) === 'follower' && !member.drained && (
-                            <button type="button" onClick={() => transfer(member)}>Give the lead</button>
+                            <button type="button" onClick={() => transfer(member)}>Make leader</button>
                           )}
                           {member.drained ? (
-                            <Act run={() => undrain(member)}>End the drain</Act>
+                            <Act run={() => undrain(member)}>Undrain</Act>
                           ) : (
                             <button type="button" onClick={() => drain(member)}>Drain</button>
                           )}
@@ -89,23 +89,23 @@ export const ClusterPage = () => {
                 />
               </Card>
               <div class="two">
-                <Card title="Log and state">
+                <Card title="Replication">
                   <dl>
-                    <div><dt>A job is accepted when it is</dt><dd>{now.durability}</dd></div>
-                    <div><dt>Last log entry</dt><dd>{count(now.lastLogIndex)}</dd></div>
-                    <div><dt>Applied here</dt><dd>{count(now.appliedIndex)}</dd></div>
+                    <div><dt>Durability</dt><dd>{now.durability}</dd></div>
+                    <div><dt>Last log index</dt><dd>{count(now.lastLogIndex)}</dd></div>
+                    <div><dt>Applied index</dt><dd>{count(now.appliedIndex)}</dd></div>
                     <div><dt>Term</dt><dd>{count(now.term)}</dd></div>
-                    <div><dt>Version of this node</dt><dd>{now.version}</dd></div>
-                    <div><dt>Cluster</dt><dd class="id">{now.clusterId}</dd></div>
+                    <div><dt>Node version</dt><dd>{now.version}</dd></div>
+                    <div><dt>Cluster ID</dt><dd class="id">{now.clusterId}</dd></div>
                   </dl>
                 </Card>
-                <Card title="Room">
+                <Card title="Resources">
                   <dl>
-                    <div><dt>Memory of live jobs</dt><dd>{bytes(now.memory?.usedBytes)}{number(now.memory?.limitBytes) ? ` of ${bytes(now.memory?.limitBytes)}` : ''}</dd></div>
-                    <div><dt>Free on the disk of node {now.nodeId}</dt><dd>{bytes(now.storage?.diskFreeBytes)}</dd></div>
+                    <div><dt>Memory used by unfinished jobs</dt><dd>{bytes(now.memory?.usedBytes)}{number(now.memory?.limitBytes) ? ` of ${bytes(now.memory?.limitBytes)}` : ''}</dd></div>
+                    <div><dt>Free disk space on node {now.nodeId}</dt><dd>{bytes(now.storage?.diskFreeBytes)}</dd></div>
                     {change && (
                       <div>
-                        <dt>{now.change ? 'Change under way' : 'Last change of the members'}</dt>
+                        <dt>{now.change ? 'Membership change in progress' : 'Last membership change'}</dt>
                         <dd title={clock(change.begunAt)}>
                           {change.change}, {plain(change.outcome)} {ago(change.endedAt ?? change.begunAt)} {change.stage || change.reason}
                         </dd>
@@ -123,4 +123,4 @@ export const ClusterPage = () => {
 };
 
 const undrain = (member: Member): Promise<boolean> =>
-  change('ClusterService/UndrainNode', { nodeId: member.nodeId }, `Node ${member.nodeId} takes workers again.`);
+  change('ClusterService/UndrainNode', { nodeId: member.nodeId }, `Node ${member.nodeId} accepts workers again.`);

@@ -20,25 +20,25 @@ const Redrives = () => {
   const state = (redrive: Redrive) => {
     if (redrive.stopped) return <Pill tone="calm">stopped</Pill>;
     if (redrive.endedAt) return <Pill tone="good">done</Pill>;
-    return redrive.waits ? <Pill tone="warn">waits</Pill> : <Pill tone="run">under way</Pill>;
+    return redrive.waits ? <Pill tone="warn">waiting</Pill> : <Pill tone="run">running</Pill>;
   };
   return (
-    <Card title="Redrives" note="under way and lately">
+    <Card title="Redrives" note="Active and recent">
       <Table
         rows={redrives}
         id={(redrive) => redrive.id}
         columns={[
-          { head: 'Begun', cell: (redrive) => ago(redrive.begunAt) },
+          { head: 'Started', cell: (redrive) => ago(redrive.begunAt) },
           { head: 'State', cell: (redrive) => <>{state(redrive)} {redrive.waits && <small>{redrive.waits}</small>}</> },
-          { head: 'Revived', cell: (redrive) => `${count(redrive.revived)}${number(redrive.limit) ? ` of at most ${count(redrive.limit)}` : ''}`, n: true },
-          { head: 'Could not be', cell: (redrive) => count(redrive.notRevived), n: true, wide: true },
-          { head: 'Rate', cell: (redrive) => (redrive.rate ? perTime(redrive.rate) : 'as fast as it goes'), wide: true },
+          { head: 'Redriven', cell: (redrive) => `${count(redrive.revived)}${number(redrive.limit) ? ` of at most ${count(redrive.limit)}` : ''}`, n: true },
+          { head: 'Skipped', cell: (redrive) => count(redrive.notRevived), n: true, wide: true },
+          { head: 'Rate', cell: (redrive) => (redrive.rate ? perTime(redrive.rate) : 'unlimited'), wide: true },
           {
             head: '',
             n: true,
             cell: (redrive) =>
               !redrive.endedAt && may('OPERATE') && (
-                <Act run={() => change('DeadJobService/StopRedrive', { id: redrive.id }, 'The redrive is stopped. What it has revived goes on.')}>Stop</Act>
+                <Act run={() => change('DeadJobService/StopRedrive', { id: redrive.id }, 'Redrive stopped. Jobs that were already redriven are not affected.')}>Stop</Act>
               ),
           },
         ]}
@@ -55,15 +55,15 @@ const Group = ({ group }: { group: DeadGroup }) => (
     <Title
       side={
         <May right="OPERATE">
-          <Act run={() => discardGroup(group)}>Delete …</Act>
+          <Act run={() => discardGroup(group)}>Delete…</Act>
           <Act first run={() => redriveGroup(group)}>Redrive {count(group.jobs)}</Act>
         </May>
       }
     >
       {group.kind} <Pill tone="bad">{count(group.jobs)} dead</Pill>
     </Title>
-    <Card title="What they died of" note={`first ${ago(group.firstAt)}, last ${ago(group.lastAt)}`}>
-      <pre tabIndex={0}>{failure(group.error) || 'No error was told.'}</pre>
+    <Card title="Latest error" note={`First seen ${ago(group.firstAt)}, last seen ${ago(group.lastAt)}`}>
+      <pre tabIndex={0}>{failure(group.error) || 'No error was reported.'}</pre>
     </Card>
   </>
 );
@@ -75,21 +75,21 @@ export const DeadPage = () => {
   if (wanted) {
     return (
       <>
-        {group ? <Group group={group} /> : <Title side={<To page="dead">all groups</To>}>Dead jobs</Title>}
+        {group ? <Group group={group} /> : <Title side={<To page="dead">All groups</To>}>Dead jobs</Title>}
         <Redrives />
         <Card>
-          <JobList request={{ group: wanted }} none={<Empty title="None is left">They were redriven or deleted, or have left the history.</Empty>} />
+          <JobList request={{ group: wanted }} none={<Empty title="No jobs left in this group">The jobs were redriven or deleted, or their retention period ended.</Empty>} />
         </Card>
       </>
     );
   }
   return (
     <>
-      <Title side="that nobody has redriven, by kind and error">Dead jobs</Title>
+      <Title side="Not yet redriven, grouped by kind and error">Dead jobs</Title>
       <Redrives />
       <Shown live={live}>
         {({ groups, jobs, moreGroups, moreJobs, incomplete }) => (
-          <Card title={`${count(jobs)} dead in ${counted(groups.length + number(moreGroups), 'group')}`} note={incomplete ? 'there are more than could be counted' : ''}>
+          <Card title={`${counted(jobs, 'dead job')} in ${counted(groups.length + number(moreGroups), 'group')}`} note={incomplete ? 'Too many jobs to count; these totals are incomplete' : ''}>
             {groups.length ? (
               <Table
                 rows={groups}
@@ -97,14 +97,14 @@ export const DeadPage = () => {
                 columns={[
                   { head: 'Jobs', cell: (one) => count(one.jobs), n: true },
                   { head: 'Kind', cell: (one) => <To page="dead" query={{ group: one.id }}>{one.kind}</To> },
-                  { head: 'Last error', cell: (one) => <code class="text">{failure(one.error).slice(0, ERROR) || 'none was told'}</code> },
-                  { head: 'Last', cell: (one) => ago(one.lastAt), n: true, wide: true },
-                  { head: 'First', cell: (one) => ago(one.firstAt), n: true, wide: true },
+                  { head: 'Last error', cell: (one) => <code class="text">{failure(one.error).slice(0, ERROR) || 'No error reported'}</code> },
+                  { head: 'Last seen', cell: (one) => ago(one.lastAt), n: true, wide: true },
+                  { head: 'First seen', cell: (one) => ago(one.firstAt), n: true, wide: true },
                   { head: '', cell: (one) => may('OPERATE') && <Act run={() => redriveGroup(one)}>Redrive</Act>, n: true },
                 ]}
               />
             ) : (
-              <Empty title="No dead jobs">A job is dead when its attempts are used up, or its handler says that no further one can help.</Empty>
+              <Empty title="No dead jobs">A job becomes dead when it runs out of attempts or its handler reports a permanent failure.</Empty>
             )}
             {number(moreGroups) > 0 && <div class="foot">{counted(moreGroups, 'more group')} with {counted(moreJobs, 'job')}</div>}
           </Card>

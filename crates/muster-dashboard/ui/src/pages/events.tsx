@@ -10,14 +10,14 @@ import type { EventRule } from '../types';
 
 const edit = (rule?: EventRule) =>
   ask({
-    title: rule ? `The rule ${rule.name}` : 'A rule',
-    text: 'It counts for events from now on. Its jobs get their payloads.',
-    button: 'Set the rule',
+    title: rule ? `Edit rule ${rule.name}` : 'Create a rule',
+    text: 'The rule applies to events published from now on. Each job receives the payload of its event.',
+    button: 'Save rule',
     fields: [
-      ...(rule ? [] : [{ name: 'name', label: 'Name of the rule', hint: 'It replaces a rule of the same name' }]),
-      { name: 'event', label: 'On the event', value: rule?.event, hint: 'Such as order.paid' },
-      { name: 'filter', label: 'If its metadata has', value: pairs(rule?.filter), hint: 'Such as country=DE, plan=pro*. Empty: always' },
-      { name: 'kind', label: 'Kind of the job', value: rule?.job.kind },
+      ...(rule ? [] : [{ name: 'name', label: 'Rule name', hint: 'It replaces a rule of the same name' }]),
+      { name: 'event', label: 'Event name', value: rule?.event, hint: 'Example: order.paid' },
+      { name: 'filter', label: 'Metadata filter', value: pairs(rule?.filter), hint: 'Example: country=DE, plan=pro*. Leave empty to match every event with this name.' },
+      { name: 'kind', label: 'Job kind', value: rule?.job.kind },
       { name: 'queue', label: 'Queue', value: rule?.job.queue ?? 'default' },
     ],
     run: ({ name = rule?.name, event, filter: typed = '', kind, queue }) =>
@@ -25,16 +25,16 @@ const edit = (rule?: EventRule) =>
         // A value with a comma would not be read back as it was.
         const filter = typed === pairs(rule?.filter) ? rule?.filter : readPairs(typed);
         await write('EventService/SetEventRule', { rule: { name, event, filter, job: { ...rule?.job, kind, queue } } });
-        return `The rule ${name} is in force.`;
+        return `Rule ${name} saved.`;
       }),
   });
 
 const remove = ({ name }: EventRule) =>
   ask({
-    title: `Delete the rule ${name}?`,
-    text: 'Jobs that it has made go on.',
-    button: 'Delete it',
-    run: () => change('EventService/DeleteEventRule', { name }, `The rule ${name} is gone.`),
+    title: `Delete rule ${name}?`,
+    text: 'Jobs that the rule has already enqueued are not affected.',
+    button: 'Delete rule',
+    run: () => change('EventService/DeleteEventRule', { name }, `Rule ${name} deleted.`),
   });
 
 const publish = () => {
@@ -43,16 +43,16 @@ const publish = () => {
     title: 'Publish an event',
     button: 'Publish',
     fields: [
-      { name: 'name', label: 'Name of the event' },
-      { name: 'key', label: 'To what it happened', hint: 'The key that jobs wait for, such as order-7' },
-      { name: 'metadata', label: 'Metadata', hint: 'Such as country=DE' },
-      { name: 'payload', label: 'Payload, JSON', long: true },
+      { name: 'name', label: 'Event name' },
+      { name: 'key', label: 'Event key', hint: 'Identifies the subject of the event, such as order-7. Jobs can wait for a specific key.' },
+      { name: 'metadata', label: 'Metadata', hint: 'Example: country=DE' },
+      { name: 'payload', label: 'Payload (JSON)', long: true },
     ],
     run: ({ name, key, metadata = '', payload }) =>
       act(async () => {
         const event = { id, name, key, metadata: readPairs(metadata), payload: payload?.trim() ? { json: JSON.parse(payload, exact) } : undefined };
         const { existed, jobs, woken } = await write<{ existed?: boolean; jobs?: object[]; woken?: number }>('EventService/PublishEvent', event);
-        return existed ? 'The event is published.' : `The event made ${counted(jobs?.length, 'job')} and woke ${count(woken)}.`;
+        return existed ? 'This event was already published.' : `Event published: ${counted(jobs?.length, 'job')} enqueued, ${counted(woken, 'waiting job')} unblocked.`;
       }),
   });
 };
@@ -66,7 +66,7 @@ export const EventsPage = () => {
         side={
           <>
             <May right="ENQUEUE"><button type="button" onClick={publish}>Publish an event</button></May>
-            <May right="AUTOMATE"><button type="button" onClick={() => edit()}>Set a rule</button></May>
+            <May right="AUTOMATE"><button type="button" onClick={() => edit()}>Create a rule</button></May>
           </>
         }
       >
@@ -82,17 +82,17 @@ export const EventsPage = () => {
                   id={(rule) => rule.name}
                   columns={[
                     { head: 'Rule', cell: (rule) => rule.name },
-                    { head: 'On', cell: (rule) => <><code>{rule.event}</code> {rule.filter && <span class="faint">if {pairs(rule.filter)}</span>}</> },
+                    { head: 'Event', cell: (rule) => <><code>{rule.event}</code> {rule.filter && <span class="faint">if {pairs(rule.filter)}</span>}</> },
                     { head: 'Enqueues', cell: (rule) => <To page="jobs" query={{ kind: rule.job.kind, origin: 'event' }}>{rule.job.kind}</To> },
-                    { head: 'Events', cell: (rule) => count(rule.matched), n: true },
-                    { head: 'Last', cell: (rule) => ago(rule.matchedAt), n: true, wide: true },
+                    { head: 'Matches', cell: (rule) => count(rule.matched), n: true },
+                    { head: 'Last match', cell: (rule) => ago(rule.matchedAt), n: true, wide: true },
                     {
                       head: '',
                       n: true,
                       cell: (rule) => (
                         <May right="AUTOMATE">
                           <span class="buttons">
-                            <button type="button" onClick={() => edit(rule)}>Change</button>
+                            <button type="button" onClick={() => edit(rule)}>Edit</button>
                             <button type="button" onClick={() => remove(rule)}>Delete</button>
                           </span>
                         </May>
@@ -101,7 +101,7 @@ export const EventsPage = () => {
                   ]}
                 />
               ) : (
-                <Empty title="No rules">A rule enqueues a job whenever a program publishes an event of its name.</Empty>
+                <Empty title="No rules">A rule enqueues a job whenever an application publishes a matching event.</Empty>
               )}
               <Pages next={more && rules?.at(-1)?.name} />
             </>

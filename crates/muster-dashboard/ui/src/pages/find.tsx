@@ -50,7 +50,7 @@ const byText = async (text: string): Promise<Hit[]> => {
   const named = (sort: string, all: { name: string }[] = []): Hit[] => all.filter(({ name }) => has(name)).map(({ name }) => ({ sort, name, to: address(sort, { name }) }));
   const marked = async (sort: string, field: string, filter: string): Promise<Hit[]> => {
     const { jobs, next } = await gather({ [field]: text }, MOST);
-    const more = jobs.length ? `${counted(jobs.length, 'job')}${next ? ' or more' : ''}` : 'none among the newest jobs; older ones may have it';
+    const more = jobs.length ? `${counted(jobs.length, 'job')}${next ? ' or more' : ''}` : 'No recent jobs match, but older jobs may';
     return jobs.length || next ? [{ sort, name: text, to: address('jobs', { [filter]: text }), more }] : [];
   };
   const sorts = await Promise.all([
@@ -59,7 +59,7 @@ const byText = async (text: string): Promise<Hit[]> => {
     findDead().then(({ groups }) =>
       groups
         .filter((group) => has(`${group.kind} ${failure(group.error)}`))
-        .map((group) => ({ sort: 'error', name: failure(group.error), to: address('dead', { group: group.id }), more: `${counted(group.jobs, 'dead job')} of ${group.kind}` })),
+        .map((group) => ({ sort: 'error', name: failure(group.error), to: address('dead', { group: group.id }), more: `${counted(group.jobs, 'dead job')} of kind ${group.kind}` })),
     ),
     // Without a leader the others are still worth showing.
     readFresh<{ schedules?: Schedule[] }>('ScheduleService/ListSchedules', { pageSize: 1000 }).then(({ schedules }) => named('schedule', schedules), () => []),
@@ -67,7 +67,7 @@ const byText = async (text: string): Promise<Hit[]> => {
       ? findTenants({ nameContains: text, pageSize: MOST }).then(({ tenants }) => tenants.map(({ name }) => ({ sort: 'tenant', name, to: address('', { tenant: name }) })))
       : [],
     marked('tag', 'tag', 'tag'),
-    marked('correlation id', 'correlationId', 'correlation'),
+    marked('correlation ID', 'correlationId', 'correlation'),
   ]);
   return sorts.flatMap((hits: Hit[]) => hits.slice(0, MOST));
 };
@@ -85,7 +85,7 @@ export const FindPage = () => {
   }, [only]);
   return (
     <>
-      <Title side={`tenant ${tenant.value}`}>Found for “{text}”</Title>
+      <Title side={`Tenant ${tenant.value}`}>Search results for “{text}”</Title>
       <Card>
         <Shown live={live}>
           {(hits) =>
@@ -94,13 +94,13 @@ export const FindPage = () => {
                 rows={hits}
                 id={(hit) => hit.to}
                 columns={[
-                  { head: 'What', cell: (hit) => hit.sort },
+                  { head: 'Type', cell: (hit) => hit.sort },
                   { head: 'Name', cell: (hit) => <a class="reason" href={hit.to}>{hit.name}</a> },
                   { head: '', cell: (hit) => hit.more },
                 ]}
               />
             ) : (
-              <Empty title="Nothing">Ids, tags and correlation ids must be whole; of names and errors a part will do. Check the tenant at the top right.</Empty>
+              <Empty title="No results">IDs, tags and correlation IDs must match exactly; names and errors can match partially. Check the tenant selected at the top right.</Empty>
             )
           }
         </Shown>

@@ -70,45 +70,45 @@ interface Event extends Sentence {
 
 /** What brought the job. */
 const origin = (job: Job): ComponentChildren => {
-  if (job.redrivenFrom) return <>It revives <JobLink id={job.redrivenFrom} />.</>;
-  if (job.cancelledParent) return <>The cancel of <JobLink id={job.cancelledParent} /> brought it.</>;
-  if (job.parent) return <>from the handler of <JobLink id={job.parent} /></>;
-  if (job.origin === 'JOB_ORIGIN_CALLBACK') return <>as what follows <To page="batch" query={{ id: job.metadata?.['muster-batch'] }}>a batch</To></>;
-  if (job.origin === 'JOB_ORIGIN_EVENT') return <>by the rule <To page="events">{job.metadata?.['muster-rule']}</To>, for the event {job.metadata?.['muster-event']}</>;
-  if (job.workflow) return <>as {job.workflowJob} of <To page="workflow" query={{ id: job.workflow }}>its workflow</To></>;
-  if (job.schedule) return <>by the schedule <To page="schedule" query={{ name: job.schedule }}>{job.schedule}</To>, for {clock(job.scheduledFor)}</>;
-  return job.idempotencyKey && <>under the idempotency key {job.idempotencyKey}</>;
+  if (job.redrivenFrom) return <>Redrive of <JobLink id={job.redrivenFrom} />.</>;
+  if (job.cancelledParent) return <>Enqueued because <JobLink id={job.cancelledParent} /> was cancelled.</>;
+  if (job.parent) return <>By the handler of <JobLink id={job.parent} /></>;
+  if (job.origin === 'JOB_ORIGIN_CALLBACK') return <>As the callback of <To page="batch" query={{ id: job.metadata?.['muster-batch'] }}>a batch</To></>;
+  if (job.origin === 'JOB_ORIGIN_EVENT') return <>By the rule <To page="events">{job.metadata?.['muster-rule']}</To>, for the event {job.metadata?.['muster-event']}</>;
+  if (job.workflow) return <>As step {job.workflowJob} of <To page="workflow" query={{ id: job.workflow }}>a workflow</To></>;
+  if (job.schedule) return <>By the schedule <To page="schedule" query={{ name: job.schedule }}>{job.schedule}</To>, for {clock(job.scheduledFor)}</>;
+  return job.idempotencyKey && <>With the idempotency key {job.idempotencyKey}</>;
 };
 
 const ENDS: Record<string, [string, string]> = {
-  ATTEMPT_END_SUCCEEDED: ['good', 'succeeded'],
-  ATTEMPT_END_FAILED: ['warn', 'failed'],
-  ATTEMPT_END_TIMED_OUT: ['warn', 'took too long, and was given up'],
-  ATTEMPT_END_CRASHED: ['warn', 'its worker vanished'],
-  ATTEMPT_END_HANDED_BACK: ['calm', 'its worker handed it back'],
-  ATTEMPT_END_SNOOZED: ['calm', 'its handler put it off'],
-  ATTEMPT_END_THROTTLED: ['calm', 'a service throttled it'],
-  ATTEMPT_END_CANCELLED: ['calm', 'its handler stopped for the cancel'],
-  ATTEMPT_END_GRACE_OVER: ['warn', 'did not stop for the cancel, and lost its lease'],
-  ATTEMPT_END_WORKER_LEFT: ['warn', 'its worker left without a word'],
+  ATTEMPT_END_SUCCEEDED: ['good', 'Succeeded'],
+  ATTEMPT_END_FAILED: ['warn', 'Failed'],
+  ATTEMPT_END_TIMED_OUT: ['warn', 'Timed out'],
+  ATTEMPT_END_CRASHED: ['warn', 'The worker crashed or lost its connection'],
+  ATTEMPT_END_HANDED_BACK: ['calm', 'The worker released the job'],
+  ATTEMPT_END_SNOOZED: ['calm', 'The handler snoozed the job'],
+  ATTEMPT_END_THROTTLED: ['calm', 'Throttled by a downstream service'],
+  ATTEMPT_END_CANCELLED: ['calm', 'Cancelled'],
+  ATTEMPT_END_GRACE_OVER: ['warn', 'Exceeded the cancellation grace period and lost its lease'],
+  ATTEMPT_END_WORKER_LEFT: ['warn', 'The worker disconnected without reporting a result'],
 };
 
 const attempt = (one: Attempt): Event => {
-  const [tone, how] = one.endedAt ? (ENDS[one.end ?? ''] ?? ['calm', 'ended']) : ['run', 'runs'];
+  const [tone, how] = one.endedAt ? (ENDS[one.end ?? ''] ?? ['calm', 'Finished']) : ['run', 'Running'];
   const error = failure(one.error);
   const took = between(one.startedAt, one.endedAt);
   return {
     at: one.startedAt,
     log: one.log,
     tone,
-    title: `Attempt ${one.number}${one.worker ? ` at ${one.worker}` : ''}${one.nodeId ? `, node ${one.nodeId}` : ''}`,
+    title: `Attempt ${one.number}${one.worker ? ` on ${one.worker}` : ''}${one.nodeId ? `, node ${one.nodeId}` : ''}`,
     more: <>{how}{took && ` after ${took}`}{error && <>: <code class="text">{error}</code></>}</>,
   };
 };
 
 const CANCELS: Record<string, string> = {
-  CANCEL_OUTCOME_SUCCEEDED: 'It was cancelled, and its handler finished all the same.',
-  CANCEL_OUTCOME_UNKNOWN: 'Nobody said how far its last attempt came: what it did outside may have happened or not.',
+  CANCEL_OUTCOME_SUCCEEDED: 'Cancellation was requested, but the handler completed the job.',
+  CANCEL_OUTCOME_UNKNOWN: 'The worker did not report the outcome of the last attempt, so its side effects may or may not have occurred.',
 };
 
 const end = (job: Job): Event => {
@@ -120,12 +120,12 @@ const end = (job: Job): Event => {
     title: capital(plain(job.state)),
     more: (
       <>
-        {cause ? <code class="text line">{cause}</code> : job.state === 'JOB_STATE_EXPIRED' && 'It was not started in time. '}
-        {job.progress && job.state !== 'JOB_STATE_SUCCEEDED' && `It had got to ${far(job.progress)}. `}
+        {cause ? <code class="text line">{cause}</code> : job.state === 'JOB_STATE_EXPIRED' && 'The job did not start in time. '}
+        {job.progress && job.state !== 'JOB_STATE_SUCCEEDED' && `Last reported progress: ${far(job.progress)}. `}
         {CANCELS[job.cancelOutcome ?? '']}
-        {job.onCancel && job.state === 'JOB_STATE_CANCELLED' && <> The cancel enqueued <JobLink id={job.onCancel} />.</>}
-        {job.redrivenAs && <> It was revived as <JobLink id={job.redrivenAs} />.</>}
-        {job.state === 'JOB_STATE_DEAD' && !job.redrivenAs && `It stays so until somebody ${job.workflow ? 'retries its workflow' : 'redrives it'}.`}
+        {job.onCancel && job.state === 'JOB_STATE_CANCELLED' && <> The cancellation enqueued <JobLink id={job.onCancel} />.</>}
+        {job.redrivenAs && <> Redriven as <JobLink id={job.redrivenAs} />.</>}
+        {job.state === 'JOB_STATE_DEAD' && !job.redrivenAs && `To run the job again, ${job.workflow ? 'retry its workflow' : 'redrive it'}.`}
       </>
     ),
   };
@@ -133,16 +133,16 @@ const end = (job: Job): Event => {
 
 /** What happened, in order. */
 const story = (job: Job): Event[] => {
-  const events: Event[] = [{ at: job.enqueuedAt, tone: 'good', title: 'Accepted', more: origin(job) }];
+  const events: Event[] = [{ at: job.enqueuedAt, tone: 'good', title: 'Enqueued', more: origin(job) }];
   const [first, ...others] = job.attemptHistory ?? [];
   const error = failure(job.attemptError ?? job.error);
   if (first) events.push(attempt(first));
   // Of a job that ran before the upgrade from release 0.1 the last attempt is all that is known.
   else if (job.startedAt) events.push({ at: job.startedAt, tone: 'calm', title: `Attempt ${job.attempts ?? 1}`, more: error && <code class="text">{error}</code> });
-  if (job.attemptsLeftOut) events.push({ tone: 'calm', title: `${counted(job.attemptsLeftOut, 'more attempt')}` });
+  if (job.attemptsLeftOut) events.push({ tone: 'calm', title: `${counted(job.attemptsLeftOut, 'attempt')} not shown` });
   events.push(...others.map(attempt));
   if (job.cancelAsked && !ended(job.state)) {
-    events.push({ tone: 'warn', title: 'Its worker was asked to stop', more: job.cancelUntil && `If it goes on, it loses the job ${ago(job.cancelUntil)}.` });
+    events.push({ tone: 'warn', title: 'Cancellation requested', more: job.cancelUntil && `If the handler does not stop, the job loses its lease ${ago(job.cancelUntil)}.` });
   }
   if (ended(job.state)) events.push(end(job));
   return events;
@@ -151,7 +151,7 @@ const story = (job: Job): Event[] => {
 /** What a handler logged. It stays at its end as lines come, unless somebody has scrolled back. */
 const Log = ({ of: { before, lines = [] }, open }: { of: NonNullable<Attempt['log']>; open: boolean }) => (
   <details open={open}>
-    <summary>Log, {counted(lines.length, 'line')}{Number(before) > 0 && `, after ${count(before)} that are not kept`}</summary>
+    <summary>Log, {counted(lines.length, 'line')}{Number(before) > 0 && ` (${counted(before, 'earlier line')} discarded)`}</summary>
     <div class="log" tabIndex={0}>
       <div>{lines.map((line) => <code class="text line"><span class="faint">{clock(line.at).slice(-12)}</span> {line.text}</code>)}</div>
     </div>
@@ -184,7 +184,7 @@ const Far = ({ job, progress }: { job: Job; progress: Progress }) => {
         {far(progress)}
         {done !== undefined && ` (${percent(done)})`}
         {progress.message && `: ${progress.message}`}
-        {job.state === 'JOB_STATE_RUNNING' && job.expectedEnd && <span class="line">It {Date.parse(job.expectedEnd) < Date.now() ? 'was' : 'is'} expected to end {ago(job.expectedEnd)}.</span>}
+        {job.state === 'JOB_STATE_RUNNING' && job.expectedEnd && <span class="line">The job {Date.parse(job.expectedEnd) < Date.now() ? 'was' : 'is'} expected to finish {ago(job.expectedEnd)}.</span>}
       </p>
     </div>
   );
@@ -192,12 +192,12 @@ const Far = ({ job, progress }: { job: Job; progress: Progress }) => {
 
 /** What its handler has done and is not to do again. */
 const Done = ({ steps }: { steps: JobStep[] }) => (
-  <Card title="Steps that are done" note="another attempt skips them">
+  <Card title="Completed steps" note="Retries skip these steps">
     <dl>
       {steps.map((step) => (
         <div key={step.name}>
           <dt>{step.name}</dt>
-          <dd>{step.result ? <code class="text">{(decoded(step.result) ?? `${bytes(size(step.result))} that are no text`).slice(0, 500)}</code> : 'done'}</dd>
+          <dd>{step.result ? <code class="text">{(decoded(step.result) ?? `${bytes(size(step.result))} of binary data`).slice(0, 500)}</code> : 'done'}</dd>
         </div>
       ))}
     </dl>
@@ -207,12 +207,12 @@ const Done = ({ steps }: { steps: JobStep[] }) => (
 /** Why it does not run now, asked while it waits. */
 const Now = ({ job }: { job: Job }) => {
   const told = useLive(`explain ${job.id} ${job.state}`, () => read<Explanation>('JobService/ExplainJob', { id: job.id }));
-  if (!told.value) return <Card>{told.error ? <Problem error={told.error} /> : <div class="state loading">Loading …</div>}</Card>;
+  if (!told.value) return <Card>{told.error ? <Problem error={told.error} /> : <div class="state loading">Loading…</div>}</Card>;
   const found = reasons(told.value);
   const tone = job.state === 'JOB_STATE_RUNNING' ? 'run' : 'warn';
   const next = outlook(told.value);
   return (
-    <Card title={job.state === 'JOB_STATE_RUNNING' ? 'Now' : 'Why it does not run now'} note="live">
+    <Card title={job.state === 'JOB_STATE_RUNNING' ? 'Status' : 'Why this job is waiting'} note="Live">
       <div class="why">
         {found.map((reason, at) => (
           <div key={at} class={at ? 'also' : tone}>
@@ -221,7 +221,7 @@ const Now = ({ job }: { job: Job }) => {
             {reason.more && <p>{reason.more}</p>}
           </div>
         ))}
-        {job.suspectedStuck && <div class="warn"><b>It may be stuck</b><p>It has run for more than ten times as long as others of its kind.</p></div>}
+        {job.suspectedStuck && <div class="warn"><b>This job may be stuck</b><p>It has been running for more than ten times the average for its kind.</p></div>}
         {job.progress && <Far job={job} progress={job.progress} />}
         {next && <p>{next}</p>}
       </div>
@@ -232,7 +232,7 @@ const Now = ({ job }: { job: Job }) => {
 const Content = ({ title, json, data, kind }: { title: string; json?: unknown; data?: string; kind?: string }) => {
   const [whole, setWhole] = useState(false);
   const text = json !== undefined ? JSON.stringify(json, null, 2) : decoded(data);
-  const shown = text ?? 'Bytes that are no text.';
+  const shown = text ?? 'Binary data cannot be displayed.';
   return (
     <Card title={title} note={json !== undefined ? 'JSON' : `${kind || 'bytes'} · ${bytes(size(data))}`}>
       <pre tabIndex={0}>{whole ? shown : shown.slice(0, TEXT_MAX)}</pre>
@@ -250,10 +250,10 @@ const Content = ({ title, json, data, kind }: { title: string; json?: unknown; d
 /** The payload, or why it cannot be read here. */
 const Carried = ({ name, payload: { json, data, contentType, encoding, storedBytes } }: { name: string; payload: Payload }) => {
   const hidden = (title: string, why: string) => <Card title={name} note={bytes(storedBytes ?? size(data))}><Empty title={title}>{why}</Empty></Card>;
-  if (contentType?.startsWith('application/vnd.muster.encrypted')) return hidden('Encrypted', 'Only programs with its key can read it.');
-  if (encoding) return hidden('Compressed', 'Its worker unpacks it.');
+  if (contentType?.startsWith('application/vnd.muster.encrypted')) return hidden('Encrypted', 'Only clients that have the encryption key can read this payload.');
+  if (encoding) return hidden('Compressed', 'The dashboard cannot display compressed payloads.');
   if (json !== undefined || data) return <Content title={name} json={json} data={data} kind={contentType} />;
-  return storedBytes ? hidden('In the object store', 'That store does not answer.') : null;
+  return storedBytes ? hidden('Payload unavailable', 'The payload is in the object store, which is not responding.') : null;
 };
 
 const size = (data = ''): number => Math.floor((data.replace(/=+$/, '').length * 3) / 4);
@@ -270,7 +270,7 @@ const decoded = (data = ''): string | undefined => {
 
 const unique = ({ key, until, holdFor, onConflict }: Unique): string => {
   const held = holdFor ? `for ${span(millis(holdFor))}` : `until ${plain(until) || 'finished'}`;
-  return `${key}, held ${held}; another job: ${plain(onConflict) || 'reject'}`;
+  return `${key}, held ${held}; on conflict: ${plain(onConflict) || 'reject'}`;
 };
 
 /** Metadata by which jobs are found. */
@@ -289,17 +289,17 @@ const facts = (job: Job): Fact[] => [
   ['Queue', <To page="queue" query={{ name: job.queue }}>{job.queue}</To>],
   ['Tenant', job.tenant],
   ['Batch', job.batch && <To page="batch" query={{ id: job.batch }} class="id">{job.batch}</To>],
-  ['Event', job.waitFor && [job.waitFor.name, job.waitFor.key].filter(Boolean).join(' of ')],
+  ['Event', job.waitFor && [job.waitFor.name, job.waitFor.key].filter(Boolean).join(' with key ')],
   ['Priority', priority(job.priority)],
   ['Attempts', `${count(job.attempts)} of ${count(job.maxAttempts)}`],
-  ['Lost workers', job.crashes && `${count(job.crashes)} of ${count(job.maxCrashes)}`],
-  ['Came back unfinished', job.returns && `${counted(job.returns, 'time')} in a row`],
-  ['Wait after a failure', job.backoff && backoff(job.backoff)],
-  ['Longest attempt', job.attemptTimeout && span(millis(job.attemptTimeout))],
-  ['Longest silence', job.heartbeatTimeout && span(millis(job.heartbeatTimeout))],
+  ['Worker crashes', job.crashes && `${count(job.crashes)} of ${count(job.maxCrashes)}`],
+  ['Requeued without a result', job.returns && `${counted(job.returns, 'time')} in a row`],
+  ['Retry backoff', job.backoff && backoff(job.backoff)],
+  ['Attempt timeout', job.attemptTimeout && span(millis(job.attemptTimeout))],
+  ['Heartbeat timeout', job.heartbeatTimeout && span(millis(job.heartbeatTimeout))],
   ['Deadline', clock(job.deadline)],
-  ['Not before', clock(job.runAt)],
-  ['Expires unless begun in', job.expiresIn && span(millis(job.expiresIn))],
+  ['Scheduled for', clock(job.runAt)],
+  ['Expires if not started within', job.expiresIn && span(millis(job.expiresIn))],
   ['Slots', (job.slots ?? 1) > 1 && count(job.slots)],
   ['Cost', (job.cost ?? 1) > 1 && counted(job.cost, 'token')],
   ['Unique key', job.unique && unique(job.unique)],
@@ -311,22 +311,22 @@ const facts = (job: Job): Fact[] => [
       <span key={key} class="line"><To page="limit" query={{ level: 'key', name: key }}>{key}</To>{cost > 1 && `, ${counted(cost, 'token')}`}</span>
     )),
   ],
-  ['Needs labels', pairs(job.requiredLabels)],
-  ['Prefers labels', pairs(job.preferredLabels)],
-  ['Jobs that it made', job.startedAt && <To page="jobs" query={{ parent: job.id }}>look for them</To>],
-  ['If cancelled', job.onCancel && job.state !== 'JOB_STATE_CANCELLED' && <>it enqueues <span class="id">{job.onCancel}</span></>],
+  ['Required labels', pairs(job.requiredLabels)],
+  ['Preferred labels', pairs(job.preferredLabels)],
+  ['Child jobs', job.startedAt && <To page="jobs" query={{ parent: job.id }}>View jobs</To>],
+  ['On cancellation', job.onCancel && job.state !== 'JOB_STATE_CANCELLED' && <>Enqueues <span class="id">{job.onCancel}</span></>],
   ...Object.entries(job.metadata ?? {}).filter(([name]) => !name.startsWith('muster-')).map(metadata),
 ];
 
 export const JobPage = () => {
   const id = param('id');
   const { job, error } = useJob(id);
-  if (!id) return <Empty title="Which job?">Press / and enter its id.</Empty>;
+  if (!id) return <Empty title="No job selected">Press / and enter a job ID.</Empty>;
   if (!job) {
     return (
       <>
         <Title>Job</Title>
-        <Card>{error ? <Problem error={error} /> : <div class="state loading">Loading …</div>}</Card>
+        <Card>{error ? <Problem error={error} /> : <div class="state loading">Loading…</div>}</Card>
       </>
     );
   }
@@ -335,7 +335,7 @@ export const JobPage = () => {
     <>
       <div class="crumbs">
         <To page="jobs">Jobs</To> / <To page="jobs" query={{ queue: job.queue }}>{job.queue}</To>
-        {job.group && <> / <To page="dead" query={{ group: job.group }}>dead of the same</To></>}
+        {job.group && <> / <To page="dead" query={{ group: job.group }}>Jobs with the same error</To></>}
       </div>
       <Title
         side={
@@ -344,7 +344,7 @@ export const JobPage = () => {
             {live && may('CANCEL') && !job.cancelAsked && <button type="button" onClick={() => cancelJobs([job])}>Cancel</button>}
             {early(job) && may('OPERATE') && <button type="button" class="first" onClick={() => runJobsNow([job])}>Run now</button>}
             {!live && may('OPERATE') && <button type="button" onClick={() => deleteJobs([job], address('jobs'))}>Delete</button>}
-            {!live && may('ENQUEUE') && <button type="button" onClick={() => enqueue(job)}>Enqueue one like it</button>}
+            {!live && may('ENQUEUE') && <button type="button" onClick={() => enqueue(job)}>Enqueue a copy</button>}
             {revivable(job) && may('OPERATE') && (
               <Act first run={() => redriveJobs([job])}>
                 Redrive
@@ -355,23 +355,23 @@ export const JobPage = () => {
       >
         {job.kind} <State of={job.state} /> <span class="id">{job.id}</span>
       </Title>
-      {error && <p class="aside warn" role="alert">Not up to date: {error.message}</p>}
+      {error && <p class="aside warn" role="alert">Could not refresh: {error.message}</p>}
       <div class="two">
         <div class="column">
           {live && <Now job={job} />}
-          <Card title="What happened" note={ago(job.enqueuedAt)}>
+          <Card title="Timeline" note={`Enqueued ${ago(job.enqueuedAt)}`}>
             <Story events={story(job)} />
           </Card>
           {job.steps && <Done steps={job.steps} />}
           {(job.resultJson !== undefined || job.result) && <Content title="Result" json={job.resultJson} data={job.result} />}
         </div>
         <div class="column">
-          <Card title="Job">
+          <Card title="Details">
             <Facts of={facts(job)} />
           </Card>
           {job.dataWithheld && (
             <Card title="Payload">
-              <Empty title="Withheld">Your role may not read payloads and results, or this node has lost its leader.</Empty>
+              <Empty title="Hidden">Either your role cannot read payloads and results, or this node has lost contact with the leader.</Empty>
             </Card>
           )}
           {job.payload && <Carried name="Payload" payload={job.payload} />}

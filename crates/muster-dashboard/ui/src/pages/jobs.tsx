@@ -48,7 +48,7 @@ const isLive = (job: Job): boolean => !ended(job.state);
 /** What can be done with several: its name, the right that it needs, the jobs that it is for. */
 const ACTIONS: [string, string, (job: Job) => boolean, (jobs: Job[]) => unknown][] = [
   ['Run now', 'OPERATE', early, runJobsNow],
-  ['Change priority of', 'OPERATE', isLive, prioritise],
+  ['Change priority', 'OPERATE', isLive, prioritise],
   ['Cancel', 'CANCEL', isLive, cancelJobs],
   ['Redrive', 'OPERATE', revivable, redriveJobs],
   ['Delete', 'OPERATE', (job) => !isLive(job), deleteJobs],
@@ -77,7 +77,7 @@ const List = ({ request, none }: Listed) => {
   useEffect(() => changes.subscribe(release), []);
   const ids = new Set(chosen.jobs.map((job) => job.id));
   const toggle = (job: Job) => setChosen({ ...chosen, jobs: ids.has(job.id) ? chosen.jobs.filter(({ id }) => id !== job.id) : [...chosen.jobs, job] });
-  const box: Column<Job> = { head: '', cell: (job) => <input type="checkbox" aria-label={`Choose ${job.kind} ${job.id}`} checked={ids.has(job.id)} onChange={() => toggle(job)} /> };
+  const box: Column<Job> = { head: '', cell: (job) => <input type="checkbox" aria-label={`Select ${job.kind} ${job.id}`} checked={ids.has(job.id)} onChange={() => toggle(job)} /> };
   const actions = ACTIONS.filter(([, right]) => may(right));
   return (
     <Shown live={live}>
@@ -87,21 +87,21 @@ const List = ({ request, none }: Listed) => {
         return (
           <>
             {ids.size > 0 ? (
-              <div class="chosen" role="toolbar" aria-label="Chosen jobs">
-                <b>{counted(ids.size, 'job')} chosen{chosen.next && '; more may match'}</b>
+              <div class="chosen" role="toolbar" aria-label="Selected jobs">
+                <b>{counted(ids.size, 'job')} selected{chosen.next && '; more may match'}</b>
                 {actions.map(([name, , fits, run]) => {
                   const some = chosen.jobs.filter(fits);
-                  return some.length > 0 && <Act key={name} run={() => run(some)}>{name} {count(some.length)}</Act>;
+                  return some.length > 0 && <Act key={name} run={() => run(some)}>{name} ({count(some.length)})</Act>;
                 })}
-                <button type="button" class="quiet" onClick={release}>Choose none</button>
+                <button type="button" class="quiet" onClick={release}>Clear selection</button>
               </div>
             ) : (
               jobs.length > 0 && (
                 <div class="chosen none">
-                  {actions.length > 0 && <button type="button" onClick={() => setChosen({ jobs })}>Choose these {count(jobs.length)}</button>}
-                  {actions.length > 0 && next && <Act run={() => gather(request, MOST, undefined, CALLS).then(setChosen, complain)}>Choose all that match</Act>}
-                  {longer && <button type="button" onClick={release}>Back to the newest</button>}
-                  <small>{held ? 'stands still while you work in it' : 'live'}</small>
+                  {actions.length > 0 && <button type="button" onClick={() => setChosen({ jobs })}>Select {counted(jobs.length, 'job')}</button>}
+                  {actions.length > 0 && next && <Act run={() => gather(request, MOST, undefined, CALLS).then(setChosen, complain)}>Select all matching jobs</Act>}
+                  {longer && <button type="button" onClick={release}>Back to newest jobs</button>}
+                  <small>{held ? 'Live updates paused' : 'Live'}</small>
                 </div>
               )
             )}
@@ -110,11 +110,11 @@ const List = ({ request, none }: Listed) => {
                 <Table rows={jobs} columns={actions.length ? [box, ...COLUMNS] : COLUMNS} id={(job) => job.id} />
               </div>
             ) : next ? (
-              <Empty title="None among the newest jobs">Older ones may match.</Empty>
+              <Empty title="No recent jobs match">Older jobs may match.</Empty>
             ) : (
               none
             )}
-            {next && <div class="foot"><Act run={more}>Show older ones</Act></div>}
+            {next && <div class="foot"><Act run={more}>Show older jobs</Act></div>}
           </>
         );
       }}
@@ -138,19 +138,19 @@ export const JobsPage = () => {
           <div class="filters">
             <Filter name="queue" label="Queue" />
             <Filter name="tag" label="Tag" />
-            <Filter name="correlation" label="Correlation id" />
+            <Filter name="correlation" label="Correlation ID" />
             {set.map(([name, label]) => (
-              <button key={name} type="button" class="chip" title="Take this filter away" onClick={() => refine({ [name]: '' })}>{label}: {param(name)} ×</button>
+              <button key={name} type="button" class="chip" title="Remove this filter" onClick={() => refine({ [name]: '' })}>{label}: {param(name)} ×</button>
             ))}
           </div>
           <JobList
             request={wanted}
             none={
               set.length ? (
-                <Empty title="No job matches">Take a filter away, or look at another tenant.</Empty>
+                <Empty title="No matching jobs">Remove a filter or switch to another tenant.</Empty>
               ) : (
                 <Empty title="No jobs yet">
-                  Enqueue one: <code>muster job enqueue echo --payload '{'{"hello": "world"}'}'</code>
+                  To enqueue a job, run <code>muster job enqueue echo --payload '{'{"hello": "world"}'}'</code>
                 </Empty>
               )
             }

@@ -12,7 +12,7 @@ export const KindPage = () => (
   <Named<Kind>
     what="kind"
     facts={(kind) => [
-      ['Usual run', kind.meanRun && span(millis(kind.meanRun))],
+      ['Mean run time', kind.meanRun && span(millis(kind.meanRun))],
       ['Workers', count(kind.workers)],
     ]}
   />
@@ -44,7 +44,7 @@ export const KindsPage = () => {
                       },
                       { head: 'Running', cell: (kind) => count(kind.running), n: true },
                       { head: 'Waiting', cell: (kind) => count(kind.available), n: true },
-                      { head: 'Usual run', cell: (kind) => (kind.meanRun ? span(millis(kind.meanRun)) : ''), n: true, wide: true },
+                      { head: 'Mean run time', cell: (kind) => (kind.meanRun ? span(millis(kind.meanRun)) : ''), n: true, wide: true },
                       { head: 'Workers', cell: (kind) => (number(kind.workers) ? count(kind.workers) : <Pill tone="warn">none</Pill>), n: true },
                       { head: '', cell: (kind) => <Pause what="kind" of={kind} />, n: true },
                     ]}
@@ -52,7 +52,7 @@ export const KindsPage = () => {
                 )}
               </Long>
             ) : (
-              <Empty title="No kinds yet">A kind appears with its first job.</Empty>
+              <Empty title="No kinds yet">A kind is listed after its first job is enqueued.</Empty>
             )
           }
         </Shown>

@@ -15,7 +15,7 @@ const LEVELS = [...HAVE_NAMES, 'tenant', 'cluster'];
 const level = (name: string): string => `LIMIT_LEVEL_${name.toUpperCase()}`;
 
 export const allows = (limit: Limit): string =>
-  [limit.unlimited && 'all', limit.rate && perTime(limit.rate), limit.concurrency && `${count(limit.concurrency)} running at once`].filter(Boolean).join(', ');
+  [limit.unlimited && 'unlimited', limit.rate && perTime(limit.rate), limit.concurrency && counted(limit.concurrency, 'concurrent job')].filter(Boolean).join(', ');
 
 const named = (limit: Limit): string => [plain(limit.level), limit.names].filter(Boolean).join(' ');
 
@@ -24,21 +24,21 @@ const ownBurst = (limit?: Limit): string => (limit?.rate?.burst === limit?.rate?
 
 const edit = (limit?: Limit) =>
   ask({
-    title: limit ? `The limit of ${named(limit)}` : 'A new limit',
-    text: 'It applies at once. What runs goes on.',
-    button: 'Set the limit',
+    title: limit ? `Edit the limit for ${named(limit)}` : 'Set a limit',
+    text: 'The limit applies immediately and overrides less specific limits at the same level. Running jobs continue.',
+    button: 'Save limit',
     fields: [
       ...(limit
         ? []
         : [
-            { name: 'level', label: 'For each', options: LEVELS, value: 'key' },
-            { name: 'names', label: 'Name', hint: 'A queue, kind or key, or its beginning and *' },
+            { name: 'level', label: 'Scope', options: LEVELS, value: 'key' },
+            { name: 'names', label: 'Name', hint: 'The name of a queue, kind or key. End the name with * to match a prefix.' },
           ]),
-      { name: 'concurrency', least: 1, label: 'Most that run at once', value: String(limit?.concurrency ?? ''), hint: 'Empty: any number' },
-      { name: 'rate', least: 1, label: 'Most that start in a time', value: String(limit?.rate?.count ?? ''), hint: 'Empty: any number' },
-      { name: 'period', least: 0.001, label: 'That time, in seconds', value: String(Number.parseFloat(limit?.rate?.period ?? '1')) },
-      { name: 'burst', least: 1, label: 'Most that start at once', value: ownBurst(limit), hint: 'Empty: all of that time' },
-      { name: 'note', label: 'Why, for the next one who looks', value: limit?.note },
+      { name: 'concurrency', least: 1, label: 'Maximum concurrent jobs', value: String(limit?.concurrency ?? ''), hint: 'Optional' },
+      { name: 'rate', least: 1, label: 'Maximum starts per period', value: String(limit?.rate?.count ?? ''), hint: 'Optional' },
+      { name: 'period', least: 0.001, label: 'Period (seconds)', value: String(Number.parseFloat(limit?.rate?.period ?? '1')) },
+      { name: 'burst', least: 1, label: 'Burst size', value: ownBurst(limit), hint: 'The number of jobs that can start at once. Defaults to the maximum starts per period.' },
+      { name: 'note', label: 'Reason (optional)', value: limit?.note },
     ],
     run: ({ level: chosen, names, concurrency, rate, period, burst, note }) =>
       change(
@@ -53,16 +53,16 @@ const edit = (limit?: Limit) =>
             note,
           },
         },
-        'The limit is in force.',
+        'Limit saved.',
       ),
   });
 
 const remove = (limit: Limit) =>
   ask({
-    title: `Delete the limit of ${named(limit)}?`,
-    text: `It allows ${allows(limit)}. The next most specific rule applies, if there is one.`,
-    button: 'Delete it',
-    run: () => change('LimitService/DeleteLimit', { level: limit.level, tenants: limit.tenants, names: limit.names }, 'The limit is gone.'),
+    title: `Delete the limit for ${named(limit)}?`,
+    text: `Current setting: ${allows(limit)}. After deletion, the next most specific limit applies, if there is one.`,
+    button: 'Delete limit',
+    run: () => change('LimitService/DeleteLimit', { level: limit.level, tenants: limit.tenants, names: limit.names }, 'Limit deleted.'),
   });
 
 export const LimitsPage = () => {
@@ -79,16 +79,16 @@ export const LimitsPage = () => {
                 id={(limit) => `${limit.level} ${limit.tenants} ${limit.names}`}
                 columns={[
                   {
-                    head: 'For each',
+                    head: 'Scope',
                     cell: (limit) =>
                       <To page="limit" query={{ level: plain(limit.level), name: HAVE_NAMES.includes(plain(limit.level)) ? limit.names : '' }}>{named(limit)}</To>,
                   },
                   { head: 'Tenants', cell: (limit) => limit.tenants || '*', wide: true },
-                  { head: 'Allows', cell: allows },
+                  { head: 'Limit', cell: allows },
                   { head: 'Running', cell: (limit) => count(limit.use?.running), n: true },
                   { head: 'Waiting', cell: (limit) => count(limit.use?.waiting), n: true },
                   {
-                    head: 'Closed',
+                    head: 'At limit',
                     cell: (limit) => (number(limit.use?.closed) ? `${count(limit.use?.closed)} of ${count(limit.use?.names)}` : 'none'),
                     n: true,
                     wide: true,
@@ -99,7 +99,7 @@ export const LimitsPage = () => {
                     n: true,
                     cell: (limit) => may('LIMIT') && (
                       <span class="buttons">
-                        {!limit.unlimited && <button type="button" onClick={() => edit(limit)}>Change</button>}
+                        {!limit.unlimited && <button type="button" onClick={() => edit(limit)}>Edit</button>}
                         <button type="button" onClick={() => remove(limit)}>Delete</button>
                       </span>
                     ),
@@ -107,7 +107,7 @@ export const LimitsPage = () => {
                 ]}
               />
             ) : (
-              <Empty title="No limits">Jobs start as fast as workers take them.</Empty>
+              <Empty title="No limits">Jobs start as soon as a worker is available.</Empty>
             )
           }
         </Shown>
@@ -117,11 +117,11 @@ export const LimitsPage = () => {
 };
 
 const STATES: Record<string, string> = {
-  STATE_OPEN: 'lets jobs start',
-  STATE_FULL: 'is full: the next job starts when one of them ends',
-  STATE_SHUT: 'has no tokens left for now',
-  STATE_THROTTLED: 'is closed, since the service behind it asked for a break',
-  STATE_PAUSED: 'is paused',
+  STATE_OPEN: 'Jobs can start',
+  STATE_FULL: 'Concurrency limit reached: the next job starts when a running job finishes',
+  STATE_SHUT: 'Rate limit reached',
+  STATE_THROTTLED: 'Throttled by a downstream service',
+  STATE_PAUSED: 'Paused',
 };
 
 /** Jobs of one sort that are named. Each takes a call. */
@@ -134,7 +134,7 @@ const findJobs = (ids: string[] = []): Promise<Job[]> =>
 const Jobs = ({ title, ids }: { title: string; ids?: string[] }) => {
   const jobs = useLive(`${title} ${Boolean(ids)}`, () => findJobs(ids), { pause: 4000 }).value;
   return jobs?.length ? (
-    <Card title={title} note={jobs.length === NAMED && `the first ${NAMED}`}>
+    <Card title={title} note={jobs.length === NAMED && `First ${NAMED} jobs`}>
       <Table rows={jobs} id={(job) => job.id} columns={COLUMNS.filter((column) => !column.wide)} />
     </Card>
   ) : null;
@@ -144,8 +144,8 @@ const Jobs = ({ title, ids }: { title: string; ids?: string[] }) => {
 const Which = () => (
   <>
     <Title>{param('level')} {param('name')}</Title>
-    <Card title={`Each ${param('level')} that fits has a limit of its own. Which one?`}>
-      <div class="filters"><Filter name="name" label="Its whole name" /></div>
+    <Card title={`This limit applies separately to each matching ${param('level')}. Enter a name to see its usage.`}>
+      <div class="filters"><Filter name="name" label="Full name" /></div>
     </Card>
   </>
 );
@@ -165,8 +165,8 @@ const One = () => {
       <Title
         side={
           live.value?.state === 'STATE_THROTTLED' && may('OPERATE') && (
-            <Act first run={() => change('LimitService/OpenLimitKey', { key: name }, `The key ${name} is open.`)}>
-              Open it now
+            <Act first run={() => change('LimitService/OpenLimitKey', { key: name }, `Key ${name} is no longer throttled.`)}>
+              End throttling
             </Act>
           )
         }
@@ -176,14 +176,14 @@ const One = () => {
       <Shown live={live}>
         {(limit) => (
           <>
-            <Card title={`It ${STATES[limit.state ?? ''] ?? 'is not limited'}`} note={['STATE_SHUT', 'STATE_THROTTLED'].includes(limit.state ?? '') && limit.opensAt && `opens ${ago(limit.opensAt)}`}>
+            <Card title={STATES[limit.state ?? ''] ?? 'No limit applies'} note={['STATE_SHUT', 'STATE_THROTTLED'].includes(limit.state ?? '') && limit.opensAt && `Jobs can start again ${ago(limit.opensAt)}`}>
               <dl>
                 <div><dt>Running</dt><dd>{count(limit.running)}</dd></div>
                 <div><dt>Waiting</dt><dd>{counted(limit.waiting, 'job')}</dd></div>
-                {limit.tokens !== undefined && <div><dt>Starts left now</dt><dd>{count(limit.tokens)}</dd></div>}
+                {limit.tokens !== undefined && <div><dt>Available tokens</dt><dd>{count(limit.tokens)}</dd></div>}
                 {(limit.rules ?? []).map((rule, at) => (
                   <div key={`${rule.tenants} ${rule.names}`}>
-                    <dt>{at ? 'Would apply without it' : 'Rule in force'}</dt>
+                    <dt>{at ? 'Overridden limit' : 'Active limit'}</dt>
                     <dd>{named(rule)}: {allows(rule)} {rule.note && <Pill tone="calm">{rule.note}</Pill>}</dd>
                   </div>
                 ))}
@@ -192,7 +192,7 @@ const One = () => {
             <div class="two even">
               <Jobs title="Running" ids={limit.holders} />
               <Jobs title="Waiting for this limit" ids={limit.waiters} />
-              <Jobs title="Cost more than it ever allows" ids={limit.tooCostly} />
+              <Jobs title="Cost exceeds the burst size" ids={limit.tooCostly} />
             </div>
           </>
         )}

@@ -17,11 +17,11 @@ export const LoginPage = () => {
         {turnedAway.value && <p class="aside bad" role="alert">{sentence(turnedAway.value)}</p>}
         {issuer && <Act first run={logIn}>Log in with {new URL(issuer).host}</Act>}
         <label>
-          {issuer ? 'Or with an API key' : 'API key'}
+          {issuer ? 'Or use an API key' : 'API key'}
           <input name="key" type="password" autoComplete="off" placeholder="mst_…" required />
         </label>
-        <button type="submit" class={issuer ? '' : 'first'}>Use the key</button>
-        <small>An administrator makes keys with <code>muster key create</code>. You stay logged in until you close the last tab.</small>
+        <button type="submit" class={issuer ? '' : 'first'}>Log in with key</button>
+        <small>An administrator can create a key with <code>muster key create</code>. You stay logged in until you close the last tab.</small>
       </form>
     </main>
   );

@@ -26,11 +26,11 @@ export const Named = <T extends Queue>({ what, facts, children }: { what: 'queue
       <Shown live={live}>
         {(now) => (
           <div class="two even level">
-            <Card title="Now">
+            <Card title="Status">
               <Facts
                 of={[
-                  ['Paused', now.note && `“${now.note}”`],
-                  ['Why jobs wait', now.available && <Why {...own} />],
+                  ['Pause reason', now.note && `“${now.note}”`],
+                  ['Wait reason', now.available && <Why {...own} />],
                   ...LIVE.map((state): Fact => [capital(state), now[state] && <To page="jobs" query={{ ...own, state }}>{count(now[state])}</To>]),
                   ...facts(now),
                   ['Limit', limit.value && (rule ? <To page="limit" query={{ level: what, name }}>{allows(rule)}</To> : 'none')],
@@ -42,7 +42,7 @@ export const Named = <T extends Queue>({ what, facts, children }: { what: 'queue
         )}
       </Shown>
       {children}
-      <Card title="Jobs" note={<To page="jobs" query={own}>with filters</To>}>
+      <Card title="Jobs" note={<To page="jobs" query={own}>Filter jobs</To>}>
         <JobList request={own} none={<Empty title="No jobs" />} />
       </Card>
     </>

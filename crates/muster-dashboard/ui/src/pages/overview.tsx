@@ -63,11 +63,11 @@ const Attention = ({ queues, kinds, own }: { queues?: Queue[]; kinds?: Kind[]; o
       <ul class="attention">
         {wrong.map((fault) => (
           <Line key={fault.title} bad={fault.bad} label={fault.label} title={<b>{fault.title}</b>} more={fault.more}>
-            <To page="cluster" class="button">See the nodes</To>
+            <To page="cluster" class="button">View nodes</To>
           </Line>
         ))}
         {stopped && (
-          <Line label="suspended" title={<>The tenant <b>{stopped.name}</b> is suspended{stopped.suspended && `: “${stopped.suspended}”`}</>} more="nothing is accepted or started for it">
+          <Line label="suspended" title={<>The tenant <b>{stopped.name}</b> is suspended{stopped.suspended && `: “${stopped.suspended}”`}</>} more="No jobs are accepted or started for this tenant">
             {may('MANAGE_TENANTS') && <Act run={() => resumeTenant(stopped.name)}>Resume</Act>}
           </Line>
         )}
@@ -76,10 +76,10 @@ const Attention = ({ queues, kinds, own }: { queues?: Queue[]; kinds?: Kind[]; o
             key={group.id}
             bad
             label={`${count(group.jobs)} dead`}
-            title={<><b>{group.kind}</b> fails with <code class="text">{failure(group.error).slice(0, ERROR) || 'no error that was told'}</code></>}
-            more={`the last one died ${ago(group.lastAt)}, the first one ${ago(group.firstAt)}`}
+            title={<><b>{group.kind}</b> failed: <code class="text">{failure(group.error).slice(0, ERROR) || 'No error reported'}</code></>}
+            more={`First seen ${ago(group.firstAt)}, last seen ${ago(group.lastAt)}`}
           >
-            <To page="dead" query={{ group: group.id }} class="button">Look at {number(group.jobs) === 1 ? 'it' : 'them'}</To>
+            <To page="dead" query={{ group: group.id }} class="button">View {number(group.jobs) === 1 ? 'job' : 'jobs'}</To>
             {may('OPERATE') && <Act run={() => redriveGroup(group)}>Redrive</Act>}
           </Line>
         ))}
@@ -87,11 +87,11 @@ const Attention = ({ queues, kinds, own }: { queues?: Queue[]; kinds?: Kind[]; o
           <Line
             key={JSON.stringify([group.queue, group.kind, group.schemaVersion, group.requiredLabels, group.slots])}
             label="no worker"
-            title={<><b>{counted(group.jobs, 'job')}</b> of <b>{group.kind}</b> cannot start: {lack(group.workers, group)}</>}
-            more={`queue ${group.queue}, the oldest has waited ${span(millis(group.oldestWait))}`}
+            title={<><b>{counted(group.jobs, 'job')}</b> of kind <b>{group.kind}</b> cannot start: {lack(group.workers, group)}</>}
+            more={`The oldest job in queue ${group.queue} has been waiting for ${span(millis(group.oldestWait))}`}
           >
-            <To page="jobs" query={{ kind: group.kind, queue: group.queue, state: 'available' }} class="button">See the jobs</To>
-            <To page="workers" class="button wide">See the workers</To>
+            <To page="jobs" query={{ kind: group.kind, queue: group.queue, state: 'available' }} class="button">View jobs</To>
+            <To page="workers" class="button wide">View workers</To>
           </Line>
         ))}
         {paused.slice(0, most).map((one) => (
@@ -99,31 +99,31 @@ const Attention = ({ queues, kinds, own }: { queues?: Queue[]; kinds?: Kind[]; o
             key={`${one.what} ${one.name}`}
             label="paused"
             title={<>The {one.what} <b>{one.name}</b> is paused{one.note ? `: “${one.note}”` : ''}</>}
-            more={one.what === 'schedule' ? 'it makes no jobs' : `${counted(one.available, 'job')} waiting`}
+            more={one.what === 'schedule' ? 'No jobs are being enqueued' : `${counted(one.available, 'job')} waiting`}
           >
             {may('OPERATE') && <Act run={() => resume(one.what, one.name)}>Resume</Act>}
           </Line>
         ))}
         {slow[0] && (
-          <Line label="slow" title={<><b>{counted(slow.length, 'job')}</b>{slow.length === SLOW && ' or more'} running far longer than usual</>} more={`such as one of ${slow[0].kind}, started ${ago(slow[0].startedAt)}`}>
-            <To page="jobs" query={{ stuck: 'yes' }} class="button">See the jobs</To>
+          <Line label="slow" title={<><b>{counted(slow.length, 'job')}</b>{slow.length === SLOW && ' or more'} running much longer than usual</>} more={`For example, a job of kind ${slow[0].kind} started ${ago(slow[0].startedAt)}`}>
+            <To page="jobs" query={{ stuck: 'yes' }} class="button">View jobs</To>
           </Line>
         )}
         {troubles.slice(0, most).map((trouble) => (
-          <Line key={trouble.tenant} label="elsewhere" title={<>Tenant <b>{trouble.tenant}</b> has {trouble.what}</>}>
-            <To page="" query={{ tenant: trouble.tenant }} class="button">Look at it</To>
+          <Line key={trouble.tenant} label="other tenant" title={<>Tenant <b>{trouble.tenant}</b>: {trouble.what}</>}>
+            <To page="" query={{ tenant: trouble.tenant }} class="button">View tenant</To>
           </Line>
         ))}
       </ul>
       {[died, lost, paused, troubles].some((lines) => lines.length > most) && (
         <div class="foot">
-          <button type="button" onClick={() => setMost(most + 100)}>Show more of {count(total)}</button>
+          <button type="button" onClick={() => setMost(most + 100)}>Show more ({count(total)} in total)</button>
         </div>
       )}
       {total === 0 && (
         known
-          ? <Empty title="Nothing">No job is dead, every job has a worker that takes it, nothing is paused, and all nodes are well.</Empty>
-          : <div class="state loading"><p>{error ? error.message : 'Looking …'}</p></div>
+          ? <Empty title="No problems found">There are no dead jobs, every job has a matching worker, nothing is paused, and all nodes are healthy.</Empty>
+          : <div class="state loading"><p>{error ? error.message : 'Checking…'}</p></div>
       )}
     </Card>
   );
@@ -134,7 +134,7 @@ const PATIENCE = 5000;
 
 const Shares = ({ all, tenants }: { all: Share[]; tenants: number }) => {
   const shown = all.slice(0, 5);
-  if (!all.length) return <Empty title="Nobody">No job runs or waits.</Empty>;
+  if (!all.length) return <Empty title="No activity">No jobs are running or waiting.</Empty>;
   return (
     <>
       <Table
@@ -142,8 +142,8 @@ const Shares = ({ all, tenants }: { all: Share[]; tenants: number }) => {
         id={(share) => share.name}
         columns={[
           { head: 'Tenant', cell: (share) => <To page="" query={{ tenant: share.name }}>{share.name}</To> },
-          { head: 'Share', cell: (share) => <Bar part={share.got} mark={share.due} label={`has ${percent(share.got)}, is due ${percent(share.due)}`} /> },
-          { head: 'Has', cell: (share) => percent(share.got), n: true },
+          { head: 'Share', cell: (share) => <Bar part={share.got} mark={share.due} label={`Actual ${percent(share.got)}, target ${percent(share.due)}`} /> },
+          { head: 'Actual', cell: (share) => percent(share.got), n: true },
           { head: 'Waiting', cell: (share) => count(share.waiting), n: true },
         ]}
       />
@@ -161,8 +161,8 @@ const Without = () => (
   <>
     <Title>Overview</Title>
     <Card>
-      <Empty title="Your role does not show jobs">
-        It shows the <To page="cluster">cluster</To>
+      <Empty title="Your role cannot view jobs">
+        You can view the <To page="cluster">cluster</To>
         {may('AUDIT') && <> and the <To page="audit">audit log</To></>}.
       </Empty>
     </Card>
@@ -187,15 +187,15 @@ const Whole = () => {
   const workers = [...(kinds.value?.kinds ?? [])].sort((one, other) => work(other) - work(one));
   return (
     <>
-      <Title side={several && <>Figures of <Choice name="figures" chosen={scope} options={{ own: tenant.value, all: 'all tenants' }} /></>}>Overview</Title>
+      <Title side={several && <>Statistics for <Choice name="figures" chosen={scope} options={{ own: tenant.value, all: 'all tenants' }} /></>}>Overview</Title>
       <Attention queues={queues.value?.queues} kinds={kinds.value && (kinds.value.kinds ?? [])} own={own.value?.tenant} />
       <Figures key={all} all={all} queues={queues.value?.queues} busy={tenants.value && number(tenants.value.sums.runningSlots)} />
       <div class="two level">
         <Day all={all} />
-        <Card title="Who gets the workers" note="bar: has · mark: due">
+        <Card title="Worker share by tenant" note="The marker shows the target share">
           <Shown live={tenants}>{({ shares, sums }) => <Shares all={shares} tenants={number(sums.tenants)} />}</Shown>
         </Card>
-        <Card title="Queues" note={busiest.length > 8 ? <To page="queues">all {count(busiest.length)}</To> : ''}>
+        <Card title="Queues" note={busiest.length > 8 ? <To page="queues">View all {count(busiest.length)}</To> : ''}>
           <Shown live={queues}>
             {() =>
               busiest.length ? (
@@ -206,17 +206,17 @@ const Whole = () => {
                     { head: 'Queue', cell: (queue) => <To page="queue" query={{ name: queue.name }}>{queue.name}</To> },
                     { head: 'Running', cell: (queue) => count(queue.running), n: true },
                     { head: 'Waiting', cell: (queue) => count(queue.available), n: true },
-                    { head: 'Oldest wait', cell: (queue) => (queue.oldestWait ? span(millis(queue.oldestWait)) : ''), n: true },
-                    { head: 'Why', cell: (queue) => millis(queue.oldestWait) > PATIENCE && <Why queue={queue.name} /> },
+                    { head: 'Longest wait', cell: (queue) => (queue.oldestWait ? span(millis(queue.oldestWait)) : ''), n: true },
+                    { head: 'Wait reason', cell: (queue) => millis(queue.oldestWait) > PATIENCE && <Why queue={queue.name} /> },
                   ]}
                 />
               ) : (
-                <Empty title="All queues are empty">A queue is listed while it has live jobs or settings.</Empty>
+                <Empty title="All queues are empty">A queue is listed while it has unfinished jobs or custom settings.</Empty>
               )
             }
           </Shown>
         </Card>
-        <Card title="Kinds" note={workers.length > 8 ? <To page="kinds">all {count(workers.length)}</To> : ''}>
+        <Card title="Kinds" note={workers.length > 8 ? <To page="kinds">View all {count(workers.length)}</To> : ''}>
           <Shown live={kinds}>
             {() =>
               workers.length ? (
@@ -227,11 +227,11 @@ const Whole = () => {
                     { head: 'Kind', cell: (kind) => <To page="kind" query={{ name: kind.name }}>{kind.name}</To> },
                     { head: 'Running', cell: (kind) => count(kind.running), n: true },
                     { head: 'Waiting', cell: (kind) => count(kind.available), n: true },
-                    { head: 'Usual run', cell: (kind) => (kind.meanRun ? span(millis(kind.meanRun)) : ''), n: true },
+                    { head: 'Mean run time', cell: (kind) => (kind.meanRun ? span(millis(kind.meanRun)) : ''), n: true },
                   ]}
                 />
               ) : (
-                <Empty title="No kinds yet">A kind appears with its first job.</Empty>
+                <Empty title="No kinds yet">A kind is listed after its first job is enqueued.</Empty>
               )
             }
           </Shown>

@@ -12,26 +12,26 @@ import { Named } from './named';
 
 const weigh = (queue: Queue) =>
   ask({
-    title: `Weight of the queue ${queue.name}`,
-    text: 'Its share of the tenant’s worker time against the other queues with a weight, and against all queues without one, which count as 100 together.',
-    button: 'Set the weight',
-    fields: [{ name: 'weight', least: 1, label: 'Weight, 1 to 10,000', value: String(queue.weight ?? ''), hint: 'Empty: none' }],
+    title: `Weight of queue ${queue.name}`,
+    text: 'Queues share the tenant’s worker time in proportion to their weights. All queues without a weight share a combined weight of 100.',
+    button: 'Save weight',
+    fields: [{ name: 'weight', least: 1, label: 'Weight (1 to 10,000)', value: String(queue.weight ?? ''), hint: 'Leave empty to remove the weight.' }],
     run: ({ weight }) =>
-      change('QueueService/SetQueueWeight', { queue: queue.name, weight: Number(weight) || 0 }, `The queue ${queue.name} has ${Number(weight) ? `the weight ${weight}` : 'no weight'}.`),
+      change('QueueService/SetQueueWeight', { queue: queue.name, weight: Number(weight) || 0 }, `Queue ${queue.name} now has ${Number(weight) ? `a weight of ${weight}` : 'no weight'}.`),
   });
 
 const Held = ({ queue }: { queue: string }) => {
   const { orders } = useLive(`held ${queue}`, () => readFresh<{ orders?: HeldOrder[] }>('QueueService/ListHeldOrders', { queue })).value ?? {};
-  const release = ({ orderingKey }: HeldOrder) => change('QueueService/ReleaseOrder', { queue, orderingKey }, `The jobs of ${orderingKey} go on.`);
+  const release = ({ orderingKey }: HeldOrder) => change('QueueService/ReleaseOrder', { queue, orderingKey }, `Ordering key ${orderingKey} released.`);
   if (!orders) return null;
   return (
-    <Card title="Ordering keys that a dead job holds">
+    <Card title="Ordering keys blocked by dead jobs">
       <Table
         rows={orders}
         id={(order) => order.orderingKey}
         columns={[
           { head: 'Ordering key', cell: (order) => order.orderingKey },
-          { head: 'Held by', cell: (order) => order.heldBy && <JobLink id={order.heldBy} /> },
+          { head: 'Blocked by', cell: (order) => order.heldBy && <JobLink id={order.heldBy} /> },
           { head: 'Waiting', cell: (order) => count(order.waiting), n: true },
           { head: '', cell: (order) => may('OPERATE') && <Act run={() => release(order)}>Release</Act>, n: true },
         ]}
@@ -44,8 +44,8 @@ export const QueuePage = () => (
   <Named<Queue>
     what="queue"
     facts={(queue) => [
-      ['Oldest wait', queue.oldestWait && span(millis(queue.oldestWait))],
-      ['Without a worker', queue.unroutable && count(queue.unroutable)],
+      ['Longest wait', queue.oldestWait && span(millis(queue.oldestWait))],
+      ['No matching worker', queue.unroutable && count(queue.unroutable)],
       ['Weight', queue.weight],
     ]}
   >
@@ -83,7 +83,7 @@ export const QueuesPage = () => {
                       { head: 'Scheduled', cell: (queue) => count(queue.scheduled), n: true, wide: true },
                       { head: 'Blocked', cell: (queue) => count(queue.blocked), n: true, wide: true },
                       { head: 'No worker', cell: (queue) => (Number(queue.unroutable) ? <Pill tone="warn">{count(queue.unroutable)}</Pill> : 0), n: true, wide: true },
-                      { head: 'Oldest wait', cell: (queue) => (queue.oldestWait ? span(millis(queue.oldestWait)) : ''), n: true, wide: true },
+                      { head: 'Longest wait', cell: (queue) => (queue.oldestWait ? span(millis(queue.oldestWait)) : ''), n: true, wide: true },
                       { head: 'Weight', cell: (queue) => (may('OPERATE') ? <button type="button" class="quiet" aria-label={`Weight of ${queue.name}: ${queue.weight || 'none'}`} onClick={() => weigh(queue)}>{queue.weight || 'none'}</button> : queue.weight || 'none'), n: true, wide: true },
                       { head: '', cell: (queue) => <Pause what="queue" of={queue} />, n: true },
                     ]}
@@ -91,7 +91,7 @@ export const QueuesPage = () => {
                 )}
               </Long>
             ) : (
-              <Empty title="All queues are empty">A queue is listed while it has live jobs or settings.</Empty>
+              <Empty title="All queues are empty">A queue is listed while it has unfinished jobs or custom settings.</Empty>
             )
           }
         </Shown>

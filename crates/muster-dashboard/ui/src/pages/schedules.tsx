@@ -17,36 +17,36 @@ const trigger = (name: string) =>
   act(async () => {
     const { job } = await write<{ job: { id: string } }>('ScheduleService/TriggerSchedule', { name });
     go(address('job', { id: job.id }));
-    return `The schedule ${name} has enqueued this job.`;
+    return `Schedule ${name} enqueued this job.`;
   });
 
 const create = () =>
   ask({
-    title: 'A schedule',
-    button: 'Create it',
+    title: 'Create a schedule',
+    button: 'Create schedule',
     fields: [
       { name: 'name', label: 'Name' },
-      { name: 'kind', label: 'Kind of its jobs' },
-      { name: 'cron', label: 'When', hint: 'Minute, hour, day of the month, month, day of the week: 0 2 * * MON-FRI' },
-      { name: 'zone', label: 'By the clocks of', value: 'UTC', hint: 'Such as Europe/Berlin' },
-      { name: 'payload', label: 'Payload, JSON', long: true },
+      { name: 'kind', label: 'Job kind' },
+      { name: 'cron', label: 'Cron expression', hint: 'Minute, hour, day of month, month and day of week. Example: 0 2 * * MON-FRI' },
+      { name: 'zone', label: 'Time zone', value: 'UTC', hint: 'Example: Europe/Berlin' },
+      { name: 'payload', label: 'Payload (JSON)', long: true },
     ],
     run: ({ name, kind, cron, zone, payload }) =>
       act(async () => {
         const job = { kind, payload: payload?.trim() ? { json: JSON.parse(payload, exact) } : undefined };
         await write('ScheduleService/CreateSchedule', { schedule: { name, cron, zone, job } });
         go(address('schedule', { name }));
-        return `The schedule ${name} is there.`;
+        return `Schedule ${name} created.`;
       }),
   });
 
 const remove = (name: string) =>
   ask({
-    title: `Delete the schedule ${name}?`,
-    text: 'Its jobs go on.',
-    button: 'Delete it',
+    title: `Delete schedule ${name}?`,
+    text: 'Jobs that the schedule has already enqueued are not affected.',
+    button: 'Delete schedule',
     run: async () => {
-      const done = await change('ScheduleService/DeleteSchedule', { name }, `The schedule ${name} is gone.`);
+      const done = await change('ScheduleService/DeleteSchedule', { name }, `Schedule ${name} deleted.`);
       if (done) go(address('schedules'));
       return done;
     },
@@ -63,12 +63,12 @@ const Instants = ({ of }: { of: Instant[] }) =>
       rows={of}
       id={(instant) => instant.at}
       columns={[
-        { head: 'Clocks of its zone', cell: (instant) => <span class="id">{instant.local?.replace('T', ' ')}</span> },
+        { head: 'Time in the schedule’s zone', cell: (instant) => <span class="id">{instant.local?.replace('T', ' ')}</span> },
         { head: 'From now', cell: (instant) => ago(instant.at), n: true },
       ]}
     />
   ) : (
-    <Empty title="Never">There is no such instant, or it has passed.</Empty>
+    <Empty title="No upcoming runs">The schedule does not match any future time.</Empty>
   );
 
 /** When a pattern would tick, before anybody depends on it. */
@@ -89,11 +89,11 @@ const Try = () => {
     />
   );
   return (
-    <Card title="Try a pattern" note="nothing is created">
+    <Card title="Preview a cron expression" note="No schedule is created">
       <div class="filters">
-        {field('cron', 'Minute, hour, day of the month, month, day of the week')}
-        {field('zone', 'Time zone')}
-        {!open && <button type="button" onClick={() => setOpen(true)}>Show its next instants</button>}
+        {field('cron', 'Cron expression to preview')}
+        {field('zone', 'Time zone for the preview')}
+        {!open && <button type="button" onClick={() => setOpen(true)}>Show next runs</button>}
       </div>
       {open && <Shown live={live}>{({ instants = [] }) => <Instants of={instants} />}</Shown>}
     </Card>
@@ -135,20 +135,20 @@ export const SchedulesPage = () => {
                             </>
                           ),
                         },
-                        { head: 'Next', cell: next, n: true },
-                        { head: 'Times', cell: (schedule) => <span class="id">{times(schedule)}</span>, wide: true },
-                        { head: 'Zone', cell: (schedule) => schedule.zone || 'UTC', wide: true },
+                        { head: 'Next run', cell: next, n: true },
+                        { head: 'Timing', cell: (schedule) => <span class="id">{times(schedule)}</span>, wide: true },
+                        { head: 'Time zone', cell: (schedule) => schedule.zone || 'UTC', wide: true },
                         { head: 'Kind', cell: (schedule) => schedule.job?.kind, wide: true },
-                        { head: 'Not ended', cell: (schedule) => count(schedule.live?.length), n: true, wide: true },
+                        { head: 'Unfinished jobs', cell: (schedule) => count(schedule.live?.length), n: true, wide: true },
                         { head: '', cell: (schedule) => <span class="buttons"><Change schedule={schedule} /></span>, n: true },
                       ]}
                     />
                   )}
                 </Long>
-                {more && <p class="foot">The first {count(MOST)} by name. <code>muster schedule list</code> shows all.</p>}
+                {more && <p class="foot">Showing the first {count(MOST)} schedules by name. Run <code>muster schedule list</code> to see all schedules.</p>}
               </>
             ) : (
-              <Empty title="No schedules">A schedule enqueues a job again and again, such as every night at two.</Empty>
+              <Empty title="No schedules">A schedule enqueues a job at recurring times, such as every night at 02:00.</Empty>
             )
           }
         </Shown>
@@ -160,14 +160,14 @@ export const SchedulesPage = () => {
 
 const OUTCOMES: Record<string, [string, string]> = {
   OUTCOME_FIRED: ['good', 'ran'],
-  OUTCOME_MISSED: ['bad', 'Nobody could run it in time, and it was not to run late.'],
-  OUTCOME_OVERLAPPED: ['warn', 'An earlier run had not ended.'],
-  OUTCOME_REPLACED: ['warn', 'It waited for an earlier run, and a later tick took its place.'],
+  OUTCOME_MISSED: ['bad', 'The run was missed, and the catch-up policy did not allow a late run.'],
+  OUTCOME_OVERLAPPED: ['warn', 'The previous run had not finished.'],
+  OUTCOME_REPLACED: ['warn', 'A newer run replaced this run while it was waiting for the previous one.'],
   OUTCOME_PAUSED: ['calm', 'The schedule was paused.'],
-  OUTCOME_REFUSED: ['bad', 'Its job was refused.'],
+  OUTCOME_REFUSED: ['bad', 'The job was rejected.'],
 };
 
-const CAUSES: Record<string, string> = { CAUSE_TRIGGER: 'by hand', CAUSE_BACKFILL: 'run again' };
+const CAUSES: Record<string, string> = { CAUSE_TRIGGER: 'manual', CAUSE_BACKFILL: 'backfill' };
 
 /** Without the milliseconds of one that has none. */
 const second = (at: string): string => clock(at).replace(/\.000$/, '');
@@ -177,7 +177,7 @@ const Became = ({ tick }: { tick: ScheduleTick }) => {
   if (tick.jobId) {
     return (
       <>
-        {tick.jobState ? <State of={tick.jobState} /> : <Pill tone="calm">left the history</Pill>} <JobLink id={tick.jobId} />
+        {tick.jobState ? <State of={tick.jobState} /> : <Pill tone="calm">no longer retained</Pill>} <JobLink id={tick.jobId} />
       </>
     );
   }
@@ -189,23 +189,23 @@ const Became = ({ tick }: { tick: ScheduleTick }) => {
 };
 
 const facts = (schedule: Schedule): Fact[] => [
-  ['Times', <span class="id">{times(schedule)}</span>],
-  ['Zone', schedule.zone || 'UTC'],
-  ['Not before', clock(schedule.startsAt)],
-  ['Until', clock(schedule.endsAt)],
-  ['Later by up to', schedule.jitter && span(millis(schedule.jitter))],
-  ['Not on days of', schedule.except?.join(', ')],
-  ['If the last run goes on', plain(schedule.overlap) || 'skip'],
-  ['Missed ticks', catchUp(schedule)],
+  ['Timing', <span class="id">{times(schedule)}</span>],
+  ['Time zone', schedule.zone || 'UTC'],
+  ['Starts', clock(schedule.startsAt)],
+  ['Ends', clock(schedule.endsAt)],
+  ['Maximum jitter', schedule.jitter && span(millis(schedule.jitter))],
+  ['Excluded calendars', schedule.except?.join(', ')],
+  ['Overlap policy', plain(schedule.overlap) || 'skip'],
+  ['Missed runs', catchUp(schedule)],
   ['Kind', <To page="jobs" query={{ kind: schedule.job?.kind }}>{schedule.job?.kind}</To>],
   ['Queue', schedule.job?.queue ?? 'default'],
   ['Created', clock(schedule.createdAt)],
 ];
 
 const catchUp = ({ catchUp }: Schedule): string => {
-  if (catchUp?.policy === 'POLICY_NONE') return 'do not run';
-  if (catchUp?.policy === 'POLICY_ALL') return `the last ${count(catchUp.max)} run late`;
-  return `the last one runs late${catchUp?.within ? `, for ${span(millis(catchUp.within))}` : ''}`;
+  if (catchUp?.policy === 'POLICY_NONE') return 'Skip';
+  if (catchUp?.policy === 'POLICY_ALL') return `Run the latest ${count(catchUp.max)}`;
+  return `Run the latest one${catchUp?.within ? ` if it is at most ${span(millis(catchUp.within))} late` : ''}`;
 };
 
 export const SchedulePage = () => {
@@ -233,31 +233,31 @@ export const SchedulePage = () => {
       <Shown live={live}>
         {({ schedule }) => (
           <>
-            {schedule.paused && <p class="aside warn"><b>It is paused.</b> {schedule.note ? `“${schedule.note}”` : 'Nobody said why.'}</p>}
+            {schedule.paused && <p class="aside warn"><b>This schedule is paused.</b> {schedule.note ? `“${schedule.note}”` : 'No reason was given.'}</p>}
             <div class="two">
               <div class="column">
-                <Card title="Last ticks" note="the latest first">
+                <Card title="Recent runs" note="Newest first">
                   {schedule.ticks?.length ? (
                     <Table
                       rows={schedule.ticks}
                       id={(tick) => `${tick.instant} ${tick.decidedAt} ${tick.jobId}`}
                       columns={[
-                        { head: 'For', cell: (tick) => <>{second(tick.instant)}{tick.last && tick.last !== tick.instant && ` to ${second(tick.last)}`} <span class="faint">{CAUSES[tick.cause ?? '']}</span></> },
-                        { head: 'What became of it', cell: (tick) => <Became tick={tick} /> },
+                        { head: 'Scheduled for', cell: (tick) => <>{second(tick.instant)}{tick.last && tick.last !== tick.instant && ` to ${second(tick.last)}`} <span class="faint">{CAUSES[tick.cause ?? '']}</span></> },
+                        { head: 'Outcome', cell: (tick) => <Became tick={tick} /> },
                       ]}
                     />
                   ) : (
-                    <Empty title="None yet">{schedule.next ? `The first one comes ${ago(schedule.next)}.` : ''}</Empty>
+                    <Empty title="No runs yet">{schedule.next ? `The first run is due ${ago(schedule.next)}.` : ''}</Empty>
                   )}
                 </Card>
                 {(schedule.live?.length || schedule.waiting) && (
-                  <Card title="Not ended" note={schedule.waiting ? `${counted(schedule.waiting, 'run')} wait for it` : ''}>
+                  <Card title="Unfinished jobs" note={schedule.waiting ? `${counted(schedule.waiting, 'run')} waiting` : ''}>
                     <ul class="plain">{schedule.live?.map((id) => <li key={id}><JobLink id={id} /></li>)}</ul>
                   </Card>
                 )}
               </div>
               <div class="column">
-                <Card title={schedule.paused ? 'It would run next' : 'Runs next'} note={next(schedule)}>
+                <Card title={schedule.paused ? 'Upcoming runs if resumed' : 'Upcoming runs'} note={next(schedule)}>
                   <Shown live={coming}>{({ instants = [] }) => <Instants of={instants} />}</Shown>
                 </Card>
                 <Card title="Schedule">

@@ -10,42 +10,42 @@ import { BUSIEST, findShares, findTenants } from '../shares';
 import type { Tenant } from '../types';
 
 const settings = (tenant?: Tenant): Field[] => [
-  { name: 'weight', least: 1, label: 'Weight, 1 to 10,000', value: String(tenant?.weight ?? 100), hint: 'Its share of the workers against other tenants' },
-  { name: 'guaranteedSlots', least: 0, label: 'Guaranteed slots', value: String(tenant?.guaranteedSlots ?? 0), hint: 'That it has for sure while it has jobs for them' },
-  { name: 'jobsMax', least: 0, label: 'Most live jobs', value: String(tenant?.quota?.jobsMax ?? 0), hint: '0: no bound' },
-  { name: 'bytesMax', least: 0, label: 'Most bytes of live jobs', value: String(tenant?.quota?.bytesMax ?? 0), hint: '0: no bound' },
+  { name: 'weight', least: 1, label: 'Weight (1 to 10,000)', value: String(tenant?.weight ?? 100), hint: 'Tenants share workers in proportion to their weights.' },
+  { name: 'guaranteedSlots', least: 0, label: 'Guaranteed slots', value: String(tenant?.guaranteedSlots ?? 0), hint: 'The minimum number of worker slots that the tenant receives while it has jobs to run.' },
+  { name: 'jobsMax', least: 0, label: 'Maximum unfinished jobs', value: String(tenant?.quota?.jobsMax ?? 0), hint: 'Enter 0 for no limit.' },
+  { name: 'bytesMax', least: 0, label: 'Maximum size of unfinished jobs (bytes)', value: String(tenant?.quota?.bytesMax ?? 0), hint: 'Enter 0 for no limit.' },
 ];
 
 const edit = (tenant: Tenant) =>
   ask({
-    title: `Settings of ${tenant.name}`,
+    title: `Edit tenant ${tenant.name}`,
     button: 'Save',
     fields: settings(tenant),
     run: ({ weight, guaranteedSlots, jobsMax, bytesMax }) =>
       change(
         'TenantService/UpdateTenant',
         { name: tenant.name, weight: Number(weight), guaranteedSlots: Number(guaranteedSlots), jobsMax: jobsMax || 0, bytesMax: bytesMax || 0 },
-        `The settings of ${tenant.name} are in force.`,
+        `Settings for ${tenant.name} saved.`,
       ),
   });
 
 const create = () =>
   ask({
-    title: 'A new tenant',
+    title: 'Create a tenant',
     button: 'Create',
     fields: [{ name: 'name', label: 'Name' }, ...settings()],
     run: ({ name, weight, guaranteedSlots, jobsMax, bytesMax }) =>
       change(
         'TenantService/CreateTenant',
         { tenant: { name, weight: Number(weight), guaranteedSlots: Number(guaranteedSlots), quota: { jobsMax: jobsMax || 0, bytesMax: bytesMax || 0 } } },
-        `The tenant ${name} is there.`,
+        `Tenant ${name} created.`,
       ),
   });
 
 const quota = ({ guaranteedSlots, quota, scheduled, available, running, retrying, blocked, bytes: used }: Tenant): string => {
   const live = [scheduled, available, running, retrying, blocked].reduce<number>((sum, value) => sum + number(value), 0);
   return [
-    guaranteedSlots && `${counted(guaranteedSlots, 'slot')} sure`,
+    guaranteedSlots && counted(guaranteedSlots, 'guaranteed slot'),
     number(quota?.jobsMax) && `${count(live)} of ${count(quota?.jobsMax)} jobs`,
     number(quota?.bytesMax) && `${bytes(used)} of ${bytes(quota?.bytesMax)}`,
     quota?.enqueueRate && perTime(quota.enqueueRate),
@@ -71,8 +71,8 @@ export const TenantsPage = () => {
       <Title side={<May right="MANAGE_TENANTS"><button type="button" onClick={create}>Create a tenant</button></May>}>Tenants</Title>
       <Card>
         <div class="filters">
-          <Filter name="name" label="Part of a name" />
-          {sums && <small>{counted(sums.tenants, 'tenant')}, {counted(sums.available, 'job')} waiting{live.value?.more && `. These are the ${BUSIEST} busiest: find others by name`}</small>}
+          <Filter name="name" label="Filter by name" />
+          {sums && <small>{counted(sums.tenants, 'tenant')}, {counted(sums.available, 'job')} waiting{live.value?.more && `. Showing the ${BUSIEST} busiest tenants; filter by name to find others.`}</small>}
         </div>
         <Shown live={live}>
           {({ tenants, due }) =>
@@ -91,19 +91,19 @@ export const TenantsPage = () => {
                     ),
                   },
                   { head: 'Weight', cell: (tenant) => count(tenant.weight), n: true },
-                  { head: 'Share', cell: (tenant) => <Bar part={due.get(tenant.name)?.got ?? 0} mark={due.get(tenant.name)?.due} label="what it has, and a mark at what it is due" />, wide: true },
-                  { head: 'Has', cell: (tenant) => told(due.get(tenant.name)?.got), n: true },
-                  { head: 'Due', cell: (tenant) => told(due.get(tenant.name)?.due), n: true, wide: true },
+                  { head: 'Share', cell: (tenant) => <Bar part={due.get(tenant.name)?.got ?? 0} mark={due.get(tenant.name)?.due} label="Actual share, with a marker at the target share" />, wide: true },
+                  { head: 'Actual', cell: (tenant) => told(due.get(tenant.name)?.got), n: true },
+                  { head: 'Target', cell: (tenant) => told(due.get(tenant.name)?.due), n: true, wide: true },
                   { head: 'Running', cell: (tenant) => count(tenant.running), n: true },
                   { head: 'Waiting', cell: (tenant) => count(tenant.available), n: true },
-                  { head: 'Guarantee, quota', cell: quota, wide: true },
+                  { head: 'Guarantee and quotas', cell: quota, wide: true },
                   {
                     head: '',
                     n: true,
                     cell: (tenant) =>
                       may('MANAGE_TENANTS') && !tenant.name.startsWith('_') && (
                         <span class="buttons">
-                          <button type="button" onClick={() => edit(tenant)}>Change</button>
+                          <button type="button" onClick={() => edit(tenant)}>Edit</button>
                           {tenant.suspended === undefined ? (
                             <button type="button" onClick={() => suspendTenant(tenant.name)}>Suspend</button>
                           ) : (
@@ -115,7 +115,7 @@ export const TenantsPage = () => {
                 ]}
               />
             ) : (
-              <Empty title="None has such a name" />
+              <Empty title="No matching tenants" />
             )
           }
         </Shown>

@@ -16,16 +16,16 @@ const Names = ({ of = [] }: { of?: string[] }) => {
 const drain = ({ name = 'the worker', running, sessionId }: Worker) =>
   ask({
     title: `Drain ${name}?`,
-    text: `It finishes the ${counted(running, 'job')} that it runs, and gets no more until it connects again.`,
-    button: 'Drain it',
-    run: () => change('WorkerService/DrainWorker', { sessionId }, `No more jobs go to ${name}.`),
+    text: `The worker finishes its running jobs (currently ${count(running)}) and receives no new jobs until it reconnects.`,
+    button: 'Drain worker',
+    run: () => change('WorkerService/DrainWorker', { sessionId }, `Draining ${name}.`),
   });
 
 export const WorkersPage = () => {
   const live = useLive('workers', () => read<{ workers?: Worker[] }>('WorkerService/ListWorkers'));
   return (
     <>
-      <Title side="sessions of all nodes">Workers</Title>
+      <Title side="Connected to any node">Workers</Title>
       <Card>
         <Shown live={live}>
           {({ workers = [] }) =>
@@ -36,14 +36,14 @@ export const WorkersPage = () => {
                     rows={rows}
                     id={(worker) => worker.sessionId}
                     columns={[
-                      { head: 'Worker', cell: (worker) => <>{worker.name || 'unnamed'} {worker.nodeId && (worker.drained || worker.quiet) && <Pill tone="warn">{worker.drained ? 'drained' : 'leaving'}</Pill>}<span class="line faint">{pairs(worker.labels)}</span></> },
+                      { head: 'Worker', cell: (worker) => <>{worker.name || 'unnamed'} {worker.nodeId && (worker.drained || worker.quiet) && <Pill tone="warn">{worker.drained ? 'drained' : 'stopping'}</Pill>}<span class="line faint">{pairs(worker.labels)}</span></> },
                       { head: 'Node', cell: (worker) => worker.nodeId ?? 'any', n: true, wide: true },
                       {
                         head: 'Slots',
                         cell: (worker) => {
                           const slots = worker.slots ?? 1;
                           const busy = worker.quiet || worker.drained ? (worker.running ?? 0) : Math.max(0, slots - (worker.credits ?? 0));
-                          return <Bar part={busy / slots} label={`${counted(busy, 'slot')} of ${slots} busy`} />;
+                          return <Bar part={busy / slots} label={`${busy} of ${counted(slots, 'slot')} busy`} />;
                         },
                       },
                       { head: 'Running', cell: (worker) => `${count(worker.running)} of ${count(worker.slots ?? 1)}`, n: true },
@@ -58,7 +58,7 @@ export const WorkersPage = () => {
                 )}
               </Long>
             ) : (
-              <Empty title="No worker is connected">Jobs wait until one is. A worker is a program of yours with the Rust client or plain HTTP, or an endpoint that the nodes call.</Empty>
+              <Empty title="No workers connected">Jobs wait until a worker connects. A worker is an application that uses a Muster client or the HTTP API, or an HTTP endpoint that the nodes call.</Empty>
             )
           }
         </Shown>

@@ -16,7 +16,7 @@ export const WorkflowsPage = () => {
   const live = useLive(`workflows ${after}`, () => readFresh<{ workflows?: Workflow[]; more?: boolean }>('WorkflowService/ListWorkflows', { after }));
   return (
     <>
-      <Title side="the newest first">Workflows</Title>
+      <Title side="Newest first">Workflows</Title>
       <Card>
         <Shown live={live}>
           {({ workflows = [], more }) => (
@@ -29,12 +29,12 @@ export const WorkflowsPage = () => {
                     { head: 'Workflow', cell: (one) => <To page="workflow" query={{ id: one.id }}>{one.name || one.id}</To> },
                     { head: 'State', cell: (one) => <State of={one.state} /> },
                     { head: 'Jobs', cell: (one) => <Tally all={one.jobs} ends={ends(one)} /> },
-                    { head: 'Begun', cell: (one) => ago(one.createdAt), n: true, wide: true },
-                    { head: 'Took', cell: (one) => between(one.createdAt, one.endedAt), n: true, wide: true },
+                    { head: 'Started', cell: (one) => ago(one.createdAt), n: true, wide: true },
+                    { head: 'Duration', cell: (one) => between(one.createdAt, one.endedAt), n: true, wide: true },
                   ]}
                 />
               ) : (
-                <Empty title="No workflows">A workflow is a graph of jobs that wait for each other: <code>muster workflow run FILE</code></Empty>
+                <Empty title="No workflows">A workflow is a set of jobs with dependencies between them. To start one, run <code>muster workflow run FILE</code></Empty>
               )}
               <Pages next={more && workflows.at(-1)?.id} />
             </>
@@ -49,7 +49,7 @@ const cancel = (workflow: Workflow) => {
   const left = counted((workflow.jobs ?? 0) - sum(Object.values(ends(workflow)), (jobs) => jobs), 'job');
   ask({
     title: 'Cancel the workflow?',
-    text: 'Jobs that wait end at once. Workers are told to stop those that run.',
+    text: 'Waiting steps are cancelled immediately, and workers are asked to stop running steps.',
     button: `Cancel ${left}`,
     run: () => change('WorkflowService/CancelWorkflow', { id: workflow.id }, 'The workflow is cancelled.'),
   });
@@ -59,23 +59,23 @@ const retry = ({ id, dead = 0, expired = 0, cancelled = 0 }: Workflow) =>
   ask({
     title: 'Retry the workflow?',
     text: `${counted(dead + expired + cancelled, 'job')} without success will run again, and so will all that depend on them. The others keep their results.`,
-    button: 'Retry it',
+    button: 'Retry workflow',
     run: () => change('WorkflowService/RetryWorkflow', { id }, 'The workflow runs again.'),
   });
 
 /** Parents that are named in a row. */
 const NAMED = 3;
 
-const NEEDS: Record<string, string> = { PARENT_NEED_ENDED: ' (however it ends)', PARENT_NEED_FAILED: ' (if it fails)' };
+const NEEDS: Record<string, string> = { PARENT_NEED_ENDED: ' (any outcome)', PARENT_NEED_FAILED: ' (on failure)' };
 
 const parents = ({ after = [] }: WorkflowMember): string =>
-  after.length > NAMED ? counted(after.length, 'job') : after.map(({ name, need = '' }) => name + (NEEDS[need] ?? '')).join(', ');
+  after.length > NAMED ? counted(after.length, 'step') : after.map(({ name, need = '' }) => name + (NEEDS[need] ?? '')).join(', ');
 
 const Members = ({ of }: { of: Workflow }) => {
   const kind = param('kind');
   const members = (of.members ?? []).filter((member) => !kind || member.kind === kind);
   return (
-    <Card title={kind ? `Jobs of the kind ${kind}` : 'Jobs'} note={kind && <To page="workflow" query={{ id: of.id }}>all {count(of.jobs)}</To>}>
+    <Card title={kind ? `Steps of kind ${kind}` : 'Steps'} note={kind && <To page="workflow" query={{ id: of.id }}>View all {count(of.jobs)}</To>}>
       <Long rows={members} name={(member) => `${member.name} ${plain(member.state)}`}>
         {(rows) => (
           <Table
@@ -83,11 +83,11 @@ const Members = ({ of }: { of: Workflow }) => {
             id={(member) => member.name}
             columns={[
               { head: 'Name', cell: (member) => <To page="job" query={{ id: member.jobId }}>{member.name}</To> },
-              { head: 'State', cell: (member) => (member.state ? <State of={member.state} /> : 'left the history') },
+              { head: 'State', cell: (member) => (member.state ? <State of={member.state} /> : 'no longer retained') },
               { head: 'Kind', cell: (member) => member.kind, wide: true },
-              { head: 'After', cell: parents, wide: true },
+              { head: 'Depends on', cell: parents, wide: true },
               { head: 'Error', cell: (member) => <span class="cut" title={failure(member.error)}>{failure(member.error)}</span>, wide: true },
-              { head: 'Took', cell: (member) => between(member.startedAt, member.endedAt), n: true },
+              { head: 'Duration', cell: (member) => between(member.startedAt, member.endedAt), n: true },
             ]}
           />
         )}
@@ -108,17 +108,17 @@ export const WorkflowPage = () => {
         side={
           now &&
           (now.endedAt
-            ? plain(now.state) !== 'succeeded' && may('OPERATE') && <button type="button" class="first" onClick={() => retry(now)}>Retry from where it failed</button>
+            ? plain(now.state) !== 'succeeded' && may('OPERATE') && <button type="button" class="first" onClick={() => retry(now)}>Retry failed steps</button>
             : may('CANCEL') && <button type="button" onClick={() => cancel(now)}>Cancel</button>)
         }
       >
         {now?.name || 'Workflow'} {now && <State of={now.state} />} <span class="id">{id}</span>
       </Title>
-      {dead && <p class="aside bad"><To page="job" query={{ id: dead.jobId }}>{dead.name}</To> is dead: <code class="text">{failure(dead.error)}</code></p>}
+      {dead && <p class="aside bad">Step <To page="job" query={{ id: dead.jobId }}>{dead.name}</To> failed: <code class="text">{failure(dead.error)}</code></p>}
       <Shown live={live}>
         {({ workflow }) => (
           <>
-            <Card title={`Begun ${ago(workflow.createdAt)}${workflow.retries ? `, retried ${counted(workflow.retries, 'time')}` : ''}`} note="dashed: only after a failure · dotted: after any end">
+            <Card title={`Started ${ago(workflow.createdAt)}${workflow.retries ? `, retried ${counted(workflow.retries, 'time')}` : ''}`} note="Dashed line: runs on failure · Dotted line: runs on any outcome">
               <div class="why"><Tally all={workflow.jobs} ends={ends(workflow)} /></div>
               <Graph of={workflow} />
             </Card>
