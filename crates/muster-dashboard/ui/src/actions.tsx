@@ -9,7 +9,7 @@ import { changed } from './live';
 import { Act, May } from './parts';
 import type { CallError } from './refusal';
 import { address, go, route } from './route';
-import type { Count, DeadGroup, Job } from './types';
+import type { CountHistoryResponse, DeadGroup, EndedJobs, Job } from './types';
 
 /** What is asked now. */
 const question = signal<Question | undefined>(undefined);
@@ -46,14 +46,17 @@ const why = (error: unknown): string => {
   return UNKNOWN.includes(code) ? `The request may or may not have been applied: ${message}` : `The request failed: ${message}`;
 };
 
-/** Does it, tells how it went, and has the page look again. Answers whether it was done. */
-export const act = async (work: () => Promise<string>): Promise<boolean> => {
+/**
+ * Runs an action, reports its outcome and refreshes the page. Returns whether it succeeded. If an action of several calls fails,
+ * `completed` returns the number of jobs that it had already changed.
+ */
+export const act = async (work: () => Promise<string>, completed = (): number => 0): Promise<boolean> => {
   let done = true;
   try {
     tell(await work());
   } catch (error) {
     done = false;
-    tell(why(error), true);
+    tell(`${completed() ? `The action stopped after it was applied to at least ${counted(completed(), 'job')}. ` : ''}${why(error)}`, true);
   }
   changed();
   return done;
@@ -171,20 +174,28 @@ const parts = (jobs: Job[]): string[][] =>
 /** Calls under way at once. */
 const AT_ONCE = 8;
 
-/** A call for each job. Ends at the first that fails for another reason than the job's own state. */
-const each = async <T,>(jobs: T[], work: (job: T) => Promise<void>): Promise<void> => {
+/** Makes one call per job and stops at the first error that is not specific to a job. Returns the reasons why jobs were skipped. */
+const each = async <T,>(jobs: T[], work: (job: T) => Promise<void>): Promise<string[]> => {
   const left = jobs.slice();
+  const skipped: string[] = [];
   const one = async () => {
     for (let job = left.shift(); job; job = left.shift()) {
       await work(job).catch((error: CallError) => {
-        if (['failed_precondition', 'not_found'].includes(error.code)) return;
+        if (['failed_precondition', 'not_found'].includes(error.code)) return void skipped.push(error.message);
         left.length = 0;
         throw error;
       });
     }
   };
   await Promise.all(Array.from({ length: AT_ONCE }, one));
+  return skipped;
 };
+
+/** The outcome of a cancellation. Running jobs are cancelled only when their workers stop them. */
+export const cancelSummary = (cancelled = 0, running = 0): string =>
+  `${counted(cancelled, 'job')} cancelled${running ? `; cancellation requested for ${counted(running, 'running job')}` : ''}.`;
+
+const skipSummary = (jobs: number, reason: string | undefined): string => (jobs ? `; ${count(jobs)} skipped${reason ? ` (first reason: ${reason})` : ''}` : '');
 
 export const cancelJobs = (jobs: Job[]): void =>
   ask({
@@ -194,31 +205,34 @@ export const cancelJobs = (jobs: Job[]): void =>
     fields: jobs.some((job) => job.state === 'JOB_STATE_RUNNING')
       ? [{ name: 'grace', least: 0, label: 'Grace period for running jobs (seconds)', hint: 'A job that is still running after this period loses its lease. The default is the grace period of the kind or queue, or else the attempt timeout.' }]
       : [],
-    run: ({ grace }) =>
-      act(async () => {
-        let done = 0;
-        let told = 0;
+    run: ({ grace }) => {
+      let done = 0;
+      let told = 0;
+      return act(async () => {
         for (const ids of parts(jobs)) {
           const request = { ids, grace: given(grace) && `${given(grace)}s` };
           const answer = await write<{ cancelled?: number; running?: number }>('JobService/CancelJobs', request);
           done += answer.cancelled ?? 0;
           told += answer.running ?? 0;
         }
-        return `${counted(done, 'job')} cancelled${told ? `; cancellation requested for ${counted(told, 'running job')}` : ''}.`;
-      }),
+        return cancelSummary(done, told);
+      }, () => done + told);
+    },
   });
 
-const redrive = (jobs: Pick<Job, 'id'>[]): Promise<boolean> =>
-  act(async () => {
-    let revived = 0;
-    let before = 0;
-    await each(jobs, async ({ id }) => {
+const redrive = (jobs: Pick<Job, 'id'>[]): Promise<boolean> => {
+  let revived = 0;
+  let before = 0;
+  return act(async () => {
+    const skipped = await each(jobs, async ({ id }) => {
       const { job } = await write<{ job?: { existed?: boolean } }>('JobService/RedriveJob', { id });
       if (job?.existed) before += 1;
       else revived += 1;
     });
-    return `${counted(revived, 'job')} redriven${before ? `; ${count(before)} already redriven earlier` : ''}.`;
-  });
+    if (skipped.length === jobs.length) throw new Error(skipped[0]);
+    return `${counted(revived, 'job')} redriven${before ? `; ${count(before)} already redriven earlier` : ''}${skipSummary(skipped.length, skipped[0])}.`;
+  }, () => revived);
+};
 
 /** One job is redriven at once: a repeat makes no second one. */
 export const redriveJobs = (jobs: Pick<Job, 'id'>[]): Promise<boolean> | void =>
@@ -232,19 +246,20 @@ export const redriveJobs = (jobs: Pick<Job, 'id'>[]): Promise<boolean> | void =>
       });
 
 /** A call that takes ids, and says how many it `did` and why it left others. */
-const touch = (name: string, jobs: Job[], did: 'changed' | 'deleted', said: string, then?: string): Promise<boolean> =>
-  act(async () => {
-    let done = 0;
+const touch = (name: string, jobs: Job[], did: 'changed' | 'deleted', said: string, then?: string, options = {}): Promise<boolean> => {
+  let done = 0;
+  return act(async () => {
     let why: string | undefined;
     for (const ids of parts(jobs)) {
-      const answer = await write<{ changed?: number; deleted?: number; refused?: { error?: { message?: string } }[] }>(name, { ids });
+      const answer = await write<{ changed?: number; deleted?: number; refused?: { error?: { message?: string } }[] }>(name, { ...options, ids });
       done += answer[did] ?? 0;
       why ??= answer.refused?.[0]?.error?.message;
     }
     if (why && !done) throw new Error(why);
     if (then) go(then);
-    return `${counted(done, 'job')} ${said}${why ? `; ${count(jobs.length - done)} not, such as this one: ${why}` : ''}.`;
-  });
+    return `${counted(done, 'job')} ${said}${skipSummary(jobs.length - done, why)}.`;
+  }, () => done);
+};
 
 export const runJobsNow = (jobs: Job[]): void =>
   ask({
@@ -263,13 +278,16 @@ export const deleteJobs = (jobs: Job[], then?: string): void =>
     run: () => touch('JobService/DeleteJobs', jobs, 'deleted', 'deleted', then),
   });
 
+/** Selects the jobs of a group as it was displayed, without jobs that die later. The bound comes from the cluster's clock. */
+const displayedJobs = (group: DeadGroup): EndedJobs => ({ group: group.id, endedBefore: new Date(Date.parse(group.lastAt ?? '') + 1).toISOString() });
+
 /** Revives the jobs of a group, many of them as fast as wanted. */
 export const redriveGroup = (group: DeadGroup): Promise<boolean> | void =>
   number(group.jobs) === 1 && group.lastJobId
     ? redrive([{ id: group.lastJobId }])
     : ask({
         title: `Redrive ${counted(group.jobs, 'dead job')} of kind ${group.kind}?`,
-        text: 'Each job is enqueued again as a new job with a full set of attempts. The redrive continues if you close this page.',
+        text: 'Each job is enqueued again as a new job with a full set of attempts. Workflow steps are skipped; retry their workflow instead. The redrive continues if you close this page.',
         button: 'Start redrive',
         fields: [
           { name: 'limit', least: 1, label: 'Maximum number of jobs', hint: 'Use a small number to test a fix on the newest jobs. Leave empty to redrive all jobs.' },
@@ -278,32 +296,41 @@ export const redriveGroup = (group: DeadGroup): Promise<boolean> | void =>
         ],
         run: ({ limit, rate, changes }) =>
           act(async () => {
-            const request = { jobs: { group: group.id }, limit: given(limit), rate: given(rate) && { count: given(rate) }, mergeJson: given(changes) };
+            const request = { jobs: displayedJobs(group), limit: given(limit), rate: given(rate) && { count: given(rate) }, mergeJson: given(changes) };
             await write('DeadJobService/StartRedrive', request);
             go(address('dead'));
             return 'Redrive started.';
           }),
       });
 
-/** Counts what would go, and asks before it goes. */
-export const discardGroup = async (group: DeadGroup): Promise<void> => {
-  const jobs = { group: group.id };
+const countPurgeable = async (jobs: EndedJobs): Promise<number> => {
   let found = 0;
   let pageToken: string | undefined = '';
-  try {
-    do {
-      const part: { jobs?: Count; nextPageToken?: string } = await readFresh('HistoryService/CountHistory', { jobs, pageToken, purgeable: true });
-      found += number(part.jobs);
-      pageToken = part.nextPageToken;
-    } while (pageToken);
-  } catch (error) {
-    return complain(error);
-  }
+  do {
+    const part: CountHistoryResponse = await readFresh('HistoryService/CountHistory', { jobs, pageToken, purgeable: true });
+    found += number(part.jobs);
+    pageToken = part.nextPageToken;
+  } while (pageToken);
+  return found;
+};
+
+/** Counts the jobs of a group, asks for confirmation, and deletes no more than the counted jobs. */
+export const discardGroup = async (group: DeadGroup): Promise<void> => {
+  const jobs = displayedJobs(group);
+  const confirmed = await countPurgeable(jobs).catch(complain);
+  if (confirmed === undefined) return;
   ask({
-    title: `Delete ${counted(found, 'dead job')} of kind ${group.kind}?`,
-    text: 'This cannot be undone. Dead jobs that block an ordering key are not deleted.',
-    button: `Delete ${counted(found, 'job')}`,
-    run: () => change('HistoryService/PurgeHistory', { jobs }, `${counted(found, 'job')} deleted.`),
+    title: `Delete ${counted(confirmed, 'dead job')} of kind ${group.kind}?`,
+    text: 'This cannot be undone. Jobs that die after this count, and dead jobs that block an ordering key, are not deleted.',
+    button: `Delete ${counted(confirmed, 'job')}`,
+    run: () =>
+      act(async () => {
+        // PurgeHistory returns no count. Redrives shrink the selection, and released ordering keys enlarge it.
+        const current = await countPurgeable(jobs);
+        if (current > confirmed) throw new Error(`${counted(current, 'job')} would now be deleted. Reopen this dialog to confirm the new number.`);
+        await write('HistoryService/PurgeHistory', { jobs });
+        return `${counted(current, 'job')} deleted.`;
+      }),
   });
 };
 
@@ -316,17 +343,7 @@ export const prioritise = (jobs: Job[], now = 'normal'): void =>
     button: `Change ${counted(jobs.length, 'job')}`,
     fields: [{ name: 'priority', label: 'Priority', options: PRIORITIES, value: now }],
     run: ({ priority }) =>
-      act(async () => {
-        let changed = 0;
-        for (const ids of parts(jobs)) {
-          const answer = await write<{ changed?: number }>('JobService/SetPriority', {
-            ids,
-            priority: `PRIORITY_${priority?.toUpperCase()}`,
-          });
-          changed += answer.changed ?? 0;
-        }
-        return `Priority set to ${priority} for ${counted(changed, 'job')}.`;
-      }),
+      touch('JobService/SetPriority', jobs, 'changed', `changed to ${priority} priority`, undefined, { priority: `PRIORITY_${priority?.toUpperCase()}` }),
   });
 
 type Pausable = 'queue' | 'kind' | 'schedule';

@@ -285,7 +285,7 @@ const batch = async (page: Page) => {
   await page.getByText('1 succeeded, 2 dead').waitFor();
   broken = false;
   await press(page, 'Retry failed jobs');
-  await press(page, 'Retry 2 jobs');
+  await press(page, 'Retry jobs');
   await page.locator('dd').getByRole('link', { name: 'greet' }).click();
   await page.getByRole('link', { name: 'a batch' }).click();
   await page.getByText('3 succeeded').waitFor();

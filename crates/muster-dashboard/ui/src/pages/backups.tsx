@@ -6,6 +6,7 @@ import { call, follow, may } from '../api';
 import { ago, bytes, clock, count, millis, span } from '../format';
 import { useLive } from '../live';
 import { Act, Card, Empty, Shown, Title } from '../parts';
+import { CallError } from '../refusal';
 import type { BackupStatus, Count } from '../types';
 
 interface Progress {
@@ -24,6 +25,7 @@ export const BackupsPage = () => {
         else setStep(`${progress?.step}: ${bytes(progress?.done)}${progress?.total ? ` of ${bytes(progress.total)}` : ''}`);
       };
       await follow('BackupService/CreateBackup', {}, told, new AbortController().signal).finally(() => setStep(''));
+      if (!made) throw new CallError('unknown', 'the connection closed before the backup finished');
       return `Backup ${made} created.`;
     });
   return (

@@ -1,12 +1,12 @@
 // Batches: how far each is, what follows it, and its jobs.
 
-import { ask, change } from '../actions';
-import { may, readFresh } from '../api';
+import { act, ask, change } from '../actions';
+import { may, readFresh, write } from '../api';
 import { ago, between, count, counted, number, percent, plain } from '../format';
 import { useLive } from '../live';
 import { Card, Choice, Empty, Facts, Pages, Shown, State, Table, Tally, Title, To } from '../parts';
 import { param } from '../route';
-import type { Batch, Callback } from '../types';
+import type { Batch, Callback, CancelBatchResponse, RetryBatchResponse } from '../types';
 import { JobList } from './jobs';
 
 interface Listed {
@@ -57,14 +57,18 @@ const failed = (batch: Batch): number => number(batch.dead) + number(batch.expir
 const cancel = ({ id, pending }: Batch) =>
   ask({
     title: 'Cancel the batch?',
-    text: 'It takes no more jobs, nor do the batches within it. This cannot be undone.',
-    button: `Cancel ${counted(pending, 'job')}`,
-    run: () => change('BatchService/CancelBatch', { id }, 'The batch is being cancelled.'),
+    text: `All unfinished jobs in this batch and its nested batches are cancelled (currently ${count(pending)}), including jobs added before you confirm. This cannot be undone.`,
+    button: 'Cancel batch',
+    run: () =>
+      act(async () => {
+        const { jobs } = await write<CancelBatchResponse>('BatchService/CancelBatch', { id });
+        return `Cancelling the batch and its ${counted(jobs, 'unfinished job')}.`;
+      }),
   });
 
-const seal = ({ id, jobs }: Batch) =>
+const seal = ({ id }: Batch) =>
   ask({
-    title: `Seal the batch with ${counted(jobs, 'job')}?`,
+    title: 'Seal the batch?',
     text: 'Clients can no longer add jobs to a sealed batch. The batch finishes when all of its jobs have finished.',
     button: 'Seal batch',
     run: () => change('BatchService/SealBatch', { id }, 'Batch sealed.'),
@@ -73,9 +77,13 @@ const seal = ({ id, jobs }: Batch) =>
 const retry = (batch: Batch) =>
   ask({
     title: 'Retry failed jobs?',
-    text: 'Each job that died or expired is redriven, and the new one takes its place in the batch.',
-    button: `Retry ${counted(failed(batch), 'job')}`,
-    run: () => change('BatchService/RetryBatch', { id: batch.id }, 'The redrive has begun.'),
+    text: `All dead and expired jobs in this batch are redriven (currently ${count(failed(batch))}). The new jobs replace them in the batch.`,
+    button: 'Retry jobs',
+    run: () =>
+      act(async () => {
+        const { jobs } = await write<RetryBatchResponse>('BatchService/RetryBatch', { id: batch.id });
+        return number(jobs) ? `Redrive started for ${counted(jobs, 'job')}.` : 'The batch has no failed jobs to retry.';
+      }),
   });
 
 const Buttons = ({ of }: { of: Batch }) => (

@@ -31,7 +31,7 @@ const Redrives = () => {
           { head: 'Started', cell: (redrive) => ago(redrive.begunAt) },
           { head: 'State', cell: (redrive) => <>{state(redrive)} {redrive.waits && <small>{redrive.waits}</small>}</> },
           { head: 'Redriven', cell: (redrive) => `${count(redrive.revived)}${number(redrive.limit) ? ` of at most ${count(redrive.limit)}` : ''}`, n: true },
-          { head: 'Skipped', cell: (redrive) => count(redrive.notRevived), n: true, wide: true },
+          { head: 'Skipped', cell: (redrive) => count(redrive.notRevived), n: true },
           { head: 'Rate', cell: (redrive) => (redrive.rate ? perTime(redrive.rate) : 'unlimited'), wide: true },
           {
             head: '',

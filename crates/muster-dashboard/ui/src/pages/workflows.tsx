@@ -1,13 +1,13 @@
 // Workflows: how far each is, its graph, and where it failed.
 
-import { ask, change } from '../actions';
-import { may, readFresh } from '../api';
-import { ago, between, count, counted, failure, plain, sum } from '../format';
+import { act, ask, cancelSummary } from '../actions';
+import { may, readFresh, write } from '../api';
+import { ago, between, count, counted, failure, plain } from '../format';
 import { Graph } from '../graph';
 import { useLive } from '../live';
 import { Card, Empty, Long, Pages, Shown, State, Table, Tally, Title, To } from '../parts';
 import { param } from '../route';
-import type { Workflow, WorkflowMember } from '../types';
+import type { CancelWorkflowResponse, RetryWorkflowResponse, Workflow, WorkflowMember } from '../types';
 
 const ends = ({ succeeded, dead, expired, cancelled, skipped }: Workflow) => ({ succeeded, dead, expired, cancelled, skipped });
 
@@ -45,22 +45,28 @@ export const WorkflowsPage = () => {
   );
 };
 
-const cancel = (workflow: Workflow) => {
-  const left = counted((workflow.jobs ?? 0) - sum(Object.values(ends(workflow)), (jobs) => jobs), 'job');
+const cancel = ({ id }: Workflow) =>
   ask({
     title: 'Cancel the workflow?',
     text: 'Waiting steps are cancelled immediately, and workers are asked to stop running steps.',
-    button: `Cancel ${left}`,
-    run: () => change('WorkflowService/CancelWorkflow', { id: workflow.id }, 'The workflow is cancelled.'),
+    button: 'Cancel workflow',
+    run: () =>
+      act(async () => {
+        const { cancelled, running } = await write<CancelWorkflowResponse>('WorkflowService/CancelWorkflow', { id });
+        return cancelSummary(cancelled, running);
+      }),
   });
-};
 
 const retry = ({ id, dead = 0, expired = 0, cancelled = 0 }: Workflow) =>
   ask({
     title: 'Retry the workflow?',
-    text: `${counted(dead + expired + cancelled, 'job')} without success will run again, and so will all that depend on them. The others keep their results.`,
+    text: `${counted(dead + expired + cancelled, 'unsuccessful step')} and all dependent steps will run again. The other steps keep their results.`,
     button: 'Retry workflow',
-    run: () => change('WorkflowService/RetryWorkflow', { id }, 'The workflow runs again.'),
+    run: () =>
+      act(async () => {
+        const { jobs } = await write<RetryWorkflowResponse>('WorkflowService/RetryWorkflow', { id });
+        return `Retrying ${counted(jobs, 'step')}.`;
+      }),
   });
 
 /** Parents that are named in a row. */
