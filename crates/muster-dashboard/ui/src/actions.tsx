@@ -87,8 +87,11 @@ interface Question {
   text?: ComponentChildren;
   button: string;
   fields?: Field[];
-  /** Answers whether it was done: if not, the question stays. Absent: there is nothing to do. */
-  run?: (values: Record<string, string>) => Promise<boolean>;
+  /**
+   * Returns whether the action succeeded; if not, the dialog stays open. `edits` holds only the fields that the user changed. A form
+   * for existing settings must save only those, because another user may have changed the rest since the form opened.
+   */
+  run?: (values: Record<string, string>, edits: Record<string, string>) => Promise<boolean>;
 }
 
 /** Asks before something is done, also for what else it needs. */
@@ -97,11 +100,15 @@ export const ask = (wanted: Question): void => {
   question.value = wanted;
 };
 
+const formValues = (form?: HTMLFormElement | null): Record<string, string> => Object.fromEntries(new FormData(form ?? undefined)) as Record<string, string>;
+
 export const Dialog = () => {
+  const initial = useRef<Record<string, string>>({});
   const dialog = useRef<HTMLDialogElement>(null);
   const [busy, setBusy] = useState(false);
   const asked = question.value;
   useEffect(() => {
+    initial.current = formValues(dialog.current?.querySelector('form'));
     if (asked) dialog.current?.showModal();
   }, [asked]);
   const close = () => (question.value = undefined);
@@ -110,9 +117,10 @@ export const Dialog = () => {
   if (!asked) return null;
   const submit = async (event: SubmitEvent) => {
     event.preventDefault();
-    const values = Object.fromEntries(new FormData(event.currentTarget as HTMLFormElement)) as Record<string, string>;
+    const values = formValues(event.currentTarget as HTMLFormElement);
+    const edits = Object.fromEntries(Object.entries(values).filter(([name, value]) => value !== initial.current[name]));
     setBusy(true);
-    const done = !asked.run || (await asked.run(values));
+    const done = !asked.run || (await asked.run(values, edits));
     setBusy(false);
     if (done) close();
   };

@@ -27,10 +27,9 @@ const edit = (what: string, name: string, now: JobDefaults) =>
     text: 'Defaults apply to jobs enqueued from now on. Clear a field to remove its default.',
     button: 'Save',
     fields: fields(now),
-    run: (values) =>
+    run: (_, edits) =>
       act(async () => {
-        // What was left alone is not sent: somebody else may have changed it meanwhile.
-        const touched = fields(now).map((field) => ({ ...field, typed: values[field.name]?.trim() ?? '' })).filter((field) => field.typed !== field.value);
+        const touched = fields(now).filter((field) => field.name in edits).map((field) => ({ ...field, typed: edits[field.name]?.trim() ?? '' }));
         if (!touched.length) return 'No changes to save.';
         const set = Object.fromEntries(touched.filter((field) => field.typed).map((field) => [field.name, field.read(field.typed)]));
         const clear = touched.filter((field) => !field.typed).map((field) => field.name);

@@ -6,7 +6,16 @@ import { ago, count, counted, pairs, readPairs } from '../format';
 import { useLive } from '../live';
 import { Card, Empty, May, Pages, Shown, Table, Title, To } from '../parts';
 import { param } from '../route';
-import type { EventRule } from '../types';
+import type { EventRule, ListEventRulesResponse } from '../types';
+
+/** Rules are listed in name order, so the search can start just before the name. */
+const findRule = async (name: string): Promise<EventRule | undefined> => {
+  for (let after = name.slice(0, -1); ; ) {
+    const { rules = [], more } = await readFresh<ListEventRulesResponse>('EventService/ListEventRules', { after });
+    after = rules.at(-1)?.name ?? name;
+    if (!more || after >= name) return rules.find((rule) => rule.name === name);
+  }
+};
 
 const edit = (rule?: EventRule) =>
   ask({
@@ -14,17 +23,22 @@ const edit = (rule?: EventRule) =>
     text: 'The rule applies to events published from now on. Each job receives the payload of its event.',
     button: 'Save rule',
     fields: [
-      ...(rule ? [] : [{ name: 'name', label: 'Rule name', hint: 'It replaces a rule of the same name' }]),
+      ...(rule ? [] : [{ name: 'name', label: 'Rule name' }]),
       { name: 'event', label: 'Event name', value: rule?.event, hint: 'Example: order.paid' },
       { name: 'filter', label: 'Metadata filter', value: pairs(rule?.filter), hint: 'Example: country=DE, plan=pro*. Leave empty to match every event with this name.' },
       { name: 'kind', label: 'Job kind', value: rule?.job.kind },
       { name: 'queue', label: 'Queue', value: rule?.job.queue ?? 'default' },
     ],
-    run: ({ name = rule?.name, event, filter: typed = '', kind, queue }) =>
+    run: (values, edits) =>
       act(async () => {
-        // A value with a comma would not be read back as it was.
-        const filter = typed === pairs(rule?.filter) ? rule?.filter : readPairs(typed);
-        await write('EventService/SetEventRule', { rule: { name, event, filter, job: { ...rule?.job, kind, queue } } });
+        // `SetEventRule` replaces the whole rule, so the edits are applied to its current state.
+        const name = rule?.name ?? values.name ?? '';
+        const current = await findRule(name);
+        if (rule && !current) throw new Error('this rule was deleted after you opened the form');
+        if (!rule && current) throw new Error(`a rule named ${name} already exists; edit that rule or choose another name`);
+        const { event = current?.event, filter: typed, kind = current?.job.kind, queue = current?.job.queue } = rule ? edits : values;
+        const filter = typed === undefined ? current?.filter : readPairs(typed);
+        await write('EventService/SetEventRule', { rule: { name, event, filter, job: { ...current?.job, kind, queue } } });
         return `Rule ${name} saved.`;
       }),
   });

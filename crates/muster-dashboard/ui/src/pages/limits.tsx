@@ -1,12 +1,12 @@
 // The rule book, and what one limit lets through.
 
-import { ask, change } from '../actions';
-import { may, read, readFresh } from '../api';
+import { act, ask, change } from '../actions';
+import { may, read, readFresh, write } from '../api';
 import { ago, count, counted, number, perTime, plain } from '../format';
 import { useLive } from '../live';
 import { Act, Card, Empty, Filter, May, Pill, Shown, Table, Title, To } from '../parts';
-import { param } from '../route';
-import type { Explanation, Job, Limit, LimitState } from '../types';
+import { param, tenant } from '../route';
+import type { Explanation, Job, Limit, LimitState, ListLimitsResponse } from '../types';
 import { COLUMNS } from './jobs';
 
 const HAVE_NAMES = ['key', 'kind', 'queue'];
@@ -22,10 +22,34 @@ const named = (limit: Limit): string => [plain(limit.level), limit.names].filter
 /** The cluster fills in the count where none was given. That one must follow a new count. */
 const ownBurst = (limit?: Limit): string => (limit?.rate?.burst === limit?.rate?.count ? '' : String(limit?.rate?.burst ?? ''));
 
+/** The level and patterns that identify a new limit, in the form in which the cluster lists them. */
+const selector = (scope = 'key', names = ''): Limit => ({
+  level: level(scope) as Limit['level'],
+  tenants: scope === 'cluster' ? '*' : tenant.value,
+  names: names || (HAVE_NAMES.includes(scope) ? '' : '*'),
+});
+
+/** `SetLimit` replaces the whole limit, so the edits are applied to its current state. */
+const save = async (opened: Limit | undefined, values: Record<string, string>, edits: Record<string, string>): Promise<string> => {
+  const { level, tenants, names } = opened ?? selector(values.level, values.names);
+  const { limits = [] } = await readFresh<ListLimitsResponse>('LimitService/ListLimits');
+  const current = limits.find((limit) => limit.level === level && limit.tenants === tenants && limit.names === names);
+  if (opened && !current) throw new Error('this limit was deleted after you opened the form');
+  const concurrency = Number(edits.concurrency ?? current?.concurrency ?? 0);
+  // A newly entered rate uses the period and burst size that the form shows, even if they were not edited.
+  const { rate: starts = current?.rate?.count, period, burst = ownBurst(current) } = edits.rate && !opened?.rate ? values : edits;
+  if (!Number(starts) && (edits.period || edits.burst)) throw new Error('a period or burst size requires the maximum starts per period');
+  const seconds = period === undefined ? current?.rate?.period : `${Number(period) || 1}s`;
+  const rate = Number(starts) ? { count: Number(starts), period: seconds, burst: Number(burst) || undefined } : undefined;
+  const unlimited = current?.unlimited && !rate && !concurrency;
+  await write('LimitService/SetLimit', { limit: { level, tenants, names, concurrency, rate, unlimited, note: edits.note ?? current?.note } });
+  return 'Limit saved.';
+};
+
 const edit = (limit?: Limit) =>
   ask({
     title: limit ? `Edit the limit for ${named(limit)}` : 'Set a limit',
-    text: 'The limit applies immediately and overrides less specific limits at the same level. Running jobs continue.',
+    text: `The limit applies immediately and overrides less specific limits with the same scope. Running jobs continue.${limit ? '' : ' If this limit already exists, settings that you leave empty are kept.'}`,
     button: 'Save limit',
     fields: [
       ...(limit
@@ -40,21 +64,7 @@ const edit = (limit?: Limit) =>
       { name: 'burst', least: 1, label: 'Burst size', value: ownBurst(limit), hint: 'The number of jobs that can start at once. Defaults to the maximum starts per period.' },
       { name: 'note', label: 'Reason (optional)', value: limit?.note },
     ],
-    run: ({ level: chosen, names, concurrency, rate, period, burst, note }) =>
-      change(
-        'LimitService/SetLimit',
-        {
-          limit: {
-            level: limit?.level ?? level(chosen ?? 'key'),
-            tenants: limit?.tenants,
-            names: limit?.names ?? names,
-            concurrency: Number(concurrency) || 0,
-            rate: Number(rate) ? { count: Number(rate), period: `${Number(period) || 1}s`, burst: Number(burst) || undefined } : undefined,
-            note,
-          },
-        },
-        'Limit saved.',
-      ),
+    run: (values, edits) => act(() => save(limit, values, edits)),
   });
 
 const remove = (limit: Limit) =>

@@ -1,7 +1,7 @@
 // The queues of a tenant, and the ordering keys that a dead job holds up.
 
-import { ask, change, Pause } from '../actions';
-import { may, readFresh } from '../api';
+import { act, ask, change, Pause } from '../actions';
+import { may, readFresh, write } from '../api';
 import { count, millis, span } from '../format';
 import { useLive } from '../live';
 import { Act, Card, Empty, JobLink, Long, Pill, Shown, Table, Title, To } from '../parts';
@@ -16,8 +16,12 @@ const weigh = (queue: Queue) =>
     text: 'Queues share the tenant’s worker time in proportion to their weights. All queues without a weight share a combined weight of 100.',
     button: 'Save weight',
     fields: [{ name: 'weight', least: 1, label: 'Weight (1 to 10,000)', value: String(queue.weight ?? ''), hint: 'Leave empty to remove the weight.' }],
-    run: ({ weight }) =>
-      change('QueueService/SetQueueWeight', { queue: queue.name, weight: Number(weight) || 0 }, `Queue ${queue.name} now has ${Number(weight) ? `a weight of ${weight}` : 'no weight'}.`),
+    run: (_, { weight }) =>
+      act(async () => {
+        if (weight === undefined) return 'No changes to save.';
+        await write('QueueService/SetQueueWeight', { queue: queue.name, weight: Number(weight) });
+        return `Queue ${queue.name} now has ${Number(weight) ? `a weight of ${weight}` : 'no weight'}.`;
+      }),
   });
 
 const Held = ({ queue }: { queue: string }) => {

@@ -1,7 +1,7 @@
 // Tenants: their shares, quotas and guarantees.
 
-import { ask, change, type Field, resumeTenant, suspendTenant } from '../actions';
-import { may } from '../api';
+import { act, ask, change, type Field, resumeTenant, suspendTenant } from '../actions';
+import { may, write } from '../api';
 import { bytes, count, counted, number, percent, perTime } from '../format';
 import { useLive } from '../live';
 import { Act, Bar, Card, Empty, Filter, May, Pill, Shown, Table, Title, To } from '../parts';
@@ -21,12 +21,13 @@ const edit = (tenant: Tenant) =>
     title: `Edit tenant ${tenant.name}`,
     button: 'Save',
     fields: settings(tenant),
-    run: ({ weight, guaranteedSlots, jobsMax, bytesMax }) =>
-      change(
-        'TenantService/UpdateTenant',
-        { name: tenant.name, weight: Number(weight), guaranteedSlots: Number(guaranteedSlots), jobsMax: jobsMax || 0, bytesMax: bytesMax || 0 },
-        `Settings for ${tenant.name} saved.`,
-      ),
+    run: (_, edits) =>
+      act(async () => {
+        const changes = Object.entries(edits).map(([name, value]) => [name, value || 0]);
+        if (!changes.length) return 'No changes to save.';
+        await write('TenantService/UpdateTenant', { name: tenant.name, ...Object.fromEntries(changes) });
+        return `Settings for ${tenant.name} saved.`;
+      }),
   });
 
 const create = () =>
