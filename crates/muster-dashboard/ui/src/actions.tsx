@@ -141,9 +141,7 @@ export const Dialog = () => {
                 ))}
               </select>
             ) : field.long ? (
-              <textarea name={field.name} rows={6} spellcheck={false}>
-                {field.value}
-              </textarea>
+              <textarea name={field.name} rows={6} spellcheck={false} defaultValue={field.value} />
             ) : field.least !== undefined ? (
               <input name={field.name} type="number" min={field.least} step={field.least % 1 || 1} defaultValue={field.value} autoComplete="off" />
             ) : (

@@ -5,6 +5,7 @@ import { useEffect } from 'preact/hooks';
 import { ask, Dialog, Notice } from './actions';
 import { caller, learnCaller, look, may, staleness, status } from './api';
 import { deadJobs, findDead } from './dead';
+import { escapeRenderedText } from './escape';
 import { count, span } from './format';
 import { faults, leads } from './health';
 import { useLive } from './live';
@@ -267,6 +268,7 @@ const Frame = () => {
 
 const App = () => (locked.value ? <LoginPage /> : <Frame key={visit.value} />);
 
+escapeRenderedText();
 listen();
 const body = document.querySelector('#app');
 if (body) void arrive().then(() => render(<App />, body));
