@@ -3,8 +3,9 @@
 import { signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { exact, newId, readFresh, UNKNOWN, write } from './api';
+import { newId, readFresh, UNKNOWN, write } from './api';
 import { capital, count, counted, number, priority } from './format';
+import { formatJson, jsonSource, textPayload, typedPayload } from './json';
 import { changed } from './live';
 import { Act, May } from './parts';
 import type { CallError } from './refusal';
@@ -419,24 +420,25 @@ const like = (job: Job) => ({
 
 /** A new job, if wanted like another one. */
 export const enqueue = (model?: Job): void => {
-  const bytes = model?.payload?.data;
-  const json = model?.payload?.json;
+  const { data: bytes, json, contentType, encoding, storedBytes } = model?.payload ?? {};
+  const original = json !== undefined ? textPayload(jsonSource(json), contentType) : bytes ? { data: bytes, contentType, encoding } : undefined;
+  const unreadable = !original && (model?.dataWithheld || storedBytes);
   // However often the button is pressed while the answers get lost, there is one job.
   const id = newId();
   ask({
     title: model ? 'Enqueue a copy' : 'Enqueue a job',
-    text: model && 'The copy has the same options as this job, except for the unique key, idempotency key, start time and deadline.',
+    text: model && `The copy has the same options as this job, except for the unique key, idempotency key, start time and deadline.${unreadable ? ' The payload could not be read, so it is not copied.' : ''}`,
     button: 'Enqueue',
     fields: [
       { name: 'kind', label: 'Kind', value: model?.kind },
       { name: 'queue', label: 'Queue', value: model?.queue ?? 'default' },
       { name: 'priority', label: 'Priority', options: PRIORITIES, value: priority(model?.priority) },
-      ...(bytes ? [] : [{ name: 'payload', label: 'Payload (JSON)', long: true, value: json === undefined ? '' : JSON.stringify(json, null, 2) }]),
+      ...(bytes ? [] : [{ name: 'payload', label: 'Payload (JSON)', long: true, value: json === undefined ? '' : formatJson(json) }]),
     ],
-    run: ({ kind, queue, priority, payload }) =>
+    run: ({ kind, queue, priority }, edits) =>
       act(async () => {
-        const given = payload?.trim() ? { json: JSON.parse(payload, exact) } : undefined;
-        const job = { ...(model && like(model)), id, kind, queue, priority: `PRIORITY_${priority?.toUpperCase()}`, payload: bytes ? model?.payload : given };
+        const payload = 'payload' in edits ? typedPayload(edits.payload, contentType) : original;
+        const job = { ...(model && like(model)), id, kind, queue, priority: `PRIORITY_${priority?.toUpperCase()}`, payload };
         const answer = await write<{ job: { id: string } }>('JobService/Enqueue', { job });
         go(address('job', { id: answer.job.id }));
         return 'Job enqueued.';

@@ -3,6 +3,7 @@
 import { signal } from '@preact/signals';
 import { millis } from './format';
 import { leads } from './health';
+import { quoteEmbedded } from './json';
 import { CallError, post, type Refusal } from './refusal';
 import { param, refine, tenant } from './route';
 import { refused, token } from './session';
@@ -30,7 +31,7 @@ const ask = async (name: string, request: object, signal: AbortSignal, owner = t
 };
 
 /** Keeps the digits of numbers that JavaScript would round, where the browser can. */
-export const exact = (_: string, value: unknown, context?: { source?: string }): unknown => {
+const exact = (_: string, value: unknown, context?: { source?: string }): unknown => {
   const { rawJSON } = JSON as unknown as { rawJSON?: (text: string) => unknown };
   const source = context?.source;
   return typeof value === 'number' && source && rawJSON && String(value) !== source ? rawJSON(source) : value;
@@ -39,7 +40,7 @@ export const exact = (_: string, value: unknown, context?: { source?: string }):
 /** One call for one answer. */
 export const call = async <T = object>(name: string, request: object = {}, owner?: string, headers = {}): Promise<T> => {
   const answer = await ask(name, request, AbortSignal.timeout(PATIENCE + WAY), owner, { 'connect-timeout-ms': String(PATIENCE), ...headers });
-  return JSON.parse(await answer.text(), exact) as T;
+  return JSON.parse(quoteEmbedded(await answer.text()), exact) as T;
 };
 
 /** A UUID of version 7. */
@@ -131,7 +132,7 @@ export const follow = async <T>(name: string, request: object, told: (answer: T)
     text = lines.pop() ?? '';
     for (const line of lines) {
       if (!line.trim()) continue;
-      const said = JSON.parse(line, exact) as T & { error?: Refusal };
+      const said = JSON.parse(quoteEmbedded(line), exact) as T & { error?: Refusal };
       if (said.error) throw new CallError(said.error.code ?? 'unknown', said.error.message ?? '');
       told(said);
     }

@@ -1,8 +1,9 @@
 // The rules that make jobs of events.
 
 import { act, ask, change } from '../actions';
-import { exact, newId, readFresh, write } from '../api';
+import { newId, readFresh, write } from '../api';
 import { ago, count, counted, pairs, readPairs } from '../format';
+import { typedPayload } from '../json';
 import { useLive } from '../live';
 import { Card, Empty, May, Pages, Shown, Table, Title, To } from '../parts';
 import { param } from '../route';
@@ -64,7 +65,7 @@ const publish = () => {
     ],
     run: ({ name, key, metadata = '', payload }) =>
       act(async () => {
-        const event = { id, name, key, metadata: readPairs(metadata), payload: payload?.trim() ? { json: JSON.parse(payload, exact) } : undefined };
+        const event = { id, name, key, metadata: readPairs(metadata), payload: typedPayload(payload) };
         const { existed, jobs, woken } = await write<{ existed?: boolean; jobs?: object[]; woken?: number }>('EventService/PublishEvent', event);
         return existed ? 'This event was already published.' : `Event published: ${counted(jobs?.length, 'job')} enqueued, ${counted(woken, 'waiting job')} unblocked.`;
       }),

@@ -6,6 +6,7 @@ import { cancelJobs, deleteJobs, enqueue, prioritise, redriveJobs, runJobsNow } 
 import { follow, may, read } from '../api';
 import { outlook, reasons, type Sentence } from '../explain';
 import { ago, backoff, between, bytes, capital, clock, count, counted, early, ended, failure, far, millis, pairs, part, percent, plain, priority, revivable, span } from '../format';
+import { formatJson } from '../json';
 import { changes, useLive } from '../live';
 import { Act, Bar, Card, Empty, type Fact, Facts, JobLink, Problem, State, Title, To, toneOf } from '../parts';
 import type { CallError } from '../refusal';
@@ -231,7 +232,7 @@ const Now = ({ job }: { job: Job }) => {
 
 const Content = ({ title, json, data, kind }: { title: string; json?: unknown; data?: string; kind?: string }) => {
   const [whole, setWhole] = useState(false);
-  const text = json !== undefined ? JSON.stringify(json, null, 2) : decoded(data);
+  const text = json !== undefined ? formatJson(json) : decoded(data);
   const shown = text ?? 'Binary data cannot be displayed.';
   return (
     <Card title={title} note={json !== undefined ? 'JSON' : `${kind || 'bytes'} · ${bytes(size(data))}`}>

@@ -2,8 +2,9 @@
 
 import { useState } from 'preact/hooks';
 import { act, ask, change, Pause } from '../actions';
-import { exact, readFresh, write } from '../api';
+import { readFresh, write } from '../api';
 import { ago, clock, count, counted, millis, plain, span } from '../format';
+import { typedPayload } from '../json';
 import { useLive } from '../live';
 import { Act, Card, Empty, type Fact, Facts, JobLink, Long, May, Pill, Shown, State, Table, Title, To } from '../parts';
 import { address, go, param } from '../route';
@@ -33,7 +34,7 @@ const create = () =>
     ],
     run: ({ name, kind, cron, zone, payload }) =>
       act(async () => {
-        const job = { kind, payload: payload?.trim() ? { json: JSON.parse(payload, exact) } : undefined };
+        const job = { kind, payload: typedPayload(payload) };
         await write('ScheduleService/CreateSchedule', { schedule: { name, cron, zone, job } });
         go(address('schedule', { name }));
         return `Schedule ${name} created.`;
