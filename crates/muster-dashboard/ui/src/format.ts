@@ -125,6 +125,9 @@ export const revivable = (job: Pick<Job, 'state' | 'redrivenAs' | 'workflow'>): 
 export const part = (progress: Progress): number | undefined =>
   number(progress.total) ? Math.min(1, number(progress.done) / number(progress.total)) : undefined;
 
-/** `40 of 100 rows`. */
-export const far = (progress: Progress): string =>
-  [count(progress.done), number(progress.total) && `of ${count(progress.total)}`, progress.unit].filter(Boolean).join(' ');
+/** `40 of 100 rows`, or `150 rows, 100 expected` if a handler reports more than its total. */
+export const far = (progress: Progress): string => {
+  const [done, total] = [number(progress.done), number(progress.total)];
+  const words = [count(done), total >= done && total && `of ${count(total)}`, progress.unit].filter(Boolean).join(' ');
+  return total && done > total ? `${words}, ${count(total)} expected` : words;
+};

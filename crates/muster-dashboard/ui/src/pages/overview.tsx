@@ -184,6 +184,8 @@ const Whole = () => {
   const all = scope === 'all' && may('READ_CLUSTER');
   if (own.error && !own.value) return <><Title>Overview</Title><Card><Problem error={own.error} again={own.again} /></Card></>;
   const busiest = [...(queues.value?.queues ?? [])].sort((one, other) => weight(other) - weight(one));
+  const selected = tenants.value?.tenants.find(({ name }) => name === tenant.value) ?? own.value?.tenant;
+  const waitingElsewhere = all && selected ? number(tenants.value?.sums.available) - number(selected.available) : 0;
   const workers = [...(kinds.value?.kinds ?? [])].sort((one, other) => work(other) - work(one));
   return (
     <>
@@ -195,7 +197,7 @@ const Whole = () => {
         <Card title="Worker share by tenant" note="The marker shows the target share">
           <Shown live={tenants}>{({ shares, sums }) => <Shares all={shares} tenants={number(sums.tenants)} />}</Shown>
         </Card>
-        <Card title="Queues" note={busiest.length > 8 ? <To page="queues">View all {count(busiest.length)}</To> : ''}>
+        <Card title={several ? `Queues in tenant ${tenant.value}` : 'Queues'} note={busiest.length > 8 ? <To page="queues">View all {count(busiest.length)}</To> : ''}>
           <Shown live={queues}>
             {() =>
               busiest.length ? (
@@ -211,12 +213,13 @@ const Whole = () => {
                   ]}
                 />
               ) : (
-                <Empty title="All queues are empty">A queue is listed while it has unfinished jobs or custom settings.</Empty>
+                <Empty title={`No active queues in tenant ${tenant.value}`}>A queue is listed while it has unfinished jobs or custom settings.</Empty>
               )
             }
           </Shown>
+          {waitingElsewhere > 0 && <div class="foot"><To page="tenants">Other tenants have {counted(waitingElsewhere, 'waiting job')}</To></div>}
         </Card>
-        <Card title="Kinds" note={workers.length > 8 ? <To page="kinds">View all {count(workers.length)}</To> : ''}>
+        <Card title={several ? `Kinds in tenant ${tenant.value}` : 'Kinds'} note={workers.length > 8 ? <To page="kinds">View all {count(workers.length)}</To> : ''}>
           <Shown live={kinds}>
             {() =>
               workers.length ? (

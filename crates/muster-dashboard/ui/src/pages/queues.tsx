@@ -6,7 +6,7 @@ import { count, millis, span } from '../format';
 import { useLive } from '../live';
 import { Act, Card, Empty, JobLink, Long, Pill, Shown, Table, Title, To } from '../parts';
 import { findQueues } from '../queues';
-import { param } from '../route';
+import { param, tenant } from '../route';
 import type { HeldOrder, Queue } from '../types';
 import { Named } from './named';
 
@@ -95,7 +95,7 @@ export const QueuesPage = () => {
                 )}
               </Long>
             ) : (
-              <Empty title="All queues are empty">A queue is listed while it has unfinished jobs or custom settings.</Empty>
+              <Empty title={`No active queues in tenant ${tenant.value}`}>A queue is listed while it has unfinished jobs or custom settings.</Empty>
             )
           }
         </Shown>
