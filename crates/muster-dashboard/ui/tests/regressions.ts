@@ -1,0 +1,244 @@
+// Browser tests for actions that race with other changes, for hostile text, and for the accuracy of what the pages report.
+
+import assert from 'node:assert/strict';
+import { after, test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { Page } from 'playwright-core';
+import type { EventRule, Job, JobPage, Limit, Redrive, Tenant } from '../src/types';
+import { launch, open, visit } from './chromium';
+import { start } from './cluster';
+
+const cluster = await start(process.argv[2] ?? 'muster', { unused: (_, response) => response.end() });
+const { call } = cluster;
+const browser = await launch();
+
+after(async () => {
+  await browser.close();
+  await cluster.stop();
+});
+
+/** Runs a test in a new browser context. On failure, the error includes the text of the page. */
+const scenario = (name, run: (page: Page) => Promise<void>) =>
+  test(name, async () => {
+    const page = await open(browser);
+    try {
+      await run(page);
+    } catch (error) {
+      throw new Error(`${error}\n${await page.locator('main, dialog, .notice').allInnerTexts()}`, { cause: error });
+    } finally {
+      await page.context().close();
+    }
+  });
+
+const click = (page, name) => page.getByRole('button', { name, exact: true }).click();
+const clickInRow = (page, row, name) => page.locator('tr').filter({ hasText: row }).getByRole('button', { name, exact: true }).click();
+const notice = (page) => page.locator('.notice, dialog [role=alert]').innerText();
+
+const until = async (condition) => {
+  const deadline = Date.now() + 30_000;
+  while (!(await condition())) {
+    assert(Date.now() < deadline, `timed out waiting for ${condition}`);
+    await delay(100);
+  }
+};
+
+const enqueue = async (job, tenant = 'default') => (await call<{ job: Job }>('JobService/Enqueue', { job }, tenant)).job.id;
+const enqueueMany = (count, job) => call('JobService/EnqueueMany', { jobs: Array.from({ length: count }, () => job) });
+const listJobs = async (filter) => (await call<JobPage>('JobService/ListJobs', { pageSize: 1000, ...filter })).jobs ?? [];
+
+const fetchJob = async (kind) => {
+  const { jobs } = await call<{ jobs: [{ id: string; fence: string }] }>('WorkerService/FetchJobs', { kinds: [{ kind }] });
+  return { jobId: jobs[0].id, fence: jobs[0].fence };
+};
+
+const failJob = async (kind, error = {}) =>
+  call('WorkerService/ReportAttempt', { report: { ...(await fetchJob(kind)), failed: { error: { message: 'broken', ...error }, retryAfter: '0.001s' } } });
+
+const addDeadJobs = async (count, kind) => {
+  await enqueueMany(count, { kind, maxAttempts: 1 });
+  for (let failed = 0; failed < count; failed += 1) await failJob(kind);
+};
+
+const findLimit = async (names) => (await call<{ limits: Limit[] }>('LimitService/ListLimits')).limits.find((limit) => limit.names === names);
+const findRule = async (name) => (await call<{ rules: EventRule[] }>('EventService/ListEventRules')).rules.find((rule) => rule.name === name);
+
+const openDeleteDialog = async (page, kind, count) => {
+  await visit(page, `${cluster.url}/dead`);
+  await page.getByRole('link', { name: kind }).click();
+  await click(page, 'Delete…');
+  await page.getByRole('button', { name: `Delete ${count} jobs` }).waitFor();
+};
+
+scenario('deleting a dead-job group spares jobs that died after the count', async (page) => {
+  await addDeadJobs(3, 'purge');
+  await openDeleteDialog(page, 'purge', 3);
+  await addDeadJobs(4, 'purge');
+  await click(page, 'Delete 3 jobs');
+  assert.match(await notice(page), /^3 jobs deleted/);
+  assert.equal((await listJobs({ kind: 'purge' })).length, 4);
+});
+
+scenario('deleting a dead-job group reports the number actually deleted', async (page) => {
+  await addDeadJobs(3, 'shrink');
+  await openDeleteDialog(page, 'shrink', 3);
+  await call('JobService/RedriveJob', { id: (await listJobs({ kind: 'shrink' }))[0].id });
+  await click(page, 'Delete 3 jobs');
+  assert.match(await notice(page), /^2 jobs deleted/);
+});
+
+scenario('redriving a dead-job group spares jobs that died after the count', async (page) => {
+  await addDeadJobs(2, 'again');
+  await visit(page, `${cluster.url}/dead`);
+  await clickInRow(page, 'again', 'Redrive');
+  await addDeadJobs(3, 'again');
+  await click(page, 'Start redrive');
+  await until(async () => (await call<{ redrives?: Redrive[] }>('DeadJobService/ListRedrives')).redrives?.at(-1)?.endedAt);
+  assert.equal((await listJobs({ kind: 'again', states: ['JOB_STATE_AVAILABLE'] })).length, 2);
+});
+
+scenario('cancelling a batch reports the number of jobs it had at that time', async (page) => {
+  const { id } = await call<{ id: string }>('BatchService/OpenBatch', { name: 'growing' });
+  await enqueueMany(2, { kind: 'member', batch: id });
+  await visit(page, `${cluster.url}/batch?id=${id}`);
+  await click(page, 'Cancel');
+  await enqueueMany(3, { kind: 'member', batch: id });
+  const confirm = page.getByRole('dialog').locator('[type=submit]');
+  assert.equal(await confirm.innerText(), 'Cancel batch');
+  await confirm.click();
+  assert.match(await notice(page), /5 unfinished jobs/);
+});
+
+scenario('a bulk action that fails midway reports the completed part', async (page) => {
+  await enqueueMany(1001, { kind: 'bulk', delay: '3600s' });
+  await visit(page, `${cluster.url}/jobs?kind=bulk`);
+  let calls = 0;
+  const denied = { status: 403, json: { code: 'permission_denied', message: 'denied' } };
+  await page.route('**/CancelJobs', (route) => (calls++ ? route.fulfill(denied) : route.continue()));
+  await click(page, 'Select all matching jobs');
+  await click(page, 'Cancel (1,001)');
+  await click(page, 'Cancel 1,001 jobs');
+  assert.match(await notice(page), /1,000 jobs/);
+});
+
+scenario('adding a concurrency limit keeps the existing rate limit', async (page) => {
+  await call('LimitService/SetLimit', { limit: { level: 'LIMIT_LEVEL_KEY', names: 'stripe', rate: { count: 7, period: '60s' }, note: 'contract' } });
+  await visit(page, `${cluster.url}/limits`);
+  await click(page, 'Set a limit');
+  await page.locator('[name=names]').fill('stripe');
+  await page.getByLabel('Maximum concurrent jobs').fill('2');
+  await click(page, 'Save limit');
+  assert.match(await notice(page), /^Limit saved/);
+  const limit = await findLimit('stripe');
+  assert.deepEqual([limit?.concurrency, limit?.rate?.count, limit?.rate?.period, limit?.note], [2, 7, '60s', 'contract']);
+});
+
+scenario('editing a limit keeps a change made after the form opened', async (page) => {
+  const original = { level: 'LIMIT_LEVEL_QUEUE', names: 'mail', concurrency: 1 };
+  await call('LimitService/SetLimit', { limit: original });
+  await visit(page, `${cluster.url}/limits`);
+  await clickInRow(page, 'mail', 'Edit');
+  await call('LimitService/SetLimit', { limit: { ...original, rate: { count: 9 } } });
+  await page.getByLabel('Maximum concurrent jobs').fill('4');
+  await click(page, 'Save limit');
+  assert.match(await notice(page), /^Limit saved/);
+  const limit = await findLimit('mail');
+  assert.deepEqual([limit?.concurrency, limit?.rate?.count], [4, 9]);
+});
+
+scenario('editing a tenant keeps a quota set after the form opened', async (page) => {
+  await call('TenantService/CreateTenant', { tenant: { name: 'acme' } });
+  await visit(page, `${cluster.url}/tenants`);
+  await clickInRow(page, 'acme', 'Edit');
+  await call('TenantService/UpdateTenant', { name: 'acme', jobsMax: 500 });
+  await page.locator('[name=weight]').fill('300');
+  await click(page, 'Save');
+  await notice(page);
+  const { tenant } = await call<{ tenant: Tenant }>('TenantService/GetTenant', { name: 'acme' });
+  assert.deepEqual([tenant.weight, tenant.quota?.jobsMax], [300, '500']);
+});
+
+scenario('editing an event rule keeps a change made after the form opened', async (page) => {
+  const original = { name: 'thank', event: 'paid', job: { kind: 'mail' } };
+  await call('EventService/SetEventRule', { rule: original });
+  await visit(page, `${cluster.url}/events`);
+  await clickInRow(page, 'thank', 'Edit');
+  await call('EventService/SetEventRule', { rule: { ...original, filter: { plan: 'pro' }, job: { kind: 'mail', maxAttempts: 3 } } });
+  await page.getByLabel('Job kind').fill('letter');
+  await click(page, 'Save rule');
+  await notice(page);
+  const rule = await findRule('thank');
+  assert.deepEqual([rule?.job.kind, rule?.job.maxAttempts, rule?.filter], ['letter', 3, { plan: 'pro' }]);
+});
+
+scenario('creating an event rule does not replace an existing rule', async (page) => {
+  await call('EventService/SetEventRule', { rule: { name: 'restock', event: 'sold', job: { kind: 'order' } } });
+  await visit(page, `${cluster.url}/events`);
+  await click(page, 'Create a rule');
+  await page.getByLabel('Rule name').fill('restock');
+  await page.getByLabel('Event name').fill('returned');
+  await page.getByLabel('Job kind').fill('count');
+  await click(page, 'Save rule');
+  assert.match(await notice(page), /already exists/);
+  assert.equal((await findRule('restock'))?.event, 'sold');
+});
+
+scenario('control and bidirectional characters are shown as escapes', async (page) => {
+  const text = 'a\u202eb\u001bc\u2066d';
+  const id = await enqueue({ kind: 'hostile', maxAttempts: 1, orderingKey: 'key\u202e1', metadata: { note: text }, payload: { json: { text } } });
+  await failJob('hostile', { message: text });
+  for (const path of [`job?id=${id}`, 'jobs?kind=hostile', 'dead', `find?text=${encodeURIComponent('x\u202ey')}`]) {
+    await visit(page, `${cluster.url}/${path}`);
+    const html = await page.locator('#app').innerHTML();
+    for (const character of ['\u202e', '\u001b', '\u2066']) assert(!html.includes(character), `${path} contains ${encodeURI(character)}`);
+    assert(html.includes('\\u202e'), `${path} does not show the escape`);
+  }
+});
+
+scenario('redriving a dead workflow step reports why it was rejected', async (page) => {
+  await call('WorkflowService/RunWorkflow', { jobs: [{ name: 'load', job: { kind: 'step', maxAttempts: 1 } }] });
+  await failJob('step');
+  await visit(page, `${cluster.url}/dead`);
+  await clickInRow(page, 'step', 'Redrive');
+  assert.match(await notice(page), /workflow/);
+});
+
+scenario('the overview does not hide the backlog of other tenants', async (page) => {
+  for (const name of ['idle', 'busy']) await call('TenantService/CreateTenant', { tenant: { name } });
+  await enqueue({ kind: 'backlog' }, 'busy');
+  await visit(page, `${cluster.url}/?tenant=idle&figures=all`);
+  const text = await page.locator('main').innerText();
+  assert.doesNotMatch(text, /All queues are empty/);
+  assert.match(text, /Other tenants have [\d,]+ waiting job/);
+});
+
+scenario('a payload is displayed and copied without changes', async (page) => {
+  const [json, contentType] = ['{"b": "é\\"]", "10": [1.50, {}], "2": null}', 'application/vnd.shop+json'];
+  const id = await enqueue({ kind: 'copy', metadata: { json: '{' }, payload: { data: Buffer.from(json).toString('base64'), contentType } });
+  await call('JobService/CancelJob', { id });
+  await visit(page, `${cluster.url}/job?id=${id}`);
+  const shown = await page.locator('pre').innerText();
+  await click(page, 'Enqueue a copy');
+  await click(page, 'Enqueue');
+  await notice(page);
+  const body = JSON.stringify({ id: new URL(page.url()).searchParams.get('id') });
+  const copy = await (await fetch(`${cluster.url}/muster.v1.JobService/GetJob`, { method: 'POST', headers: { 'content-type': 'application/json' }, body })).text();
+  assert(copy.includes(json) && copy.includes(contentType), copy);
+  assert.equal(shown, '{\n  "b": "é\\"]",\n  "10": [\n    1.50,\n    {}\n  ],\n  "2": null\n}');
+});
+
+scenario('progress beyond the total is not shown as a fraction above one', async (page) => {
+  const id = await enqueue({ kind: 'overshoot' });
+  await call('WorkerService/Heartbeat', { note: { ...(await fetchJob('overshoot')), progress: { done: 150, total: 100, unit: 'rows' } } });
+  await visit(page, `${cluster.url}/job?id=${id}`);
+  assert.match(await page.locator('.why').innerText(), /150 rows, 100 expected \(100%\)/);
+});
+
+scenario('buttons do not cover table columns on a phone', async (page) => {
+  await call('TenantService/CreateTenant', { tenant: { name: 'tenant-with-a-rather-long-name' } });
+  await page.setViewportSize({ width: 360, height: 720 });
+  await visit(page, `${cluster.url}/tenants`);
+  const overlaps = await page.locator('td:last-child:has(button)').evaluateAll((cells) =>
+    cells.map((cell) => Math.max(...[...cell.parentElement.children].slice(0, -1).map((other) => other.getBoundingClientRect().right)) - cell.getBoundingClientRect().left),
+  );
+  assert(overlaps.length > 0 && overlaps.every((pixels) => pixels < 1), `overlaps: ${overlaps}`);
+});
