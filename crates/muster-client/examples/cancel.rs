@@ -1,4 +1,5 @@
-//! Cancels a waiting job, which ends at once, and a running one, whose worker is told. Run `worker` beside it.
+//! Cancels a waiting job, which finishes immediately, and a running job, whose worker is asked to stop. Run the
+//! `worker` example at the same time.
 
 use std::time::Duration;
 

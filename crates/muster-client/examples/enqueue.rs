@@ -1,4 +1,4 @@
-//! Enqueues a job and waits for its result. Run `worker` beside it.
+//! Enqueues a job and waits for its result. Run the `worker` example at the same time.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .await?;
     println!("accepted {}", job.id());
 
-    // The same key returns the first job, however often the call is made.
+    // Every call with the same idempotency key returns the original job.
     let options = Enqueue::new()
         .priority(Priority::High)
         .idempotency_key(format!("example-{}", job.id()));

@@ -1,4 +1,5 @@
-//! A long job that fails half-way. Its second attempt skips the step that is done and goes on at the checkpoint.
+//! A long-running job that fails halfway through. Its second attempt skips the completed step and resumes from the
+//! checkpoint.
 
 use std::time::Duration;
 

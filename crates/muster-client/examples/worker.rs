@@ -1,4 +1,4 @@
-//! Runs the jobs that `enqueue` and `cancel` make, until Ctrl-C or SIGTERM.
+//! Runs the jobs from the `enqueue` and `cancel` examples until it receives Ctrl-C or SIGTERM.
 
 use std::time::Duration;
 

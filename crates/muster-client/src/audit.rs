@@ -1,4 +1,4 @@
-//! The audit log: who did what.
+//! Reading, verifying and configuring the audit log.
 
 use std::time::{Duration, SystemTime};
 
@@ -12,38 +12,39 @@ use crate::duration::optional;
 use crate::error::Result;
 use crate::jobs::views::{rfc3339, time};
 
-/// A call, or several alike of one caller.
+/// An audit record of one call, or of several similar calls from the same caller.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct AuditRecord {
-    /// From 1, without gaps.
+    /// Sequence number of the record. Numbers start at 1 and have no gaps.
     pub number: u64,
-    /// When it was recorded.
+    /// Time at which the record was created.
     #[serde(serialize_with = "rfc3339")]
     pub at: Option<SystemTime>,
-    /// Name of the key; `local`: the node asks for none; `admin.sock`: through the socket in the node's data directory.
+    /// Name of the caller's API key. `local` if the node does not require authentication, or `admin.sock` if the call
+    /// came through the socket in the node's data directory.
     pub caller: String,
-    /// Id of the key; empty: it showed none.
+    /// ID of the caller's API key. Empty if the caller presented no key.
     pub key_id: String,
-    /// Where the call came from; empty: from the node's own machine.
+    /// Source address of the call. Empty if the call came from the node's own machine.
     pub address: String,
-    /// The call: `PauseQueue`.
+    /// Name of the RPC, for example `PauseQueue`.
     pub action: String,
-    /// `*`: the cluster.
+    /// The affected tenant, or `*` for a cluster-wide action.
     pub tenant: String,
-    /// What it is about: a queue, a job, a node. Several are separated by spaces.
+    /// The object of the call, such as a queue, job or node. Multiple objects are separated by spaces.
     pub object: String,
-    /// Empty: it was done. Else why not, as [`crate::Reason`] has it.
+    /// The reason why the call was rejected, as in [`crate::Reason`]. Empty if the call succeeded.
     pub refused: String,
-    /// How many calls it stands for.
+    /// Number of calls that this record represents.
     pub count: u32,
     /// The request as JSON, without payloads.
     pub request: String,
-    /// By which a repeat of the call is known.
+    /// The request ID, which identifies retries of the call.
     pub request_id: String,
-    /// Log entry that made the record.
+    /// Index of the log entry that created the record.
     pub log_index: u64,
-    /// Over this record and the hash of the one before, in hexadecimal digits.
+    /// Hexadecimal hash of this record and the previous record's hash.
     pub hash: String,
 }
 
@@ -68,53 +69,53 @@ impl From<v1::AuditRecord> for AuditRecord {
     }
 }
 
-/// Which records to look for. What is not set matches all.
+/// A query for audit records. An unset filter matches all records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuditSearch {
-    /// About this tenant.
+    /// Selects records for this tenant.
     pub tenant: String,
-    /// Name or id of a key.
+    /// Selects records by the name or ID of the caller's API key.
     pub caller: String,
-    /// The call: `PauseQueue`.
+    /// Selects records of this RPC, for example `PauseQueue`.
     pub action: String,
-    /// A queue, a job, a node.
+    /// Selects records about this queue, job or node.
     pub object: String,
-    /// From then on.
+    /// Selects records created at or after this time.
     pub from: Option<SystemTime>,
-    /// Before then.
+    /// Selects records created before this time.
     pub before: Option<SystemTime>,
-    /// Else the newest ones come first.
+    /// If true, returns the oldest records first. By default, the newest records come first.
     pub oldest_first: bool,
-    /// Records per page, 1–1,000; 0 means 100.
+    /// Maximum number of records per page, from 1 to 1,000. 0 means 100.
     pub page_size: u32,
-    /// [`AuditPage::next`] of the page before.
+    /// The [`AuditPage::next`] cursor from the previous page.
     pub after: u64,
 }
 
-/// Some records.
+/// A page of audit records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuditPage {
-    /// May be none although there are more.
+    /// The matching records. A page may be empty although more results follow.
     pub records: Vec<AuditRecord>,
-    /// 0 at the end.
+    /// Cursor for the next page. 0 on the last page.
     pub next: u64,
 }
 
-/// The audit log as a whole.
+/// The status and settings of the audit log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AuditInfo {
-    /// Number of the oldest record; one more than the last if there is none.
+    /// Number of the oldest stored record. If the log is empty, this is `last + 1`.
     pub first: u64,
-    /// Number of the last record.
+    /// Number of the newest record.
     pub last: u64,
-    /// Hash of the last record.
+    /// Hash of the newest record.
     pub hash: String,
-    /// How long records are kept.
+    /// How long records are retained.
     pub keep: Option<Duration>,
-    /// How many bytes of them, about.
+    /// Maximum total size of the records in bytes.
     pub bytes_max: u64,
-    /// How many there are.
+    /// Approximate total size of the records in bytes.
     pub bytes: u64,
 }
 
@@ -131,21 +132,22 @@ impl From<v1::Audit> for AuditInfo {
     }
 }
 
-/// How far the records were checked.
+/// The progress of an audit log verification.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuditChecked {
-    /// Number of the last record that follows on the one before.
+    /// Number of the last record that was verified.
     pub number: u64,
-    /// Its hash.
+    /// Hash of the last record that was verified.
     pub hash: String,
-    /// There are more to check.
+    /// True if more records remain to be verified.
     pub more: bool,
-    /// What is wrong with the next one; empty: nothing.
+    /// Describes the problem with the record after `number`. Empty if no problem was found.
     pub fault: String,
 }
 
 impl Client {
-    /// Records of calls: of all tenants if the caller may see those, else of the client's tenant.
+    /// Returns a page of audit records. The records cover all tenants if the caller has permission to see them, and
+    /// otherwise only the client's tenant.
     pub async fn audit(&self, search: &AuditSearch) -> Result<AuditPage> {
         let message = v1::ListAuditRequest {
             tenant: search.tenant.clone(),
@@ -165,7 +167,8 @@ impl Client {
         })
     }
 
-    /// Checks a part of the records, from the last one checked on; `None`: from the oldest one on.
+    /// Verifies one segment of the audit log's hash chain. Pass the previous result to continue from it, or `None` to
+    /// start from the oldest record.
     pub async fn verify_audit(&self, checked: Option<&AuditChecked>) -> Result<AuditChecked> {
         let message = v1::VerifyAuditRequest {
             number: checked.map_or(0, |checked| checked.number),
@@ -180,7 +183,7 @@ impl Client {
         })
     }
 
-    /// Which records there are, and how long they are kept.
+    /// Returns the range of stored audit records and the retention settings.
     pub async fn audit_log(&self) -> Result<AuditInfo> {
         let response = self
             .ask(rpc!(AuditServiceClient::get_audit), v1::GetAuditRequest {})
@@ -188,7 +191,7 @@ impl Client {
         Ok(response.audit.unwrap_or_default().into())
     }
 
-    /// Changes how long records are kept, and how many bytes of them; `None`: it stays.
+    /// Changes the retention period and the size limit of the audit log. `None` leaves a setting unchanged.
     pub async fn set_audit(&self, keep: Option<Duration>, bytes_max: Option<u64>) -> Result<AuditInfo> {
         let message = v1::SetAuditRequest {
             keep: optional("keep", keep)?,

@@ -1,4 +1,4 @@
-//! Calls about backups.
+//! Creating backups and checking their status.
 
 use std::time::{Duration, SystemTime};
 
@@ -10,97 +10,98 @@ use crate::connection::rpc::rpc;
 use crate::error::{Attempt, Result, settle};
 use crate::jobs::views::time;
 
-/// How far a backup is.
+/// The progress of a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BackupProgress {
-    /// What is being done, for people.
+    /// Human-readable description of the current step.
     pub step: String,
-    /// Bytes done in this step.
+    /// Number of bytes processed in this step.
     pub done: u64,
-    /// Bytes to do; 0: not known.
+    /// Total number of bytes in this step, or 0 if unknown.
     pub total: u64,
 }
 
-/// A backup that was made.
+/// A completed backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BackupInfo {
-    /// Its name.
+    /// Name of the backup.
     pub id: String,
-    /// Last log entry contained.
+    /// Index of the last log entry in the backup.
     pub log_index: u64,
-    /// Rolling hash of the state there.
+    /// Rolling hash of the replicated state at `log_index`.
     pub state_hash: u64,
-    /// Files.
+    /// Number of files in the backup.
     pub files: u64,
-    /// Their length.
+    /// Total size of the files in bytes.
     pub bytes: u64,
-    /// Of these, what the location did not have yet.
+    /// Number of files that were not already in the backup location.
     pub new_files: u64,
-    /// See `new_files`.
+    /// Total size of the new files in bytes.
     pub new_bytes: u64,
-    /// Live jobs contained.
+    /// Number of live jobs in the backup.
     pub live_jobs: u64,
-    /// How long it took.
+    /// How long the backup took.
     pub took: Duration,
-    /// Key that signed it, in hexadecimal.
+    /// The key that signed the backup, in hexadecimal. `None` if the backup is not signed.
     pub signed_by: Option<String>,
 }
 
-/// How backups stand, as the answering node knows it.
+/// The backup status known to the responding node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BackupStatus {
-    /// The node that answered.
+    /// ID of the responding node.
     pub node_id: u64,
-    /// Where backups go; `None`: the cluster makes none.
+    /// The backup location. `None` if backups are not configured.
     pub location: Option<String>,
-    /// Key that signs them, in hexadecimal.
+    /// The key that signs backups, in hexadecimal.
     pub signed_by: Option<String>,
-    /// Public key to which the node encrypts them.
+    /// The public key with which the node encrypts backups.
     pub encrypted_to: Option<String>,
-    /// This node is making one.
+    /// True if this node is creating a backup.
     pub running: bool,
-    /// Name of the cluster's newest backup, whichever node made it.
+    /// Name of the cluster's newest backup, regardless of which node created it.
     pub last_id: Option<String>,
-    /// When it was finished.
+    /// Time at which the newest backup was completed.
     pub last_finished: Option<SystemTime>,
-    /// Last log entry contained; `None`: its manifest cannot be read.
+    /// Index of the last log entry in the newest backup. `None` if the backup's manifest cannot be read.
     pub last_log_index: Option<u64>,
-    /// Its length; likewise.
+    /// Size of the newest backup in bytes. `None` if its manifest cannot be read.
     pub last_bytes: Option<u64>,
-    /// What of it was sent; known if this node made it, like what follows.
+    /// Number of bytes that the newest backup uploaded. Set only if this node created the backup.
     pub last_new_bytes: Option<u64>,
-    /// How long it took.
+    /// How long the newest backup took. Set only if this node created the backup.
     pub last_took: Option<Duration>,
-    /// Why the last try of this node failed, or why the location does not answer.
+    /// The error from this node's last backup attempt or from accessing the backup location.
     pub error: Option<String>,
-    /// Time between backups; `None`: only when asked for.
+    /// Time between scheduled backups. `None` if backups are created only on request.
     pub interval: Option<Duration>,
-    /// `None`: the log is not archived.
+    /// Status of log archiving. `None` if the log is not archived.
     pub archive: Option<ArchiveInfo>,
 }
 
-/// The archive of the log.
+/// The status of log archiving.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArchiveInfo {
-    /// The answering node archives, since it leads.
+    /// True if the responding node is the leader and is therefore archiving the log.
     pub active: bool,
-    /// Last entry known to be archived.
+    /// Index of the last entry that is known to be archived.
     pub archived_index: u64,
-    /// Applied entries that are not archived yet.
+    /// Number of applied entries that have not been archived yet.
     pub lag_entries: u64,
-    /// For how long something has been waiting to be archived.
+    /// How long entries have been waiting to be archived.
     pub lag: Duration,
-    /// When something was sent last.
+    /// Time of the most recent upload.
     pub last_sent: Option<SystemTime>,
-    /// Gaps since the node started.
+    /// Number of gaps in the archive since the node started.
     pub gaps: u64,
-    /// Why the last try failed.
+    /// The error from the last archiving attempt, if it failed.
     pub error: Option<String>,
 }
 
 impl Client {
-    /// Makes a backup of all that was acknowledged before the call; `progress` hears how far it is. Takes as long as it
-    /// takes. Dropping the future stops the backup and leaves nothing half-done.
+    /// Creates a backup that contains every write acknowledged before the call, and reports its progress to `progress`.
+    ///
+    /// The call has no timeout. Dropping the future stops the backup and leaves no partial backup behind.
     pub async fn create_backup(&self, mut progress: impl FnMut(BackupProgress)) -> Result<BackupInfo> {
         use v1::create_backup_response::Answer;
         let mut answers = self
@@ -129,7 +130,7 @@ impl Client {
         }
     }
 
-    /// How backups stand, as the node that answers knows it: the leader when it can be reached.
+    /// Returns the backup status known to the responding node, which is the leader if the leader is reachable.
     pub async fn backup_status(&self) -> Result<BackupStatus> {
         let response = self
             .ask(
@@ -141,7 +142,7 @@ impl Client {
     }
 }
 
-/// The node ended without saying what became of the backup.
+/// The error for a stream that closed before reporting the backup's outcome.
 fn cut() -> crate::Error {
     let reason = crate::error::local(
         crate::Code::Unavailable,

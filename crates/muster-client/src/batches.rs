@@ -1,4 +1,4 @@
-//! Batches: any number of jobs that are counted together, and jobs that follow when they have ended.
+//! Batches, which track any number of jobs as a group and enqueue callback jobs when they finish.
 
 use std::time::{Duration, SystemTime};
 
@@ -15,13 +15,13 @@ use crate::jobs::id::{JobId, id_text};
 use crate::jobs::new_job::NewJob;
 use crate::jobs::views::{rfc3339, time};
 
-/// Batches of one page.
+/// Number of batches per page.
 const PAGE: usize = 500;
-/// Between two looks at a batch that is waited for: at first, and at most.
+/// Initial and maximum polling interval while waiting for a batch.
 const LOOK_MIN: Duration = Duration::from_millis(20);
 const LOOK_MAX: Duration = Duration::from_secs(1);
 
-/// A batch that is to be opened.
+/// The definition of a new batch. Pass it to [`Client::open_batch`].
 ///
 /// ```no_run
 /// # async fn example(client: muster_client::Client) -> muster_client::Result<()> {
@@ -45,7 +45,7 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// People see `name`, up to 128 bytes; it need not be unique.
+    /// Creates a batch definition. `name` is a human-readable name of up to 128 bytes and does not have to be unique.
     pub fn new(name: impl Into<String>) -> Self {
         Self {
             name: name.into(),
@@ -53,59 +53,62 @@ impl Batch {
         }
     }
 
-    /// Its id, so that a program that starts again can repeat the call.
+    /// Sets the batch's ID, so that an application can safely retry the call after a restart.
     pub fn id(mut self, id: JobId) -> Self {
         self.id = id;
         self
     }
 
-    /// It lies within this open batch, which counts its jobs and callbacks too, and does not end before it.
+    /// Nests the batch in an open parent batch. The parent counts this batch's jobs and callbacks, and does not finish
+    /// before it.
     pub fn within(mut self, parent: JobId) -> Self {
         self.parent = Some(parent);
         self
     }
 
-    /// Enqueued once, when it is sealed and all its jobs have succeeded, perhaps only after [`Client::retry_batch`].
+    /// Sets a job to enqueue once, when the batch is sealed and all of its jobs have succeeded. This may happen only
+    /// after [`Client::retry_batch`].
     pub fn on_success(mut self, job: NewJob) -> Self {
         self.on_success = Some(job.into());
         self
     }
 
-    /// Enqueued once, when it ends for the first time, however it does.
+    /// Sets a job to enqueue once, when the batch first finishes, whatever the outcome.
     pub fn on_complete(mut self, job: NewJob) -> Self {
         self.on_complete = Some(job.into());
         self
     }
 
-    /// Enqueued once, when its first job dies or expires.
+    /// Sets a job to enqueue once, when the first job in the batch becomes dead or expires.
     pub fn on_failure(mut self, job: NewJob) -> Self {
         self.on_failure = Some(job.into());
         self
     }
 }
 
-/// Where a batch stands.
+/// The lifecycle state of a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum BatchState {
-    /// It is not sealed. Its jobs run already.
+    /// The batch is not sealed. Its jobs can already run.
     #[default]
     Open,
-    /// It is sealed, and jobs or batches within it have not ended.
+    /// The batch is sealed, and some of its jobs or nested batches have not finished.
     Running,
-    /// It was cancelled, and jobs have not ended yet.
+    /// The batch was cancelled, and some of its jobs have not finished yet.
     Cancelling,
     /// All jobs succeeded.
     Succeeded,
-    /// All jobs have ended, and some died or expired.
+    /// All jobs have finished, and some are dead or expired.
     Failed,
-    /// All jobs have ended. It was cancelled; or some of them were, and none died or expired.
+    /// All jobs have finished. Either the batch was cancelled, or some of its jobs were cancelled and none is dead or
+    /// expired.
     Cancelled,
 }
 
 impl BatchState {
-    /// As people write it.
+    /// Returns the name of the state in lowercase.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Open => "open",
@@ -129,58 +132,58 @@ impl BatchState {
     }
 }
 
-/// A batch as it stands. Its counts include the jobs of the batches within it.
+/// The current state of a batch. The counts include the jobs in nested batches.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct BatchInfo {
-    /// Its id.
+    /// ID of the batch.
     pub id: String,
-    /// What people call it.
+    /// Human-readable name of the batch.
     pub name: String,
-    /// Where it stands.
+    /// Lifecycle state of the batch.
     pub state: BatchState,
-    /// The batch that it lies within.
+    /// ID of the parent batch, if any.
     pub parent: Option<String>,
-    /// When it was opened.
+    /// Time at which the batch was opened.
     #[serde(serialize_with = "rfc3339")]
     pub created_at: Option<SystemTime>,
-    /// When it ended; `None`: it goes on.
+    /// Time at which the batch finished. `None` while it is in progress.
     #[serde(serialize_with = "rfc3339")]
     pub ended_at: Option<SystemTime>,
-    /// When the jobs that it has may have ended, by their recent pace.
+    /// Estimated time at which the batch's current jobs will have finished, based on recent throughput.
     #[serde(serialize_with = "rfc3339")]
     pub expected_end: Option<SystemTime>,
-    /// All its jobs.
+    /// Total number of jobs.
     pub jobs: u64,
-    /// Jobs that have not ended.
+    /// Number of jobs that have not finished.
     pub pending: u64,
-    /// Jobs that succeeded.
+    /// Number of jobs that succeeded.
     pub succeeded: u64,
-    /// Jobs that died.
+    /// Number of dead jobs.
     pub dead: u64,
-    /// Jobs that were cancelled.
+    /// Number of cancelled jobs.
     pub cancelled: u64,
-    /// Jobs that expired.
+    /// Number of expired jobs.
     pub expired: u64,
-    /// How often a job took the place of one that had ended without success.
+    /// Number of times that an unsuccessful job was replaced by a redriven job.
     pub retried: u64,
-    /// Batches directly within it that have not ended.
+    /// Number of direct child batches that have not finished.
     pub pending_batches: u32,
-    /// See [`Batch::on_success`].
+    /// The callback set with [`Batch::on_success`], if any.
     pub on_success: Option<BatchCallback>,
-    /// See [`Batch::on_complete`].
+    /// The callback set with [`Batch::on_complete`], if any.
     pub on_complete: Option<BatchCallback>,
-    /// See [`Batch::on_failure`].
+    /// The callback set with [`Batch::on_failure`], if any.
     pub on_failure: Option<BatchCallback>,
 }
 
-/// A callback of a batch.
+/// The status of a batch callback.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct BatchCallback {
-    /// Name of its handler.
+    /// Kind of the callback job.
     pub kind: String,
-    /// Its job; `None`: it has not become due.
+    /// ID of the callback job. `None` until the callback has been triggered.
     pub job: Option<String>,
 }
 
@@ -215,7 +218,10 @@ impl From<v1::Batch> for BatchInfo {
 }
 
 impl Client {
-    /// Makes an empty batch. Jobs come in by [`Enqueue::batch`](crate::Enqueue::batch). A repeat under the same id finds the first one.
+    /// Creates an empty batch and returns its ID.
+    ///
+    /// Add jobs to it with [`Enqueue::batch`](crate::Enqueue::batch). A retry with the same ID returns the original
+    /// batch.
     pub async fn open_batch(&self, batch: Batch) -> Result<JobId> {
         let id = batch.id.to_string();
         let callback = |job: Option<Box<NewJob>>| {
@@ -234,20 +240,23 @@ impl Client {
         Ok(batch.id)
     }
 
-    /// Says that all jobs are in; call it when their enqueues have returned. From now on only its own jobs add to the batch.
+    /// Marks a batch as fully populated.
+    ///
+    /// Call this after all enqueue calls for the batch have returned. Afterwards, only the batch's own jobs can add
+    /// jobs to it.
     pub async fn seal_batch(&self, id: JobId) -> Result<()> {
         let message = v1::SealBatchRequest { id: id.to_string() };
         self.call(rpc!(BatchServiceClient::seal_batch), message).await.map(drop)
     }
 
-    /// A batch that goes on, or ended lately. [`JobSearch::batch`](crate::JobSearch) finds its jobs.
+    /// Returns an active or recently finished batch. Use [`JobSearch::batch`](crate::JobSearch) to find its jobs.
     pub async fn batch(&self, id: JobId) -> Result<BatchInfo> {
         let message = v1::GetBatchRequest { id: id.to_string() };
         let response = self.ask(rpc!(BatchServiceClient::get_batch), message).await?;
         Ok(response.batch.unwrap_or_default().into())
     }
 
-    /// The batch at its end, or as it stands after `timeout`.
+    /// Waits for a batch to finish and returns it. If `timeout` elapses first, returns the batch in its current state.
     pub async fn wait_batch(&self, id: JobId, timeout: Duration) -> Result<BatchInfo> {
         let (end, mut pause) = (after(Instant::now(), timeout), LOOK_MIN);
         loop {
@@ -260,7 +269,7 @@ impl Client {
         }
     }
 
-    /// The batches directly within one, or the outermost ones: the last ones first, at most `limit`.
+    /// Lists up to `limit` direct children of the batch `within`, or top-level batches if that is `None`, newest first.
     pub async fn batches(&self, within: Option<JobId>, limit: usize) -> Result<Vec<BatchInfo>> {
         let mut batches: Vec<BatchInfo> = Vec::new();
         while batches.len() < limit {
@@ -278,8 +287,9 @@ impl Client {
         Ok(batches)
     }
 
-    /// Closes a batch and those within it, and begins to cancel their jobs. `grace`: after so long running ones lose their leases. Returns how
-    /// many had not ended.
+    /// Closes a batch and its nested batches, and starts cancelling their jobs.
+    ///
+    /// Running jobs lose their leases after `grace`. Returns the number of jobs that had not finished.
     pub async fn cancel_batch(&self, id: JobId, grace: Option<Duration>) -> Result<u64> {
         let message = v1::CancelBatchRequest {
             id: id.to_string(),
@@ -289,7 +299,7 @@ impl Client {
         Ok(response.jobs)
     }
 
-    /// Begins to redrive the jobs of a batch that died or expired. Returns how many those are.
+    /// Starts a redrive of a batch's dead and expired jobs, and returns the number of such jobs.
     pub async fn retry_batch(&self, id: JobId) -> Result<u64> {
         let message = v1::RetryBatchRequest { id: id.to_string() };
         let response = self.change(rpc!(BatchServiceClient::retry_batch), message).await?;

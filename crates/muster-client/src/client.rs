@@ -1,4 +1,4 @@
-//! The client: how it is made, and what all its calls share.
+//! The [`Client`], its builder, and the state that all calls share.
 
 use std::path::Path;
 #[cfg(feature = "tls")]
@@ -22,19 +22,21 @@ use crate::encryption::keyring::Keyring;
 use crate::error::{Error, Result, local};
 use crate::producer::{Producer, Producers};
 
-/// Time for a call with all its retries, unless the builder says otherwise.
+/// The default time limit for a call, including all retries.
 pub const DEFAULT_DEADLINE: Duration = Duration::from_secs(30);
-/// Time that one node gets for an attempt, unless the builder says otherwise.
+/// The default time limit for one attempt of a call on one node.
 pub const DEFAULT_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long [`ClientBuilder::connect`] looks for a node, unless the builder says otherwise.
+/// The default time for which [`ClientBuilder::connect`] tries to reach a node.
 const FIRST_ANSWER: Duration = Duration::from_secs(5);
 
-/// A connection to a cluster. Cheap to clone; clones share connections and frames.
+/// A client for a Muster cluster.
 ///
-/// It finds the leader by itself, retries on other nodes until the deadline, and gathers concurrent enqueues into
-/// frames of one stream. It can be kept in a `static` and used from several tokio runtimes, also when the first one has ended:
-/// each has connections of its own.
+/// The client discovers the leader automatically, retries calls on other nodes until their deadline, and batches
+/// concurrent enqueues into frames on one stream. It is cheap to clone, and clones share connections and frames.
+///
+/// A client can be stored in a `static` and used from several Tokio runtimes, even after the first runtime has shut
+/// down. Each runtime gets its own connections.
 ///
 /// ```no_run
 /// # use serde::{Deserialize, Serialize};
@@ -70,17 +72,20 @@ impl std::fmt::Debug for Client {
 }
 
 impl Client {
-    /// Connects with the defaults: tenant `default`, deadline 30 s. Any nodes' addresses will do; the others are learned.
+    /// Connects with the default settings: the tenant `default` and a 30-second deadline.
+    ///
+    /// `addresses` can name any of the cluster's nodes. The client discovers the others.
     pub async fn connect<A: Into<String>>(addresses: impl IntoIterator<Item = A>) -> Result<Self> {
         Self::builder().addresses(addresses).connect().await
     }
 
-    /// For other tenants and times.
+    /// Returns a builder for configuring the tenant, credentials and timeouts.
     pub fn builder() -> ClientBuilder {
         ClientBuilder::default()
     }
 
-    /// The same connections for another tenant. Its enqueues have frames of their own.
+    /// Returns a client for another tenant that shares this client's connections. Its enqueues are sent in separate
+    /// frames.
     pub fn with_tenant(&self, tenant: impl AsRef<str>) -> Result<Self> {
         Ok(Self {
             shared: Arc::new(Shared {
@@ -93,12 +98,12 @@ impl Client {
         })
     }
 
-    /// The tenant of this client's calls.
+    /// Returns the tenant to which this client's calls apply.
     pub fn tenant(&self) -> &str {
         self.shared.caller.tenant()
     }
 
-    /// Addresses of the nodes known now.
+    /// Returns the addresses of the nodes that the client currently knows.
     pub fn addresses(&self) -> Vec<String> {
         self.shared.members.addresses()
     }
@@ -115,14 +120,16 @@ impl Client {
         &self.shared.caller
     }
 
-    /// What gathers the enqueues of the runtime that the caller runs in.
+    /// Returns the producer that batches enqueues for the current runtime.
     pub(crate) fn producer(&self) -> Producer {
         let start = || Producer::start(Arc::clone(&self.shared.members), self.shared.caller.clone());
         self.shared.producers.lock().of_this_runtime(start)
     }
 
-    /// Waits until every enqueue that has begun is answered, or has come to its deadline. For programs that enqueue in
-    /// tasks of their own, before `main` ends and these tasks with it. An enqueue begins when its future is first polled.
+    /// Waits until every enqueue in progress has received a response or reached its deadline.
+    ///
+    /// If your application enqueues from spawned tasks, call this before `main` returns and those tasks are dropped. An
+    /// enqueue is in progress once its future has been polled.
     pub async fn flush(&self) {
         let producers = self.shared.producers.lock().all();
         for producer in producers {
@@ -135,7 +142,7 @@ impl Client {
     }
 }
 
-/// Makes a [`Client`].
+/// A builder for [`Client`].
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct ClientBuilder {
@@ -144,7 +151,7 @@ pub struct ClientBuilder {
     deadline: Option<Duration>,
     attempt: Duration,
     connect: Duration,
-    /// The program's own.
+    /// A custom connector supplied by the application.
     connector: Option<Connector>,
     tls: Tls,
     key: Option<std::result::Result<Key, String>>,
@@ -168,77 +175,91 @@ impl Default for ClientBuilder {
 }
 
 impl ClientBuilder {
-    /// Nodes to begin with, as `https://host:port`, or `http://host:port` without TLS, for which `host:port` will do. At least one, at
-    /// most 64. Members that the client learns are reached in the same way.
+    /// Adds seed addresses. From 1 to 64 addresses are required.
+    ///
+    /// Use `https://host:port` for TLS, and `http://host:port` or `host:port` for plain text. The client uses the same
+    /// scheme for the nodes that it discovers.
     pub fn addresses<A: Into<String>>(mut self, addresses: impl IntoIterator<Item = A>) -> Self {
         self.addresses.extend(addresses.into_iter().map(Into::into));
         self
     }
 
-    /// Tenant of all calls. Default: `default`; with a key, the only one that the key is for.
+    /// Sets the tenant for all calls. Defaults to `default`, or to the API key's tenant if the key is valid for only
+    /// one.
     pub fn tenant(mut self, tenant: impl Into<String>) -> Self {
         self.tenant = Some(tenant.into());
         self
     }
 
-    /// Time for a call with all its retries. Default: 30 s. Also how long [`Self::connect`] waits for a cluster that is only
-    /// starting. Default: 5 s.
+    /// Sets the time limit for a call, including all retries. Defaults to 30 seconds.
+    ///
+    /// This also sets how long [`Self::connect`] waits for a cluster that is still starting, which defaults to 5
+    /// seconds.
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.deadline = Some(deadline);
         self
     }
 
-    /// Time that one node gets to answer an attempt before another is tried. Default: 3 s. Shorter than the
-    /// cluster's election (under a second) only makes for needless repeats. A node that is silent for half a second and by
-    /// another one's word does not lead any more is left at once.
+    /// Sets how long to wait for one node to respond before trying another. Defaults to 3 seconds.
+    ///
+    /// A timeout shorter than a leader election, which takes under a second, only causes unnecessary retries. The
+    /// client switches earlier if a node has not responded for half a second and another node reports a different
+    /// leader.
     pub fn attempt_timeout(mut self, timeout: Duration) -> Self {
         self.attempt = timeout;
         self
     }
 
-    /// Time to set up a connection to a node. Default: 2 s.
+    /// Sets the timeout for establishing a connection to a node. Defaults to 2 seconds.
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect = timeout;
         self
     }
 
-    /// The key `mst_…` with which the program shows the cluster who it is. Default: that of the environment variable `MUSTER_KEY`.
+    /// Sets the API key (`mst_…`) with which the client authenticates. Defaults to the `MUSTER_KEY` environment
+    /// variable.
     pub fn key(mut self, key: impl AsRef<str>) -> Self {
         self.key = Some(Key::new(key.as_ref()));
         self
     }
 
-    /// Takes the key from a file, which is refused if everybody on the machine can read it. A key or token that takes its place counts within
-    /// seconds.
+    /// Reads the API key or token from a file.
+    ///
+    /// The file must not be world-readable. If its contents are replaced, the client starts using the new key or token
+    /// within seconds.
     pub fn key_file(mut self, path: impl AsRef<Path>) -> Self {
         self.key = Some(Key::from_file(path.as_ref()));
         self
     }
 
-    /// File with the certificates (PEM) of authorities to be trusted besides those of the machine. Default: that of the environment
-    /// variable `MUSTER_CA`. It is read for each connection.
+    /// Sets a PEM file of CA certificates to trust in addition to the system's root certificates.
+    ///
+    /// Defaults to the file named by the `MUSTER_CA` environment variable. The file is read for each new connection.
     #[cfg(feature = "tls")]
     pub fn ca(mut self, path: impl Into<PathBuf>) -> Self {
         self.tls.ca = Some(path.into());
         self
     }
 
-    /// Files (PEM) with a certificate of the program's own and its key, for clusters that want one. They are read for each connection.
+    /// Sets the PEM files that contain the client's certificate and private key, for clusters that require mutual TLS.
+    /// The files are read for each new connection.
     #[cfg(feature = "tls")]
     pub fn client_certificate(mut self, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
         self.tls.certificate = Some((certificate.into(), key.into()));
         self
     }
 
-    /// Encrypts payloads, results and texts of errors, and decrypts them again, so that the cluster and whoever operates it never see them:
-    /// `docs/guides/encrypted-payloads.md`. Producers, workers and readers need the same keyring.
+    /// Enables client-side encryption of payloads, results and error messages, so that neither the cluster nor its
+    /// operators can read them.
+    ///
+    /// Producers, workers and readers need the same keyring. See `docs/guides/encrypted-payloads.md`.
     #[cfg(feature = "secrets")]
     pub fn keyring(mut self, keyring: Keyring) -> Self {
         self.keyring = Some(keyring);
         self
     }
 
-    /// Sets up connections to nodes in another way than by TCP: through a tunnel, or in a simulation.
+    /// Replaces the TCP transport with a custom connector, for example to use a tunnel or a simulated network.
     pub fn connector<F, Fut>(mut self, connect: F) -> Self
     where
         F: Fn(Endpoint) -> Fut + Send + Sync + 'static,
@@ -248,7 +269,7 @@ impl ClientBuilder {
         self
     }
 
-    /// The way to nodes, checked as far as it can be without one.
+    /// Builds the connector and validates its settings as far as possible without connecting.
     fn connector_to(&self, seeds: &[String]) -> std::result::Result<Connector, String> {
         if let Some(own) = &self.connector {
             return Ok(own.clone());
@@ -261,7 +282,7 @@ impl ClientBuilder {
         Ok(Connector::Network(tls))
     }
 
-    /// Checks the settings and makes the client without connecting: the first call does.
+    /// Validates the settings and creates the client without connecting. The first call establishes a connection.
     pub fn connect_lazy(self) -> Result<Client> {
         let mut seeds: Vec<String> = Vec::new();
         for given in &self.addresses {
@@ -312,8 +333,10 @@ impl ClientBuilder {
         })
     }
 
-    /// Connects to the first address that answers, and learns the members and the leader from it. Tries all addresses in turn,
-    /// for 5 s unless [`Self::deadline`] says otherwise. Fails at once when what answers is no node.
+    /// Connects to the first address that responds, and discovers the cluster's members and leader from it.
+    ///
+    /// The addresses are tried in turn for 5 seconds, or for the time set with [`Self::deadline`]. The call fails
+    /// immediately if every address responds but none is a Muster node.
     pub async fn connect(self) -> Result<Client> {
         let deadline = after(Instant::now(), self.deadline.unwrap_or(FIRST_ANSWER));
         let client = self.connect_lazy()?;

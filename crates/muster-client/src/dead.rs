@@ -1,4 +1,4 @@
-//! Dead jobs, grouped by what they died of.
+//! Dead-job groups and bulk redrives.
 
 use std::time::SystemTime;
 
@@ -15,45 +15,45 @@ use crate::jobs::stale_reads::Consistency;
 use crate::jobs::views::{JobFailure, time};
 use crate::limits::RateLimit;
 
-/// Dead jobs of one kind that died of the same and that none has revived.
+/// Dead jobs of one kind that failed with the same error and have not been redriven.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DeadGroup {
-    /// By which its jobs are found ([`crate::JobSearch::group`]). `other` has the jobs of all further groups once a tenant has got 1,000 new ones
-    /// in a day.
+    /// ID of the group, for use with [`crate::JobSearch::group`]. Once a tenant has had 1,000 new groups in one day,
+    /// jobs that would form further groups are placed in the group `other`.
     pub id: String,
-    /// How many.
+    /// Number of jobs in the group.
     pub jobs: u64,
-    /// When the first of them died.
+    /// Time at which the first job in the group became dead.
     pub first_at: Option<SystemTime>,
-    /// When the last of them died.
+    /// Time at which the most recent job in the group became dead.
     pub last_at: Option<SystemTime>,
-    /// The kind.
+    /// Kind of the jobs.
     pub kind: String,
-    /// What the last one died of; at most 500 bytes of its message.
+    /// The error of the most recent job, with its message truncated to 500 bytes.
     pub failure: JobFailure,
-    /// Id of the last one.
+    /// ID of the most recent job.
     pub last_job: String,
-    /// The message without what differs from job to job.
+    /// The error message with the parts that vary between jobs removed.
     pub common_message: String,
 }
 
-/// The groups of a tenant's dead jobs.
+/// A tenant's dead-job groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DeadGroups {
-    /// At most 1,000, the largest first.
+    /// Up to 1,000 groups, largest first.
     pub groups: Vec<DeadGroup>,
-    /// There are so many more.
+    /// Number of further groups that were not returned.
     pub more_groups: u64,
-    /// They have so many jobs.
+    /// Number of jobs in the groups that were not returned.
     pub more_jobs: u64,
-    /// There were too many to look at, and some are missing.
+    /// True if there were too many groups to examine, so some are missing.
     pub incomplete: bool,
 }
 
 impl Client {
-    /// What the tenant's dead jobs died of, the largest groups first.
+    /// Lists the tenant's dead jobs grouped by error, largest group first.
     pub async fn dead_groups(&self) -> Result<DeadGroups> {
         let message = v1::ListDeadGroupsRequest {
             consistency: Consistency::Linearizable.to_proto(),
@@ -93,47 +93,51 @@ impl Client {
     }
 }
 
-/// Which jobs to revive, and how.
+/// Describes a bulk redrive. Pass it to [`Client::start_redrive`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct NewRedrive {
-    /// Which of those that have ended; without states: dead ones. Its pages do not count.
+    /// Selects the finished jobs to redrive. If no states are given, dead jobs are selected. The pagination fields are
+    /// ignored.
     pub jobs: JobSearch,
-    /// How fast; `None`: as fast as it goes.
+    /// Maximum rate at which to redrive jobs. `None` means unlimited.
     pub rate: Option<RateLimit>,
-    /// At most so many, those first that ended last; 0: all.
+    /// Maximum number of jobs to redrive, starting with the most recently finished. 0 means all matching jobs.
     pub limit: u64,
-    /// What they get instead of their payloads: bytes and media type. With a keyring it is encrypted, which needs the kind of `jobs`.
+    /// A replacement payload and its media type. If the client has a keyring, the payload is encrypted, and `jobs` must
+    /// specify a kind.
     pub payload: Option<(Bytes, String)>,
-    /// JSON with which their payloads are merged (RFC 7396). Jobs whose payload is no JSON, or encrypted, are not revived.
+    /// A JSON merge patch (RFC 7396) to apply to each job's payload. Jobs whose payload is encrypted or is not JSON are
+    /// skipped.
     pub merge_json: Option<String>,
 }
 
-/// A redrive of many jobs.
+/// The status of a bulk redrive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RedriveInfo {
-    /// Its id.
+    /// ID of the redrive.
     pub id: String,
-    /// New jobs so far.
+    /// Number of jobs redriven so far.
     pub revived: u64,
-    /// Jobs that could not be revived.
+    /// Number of jobs that could not be redriven.
     pub not_revived: u64,
-    /// What is in the way now, such as a quota; empty: nothing.
+    /// The condition that is currently blocking the redrive, such as a quota. Empty if it is not blocked.
     pub waits: String,
-    /// When it was begun.
+    /// Time at which the redrive started.
     pub begun_at: Option<SystemTime>,
-    /// When it ended; `None`: it is under way.
+    /// Time at which the redrive finished. `None` while it is in progress.
     pub ended_at: Option<SystemTime>,
-    /// Somebody ended it before it was through.
+    /// True if the redrive was stopped before it was complete.
     pub stopped: bool,
-    /// The group that it is for.
+    /// ID of the dead-job group that is being redriven, if one was specified.
     pub group: Option<String>,
-    /// How fast it goes, if that is bounded.
+    /// Maximum rate of the redrive, if it is limited.
     pub rate: Option<RateLimit>,
 }
 
 impl Client {
-    /// Begins to revive many jobs, and returns the id of that. The cluster goes on with it, also without this client.
+    /// Starts a bulk redrive and returns its ID. The redrive runs in the cluster and continues if this client
+    /// disconnects.
     pub async fn start_redrive(&self, redrive: &NewRedrive) -> Result<String> {
         let payload = redrive.payload.clone().map(|(data, content_type)| v1::Payload {
             data,
@@ -163,7 +167,7 @@ impl Client {
         Ok(response.id)
     }
 
-    /// The tenant's redrives of many jobs, under way or ended lately, the newest last.
+    /// Lists the tenant's active and recently finished bulk redrives, oldest first.
     pub async fn redrives(&self) -> Result<Vec<RedriveInfo>> {
         let response = self
             .ask(rpc!(DeadJobServiceClient::list_redrives), v1::ListRedrivesRequest {})
@@ -182,7 +186,7 @@ impl Client {
         Ok(response.redrives.into_iter().map(shown).collect())
     }
 
-    /// Ends a redrive of many jobs before it is through. What it has revived goes on.
+    /// Stops a bulk redrive before it is complete. Jobs that have already been redriven are not affected.
     pub async fn stop_redrive(&self, id: &str) -> Result<()> {
         let message = v1::StopRedriveRequest { id: id.to_owned() };
         self.change(rpc!(DeadJobServiceClient::stop_redrive), message)

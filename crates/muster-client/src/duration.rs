@@ -1,4 +1,4 @@
-//! Lengths of time that callers give.
+//! Validation and conversion of durations that callers supply.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What can go wrong, sorted by what it says about the effect.
+//! Error types, and the classification of failed calls by whether they may have taken effect.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,91 +15,94 @@ use crate::jobs::views::JobFailure;
 /// The `domain` of Muster's `google.rpc.ErrorInfo`: only the servers of the cluster write it.
 const DOMAIN: &str = "muster";
 
-/// Shorthand.
+/// A `Result` whose error type defaults to [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Why a call did not end well.
+/// The error type for client operations.
 ///
-/// A call ends in one of three ways. `Ok` is *done*: synced to disk on a majority of nodes. [`Error::NotDone`]
-/// is *not done*: the call certainly had and will have no effect. [`Error::Unknown`] is *unknown*: it may have had its
-/// effect, or may yet; repeat it with the same id to find out. The other variants never reached the cluster, or speak
-/// about a job and not about the call.
+/// A call to the cluster has one of three outcomes:
+///
+/// - `Ok`: the change has been synced to disk on a majority of nodes.
+/// - [`Error::NotDone`]: the call had no effect and never will.
+/// - [`Error::Unknown`]: the call may have taken effect, or may still do so. Retry it with the same ID to find out.
+///
+/// The other variants are either local errors, or describe a job rather than the call.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The cluster refused, or nothing was ever sent. No effect.
+    /// The call had no effect, because the cluster rejected it or it was never sent.
     #[error("not done: {0}")]
     NotDone(Box<Reason>),
-    /// Sent, and no answer before the deadline. Repeating with the same id is safe: if the first took effect, the
-    /// repeat is answered with `existed`.
+    /// The request was sent, but no response arrived before the deadline. It is safe to retry with the same ID: if the
+    /// first call took effect, the response has `existed` set.
     #[error("outcome unknown: {}", in_doubt(.0))]
     Unknown(Box<Reason>),
-    /// An argument is wrong; found before anything was sent. No effect.
+    /// An argument is invalid. The request was not sent.
     #[error("{field}: {message}")]
     Invalid {
-        /// The argument.
+        /// Name of the invalid argument.
         field: &'static str,
-        /// What is wrong with it, and what is allowed.
+        /// Describes the problem and the allowed values.
         message: String,
     },
-    /// The job could not be turned into its payload. No effect.
+    /// The job could not be serialised. The request was not sent.
     #[error("encoding a job of kind {kind:?}: {source}")]
     Encode {
-        /// Its kind.
+        /// Kind of the job.
         kind: &'static str,
-        /// Cause.
+        /// The serialisation error.
         source: serde_json::Error,
     },
-    /// A job's result is not what its type says.
+    /// A job's result could not be deserialised as its output type.
     #[error("decoding the result of a job of kind {kind:?}: {source}")]
     Decode {
-        /// Its kind.
+        /// Kind of the job.
         kind: &'static str,
-        /// Cause.
+        /// The deserialisation error.
         source: serde_json::Error,
     },
-    /// A job's result is encrypted, and the client has no key for it: [`crate::ClientBuilder::keyring`].
+    /// A job's result is encrypted, and the client does not have the key. See [`crate::ClientBuilder::keyring`].
     #[error("the result is encrypted with key {key}, which this client does not have")]
     Encrypted {
-        /// Id of the key.
+        /// ID of the missing key.
         key: String,
     },
-    /// The job waited for ended otherwise than by success.
+    /// The awaited job finished without succeeding.
     #[error("job {id} ended as {state}{}", failure.as_ref().map(|f| format!(": {f}")).unwrap_or_default())]
     JobEnded {
-        /// The job.
+        /// ID of the job.
         id: String,
-        /// Its end: dead, cancelled or expired.
+        /// The job's terminal state: dead, cancelled or expired.
         state: JobState,
-        /// Its last failure, when it had one.
+        /// The job's most recent failure, if any.
         failure: Option<JobFailure>,
     },
-    /// The job waited for was still live when the time given had passed.
+    /// The awaited job had not finished when the timeout elapsed.
     #[error("job {id} is still {state}")]
     StillLive {
-        /// The job.
+        /// ID of the job.
         id: String,
-        /// Where it stands.
+        /// Current state of the job.
         state: JobState,
     },
 }
 
-/// The facts behind [`Error::NotDone`] and [`Error::Unknown`].
+/// The details of an [`Error::NotDone`] or [`Error::Unknown`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Reason {
-    /// gRPC status code.
+    /// The gRPC status code.
     pub code: Code,
-    /// Stable identifier in UPPER_SNAKE_CASE. From the cluster (`ErrorInfo.reason`), or one of the client's own:
-    /// `NO_NODE_REACHABLE`, `CONNECTION_BROKEN`, `NO_ANSWER`, `CLIENT_STOPPED`.
+    /// A stable identifier in UPPER_SNAKE_CASE. It comes either from the cluster (`ErrorInfo.reason`) or from the
+    /// client, such as `NO_NODE_REACHABLE`, `CONNECTION_BROKEN`, `NO_ANSWER` or `CLIENT_STOPPED`.
     pub reason: String,
-    /// For people.
+    /// Human-readable description of the error.
     pub message: String,
-    /// Path of the offending field, when one is.
+    /// Path of the invalid field, if the error concerns a field.
     pub field: Option<String>,
-    /// When a retry may help.
+    /// How long to wait before retrying. Set if a retry may succeed.
     pub retry_after: Option<Duration>,
-    /// What the cluster says besides, by name (`ErrorInfo.metadata`).
+    /// Structured details from the cluster (`ErrorInfo.metadata`).
     pub facts: BTreeMap<String, String>,
 }
 
@@ -127,7 +130,7 @@ impl fmt::Display for Reason {
 }
 
 impl Error {
-    /// The facts, when the error came from a call.
+    /// Returns the error's details if it came from a call to the cluster.
     pub fn reason(&self) -> Option<&Reason> {
         match self {
             Self::NotDone(reason) | Self::Unknown(reason) => Some(reason),
@@ -135,17 +138,17 @@ impl Error {
         }
     }
 
-    /// Status code, when the error came from a call.
+    /// Returns the gRPC status code if the error came from a call to the cluster.
     pub fn code(&self) -> Option<Code> {
         self.reason().map(|reason| reason.code)
     }
 
-    /// True when the call may have had its effect.
+    /// Returns true if the call may have taken effect.
     pub fn is_unknown(&self) -> bool {
         matches!(self, Self::Unknown(_))
     }
 
-    /// True when what the call named does not exist for this tenant.
+    /// Returns true if the requested object does not exist in this tenant.
     pub fn is_not_found(&self) -> bool {
         self.code() == Some(Code::NotFound)
     }

@@ -1,4 +1,4 @@
-//! How long ended jobs are kept.
+//! Searching jobs, and managing the retention of finished jobs.
 
 use std::time::{Duration, SystemTime};
 
@@ -20,17 +20,19 @@ use crate::jobs::states::JobState;
 use crate::jobs::views::{JobPage, time};
 use crate::tenants::TenantInfo;
 
-/// How long some ended jobs are kept. Of the rules that fit a job the most specific one counts: one that names its kind comes before one that
-/// names its queue, and that before one that names its end.
+/// The retention period for a set of finished jobs.
+///
+/// If several rules match a job, the most specific rule applies: a rule for the job's kind takes precedence over a rule
+/// for its queue, which takes precedence over a rule for its terminal state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Retention {
-    /// Those of this queue; empty: of all.
+    /// Matches jobs in this queue. If empty, matches all queues.
     pub queue: String,
-    /// Those of this kind; empty: of all.
+    /// Matches jobs of this kind. If empty, matches all kinds.
     pub kind: String,
-    /// Those that ended so; `None`: however they ended.
+    /// Matches jobs in this terminal state. `None` matches all terminal states.
     pub state: Option<JobState>,
-    /// From their end on, 1 ms to 3,650 days; `None`: for ever.
+    /// How long to retain a job after it finishes, from 1 millisecond to 3,650 days. `None` retains jobs indefinitely.
     pub time: Option<Duration>,
 }
 
@@ -61,19 +63,22 @@ impl Retention {
     }
 }
 
-/// The settings of the history, for all tenants.
+/// The cluster-wide settings and status of the job history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HistoryInfo {
-    /// How long ended jobs are kept, unless their tenant has rules that fit them. Those that no rule fits are kept for ever.
+    /// Retention rules for finished jobs that match none of their tenant's own rules. Jobs that match no rule are
+    /// retained indefinitely.
     pub retention: Vec<Retention>,
-    /// Part of the smallest member's file system that the history may take, in percent; 0: not bounded by it.
+    /// Maximum size of the history as a percentage of the smallest file system among the members. 0 disables this
+    /// limit.
     pub disk_percent: u32,
-    /// Bytes that it may take on each node; 0: not bounded by it.
+    /// Maximum size of the history on each node, in bytes. 0 disables this limit.
     pub bytes_max: u64,
-    /// Nothing has left since then: the cluster was restored. Jobs leave again once the settings are changed, even to what they are.
+    /// Time at which automatic deletion was suspended because the cluster was restored. Calling [`Client::set_history`]
+    /// resumes it, even if no setting changes.
     pub stopped_at: Option<SystemTime>,
-    /// Bytes that it takes on the node that answered, about.
+    /// Approximate size of the history on the responding node, in bytes.
     pub bytes: u64,
 }
 
@@ -89,50 +94,50 @@ impl From<v1::History> for HistoryInfo {
     }
 }
 
-/// Changes of the settings of the history. What is not set stays.
+/// Changes to the history settings. Fields that are `None` are left unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HistoryChange {
-    /// All rules.
+    /// Replaces all of the cluster-wide retention rules.
     pub retention: Option<Vec<Retention>>,
-    /// Part of the smallest member's file system, 0 to 90.
+    /// New value for [`HistoryInfo::disk_percent`], from 0 to 90.
     pub disk_percent: Option<u32>,
-    /// Bytes on each node.
+    /// New value for [`HistoryInfo::bytes_max`].
     pub bytes_max: Option<u64>,
 }
 
-/// Which jobs to look for. What is not set matches all.
+/// A query for jobs. An unset filter matches all jobs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct JobSearch {
-    /// Of this queue.
+    /// Selects jobs in this queue.
     pub queue: Option<String>,
-    /// Of this kind.
+    /// Selects jobs of this kind.
     pub kind: Option<String>,
-    /// In one of these states; empty: in any.
+    /// Selects jobs in any of these states. If empty, matches all states.
     pub states: Vec<JobState>,
-    /// Ended ones alone: those that ended then or later.
+    /// Selects only jobs that finished at or after this time.
     pub ended_from: Option<SystemTime>,
-    /// Ended ones alone: those that ended before.
+    /// Selects only jobs that finished before this time.
     pub ended_before: Option<SystemTime>,
-    /// With this tag.
+    /// Selects jobs that have this tag.
     pub tag: Option<String>,
-    /// With this correlation id.
+    /// Selects jobs that have this correlation ID.
     pub correlation_id: Option<String>,
-    /// Dead ones of this group alone that none has revived ([`crate::DeadGroup`]).
+    /// Selects the dead jobs in this group that have not been redriven. See [`crate::DeadGroup`].
     pub group: Option<String>,
-    /// Without jobs that another one revives.
+    /// Excludes jobs that have been redriven.
     pub not_redriven: bool,
-    /// Running ones alone that run for far longer than others of their kind.
+    /// Selects only jobs that have been running for much longer than others of their kind.
     pub suspected_stuck: bool,
-    /// Of this batch, or of one within it.
+    /// Selects jobs in this batch or in its nested batches.
     pub batch: Option<JobId>,
-    /// Made by this job.
+    /// Selects jobs that were created by this job.
     pub parent: Option<JobId>,
-    /// Made so.
+    /// Selects jobs that have this origin.
     pub origin: Option<Origin>,
-    /// Jobs per page, 1–1,000; 0 means 100.
+    /// Maximum number of jobs per page, from 1 to 1,000. 0 means 100.
     pub page_size: u32,
-    /// [`JobPage::next`] of the page before.
+    /// The [`JobPage::next`] token from the previous page.
     pub page: Option<String>,
 }
 
@@ -171,7 +176,7 @@ impl JobSearch {
         })
     }
 
-    /// What counts where live jobs are meant.
+    /// Converts the query to a filter for live jobs, rejecting conditions that such a filter cannot express.
     pub(crate) fn to_filter(&self) -> Result<v1::JobFilter> {
         not_given("ended_from", self.ended_from.is_some())?;
         not_given("ended_before", self.ended_before.is_some())?;
@@ -209,7 +214,7 @@ impl JobSearch {
     }
 }
 
-/// Refuses a condition that a call cannot send: without it the call would take more jobs than were meant.
+/// Rejects a condition that the call cannot send. Ignoring it would select more jobs than the caller intended.
 fn not_given(field: &'static str, given: bool) -> Result<()> {
     if !given {
         return Ok(());
@@ -221,14 +226,18 @@ fn not_given(field: &'static str, given: bool) -> Result<()> {
 }
 
 impl Client {
-    /// A page of the tenant's jobs, without payloads: live ones first, then ended ones, newest first within each. A page may be empty
-    /// although there are more.
+    /// Returns a page of the tenant's matching jobs, without payloads.
+    ///
+    /// Live jobs come before finished jobs, and each group is sorted newest first. A page may be empty although more
+    /// results follow.
     pub async fn search(&self, search: &JobSearch) -> Result<JobPage> {
         Ok(self.read_jobs(search, Consistency::Linearizable).await?.0)
     }
 
-    /// Takes the tenant's ended jobs that match out of the history at once, but for dead ones that hold up their ordering keys. A call that is
-    /// repeated takes nothing that ended since the first.
+    /// Deletes the tenant's matching finished jobs from the history immediately.
+    ///
+    /// Dead jobs that are blocking an ordering key are not deleted. An automatic retry of the call does not delete jobs
+    /// that finished after the first try.
     pub async fn purge_history(&self, jobs: &JobSearch) -> Result<()> {
         let message = v1::PurgeHistoryRequest {
             jobs: Some(jobs.ended()?),
@@ -238,12 +247,13 @@ impl Client {
             .map(drop)
     }
 
-    /// How many ended jobs match.
+    /// Counts the finished jobs that match a query.
     pub async fn count_history(&self, jobs: &JobSearch) -> Result<u64> {
         self.count_ended(jobs, false).await
     }
 
-    /// How many of them [`Client::purge_history`] would take: not dead jobs that hold up their ordering keys.
+    /// Counts the jobs that [`Client::purge_history`] would delete, which excludes dead jobs that are blocking an
+    /// ordering key.
     pub async fn count_purgeable(&self, jobs: &JobSearch) -> Result<u64> {
         self.count_ended(jobs, true).await
     }
@@ -267,7 +277,7 @@ impl Client {
         }
     }
 
-    /// How long ended jobs are kept, and how much room they take.
+    /// Returns the retention settings and the disk usage of the history.
     pub async fn history(&self) -> Result<HistoryInfo> {
         let response = self
             .ask(rpc!(HistoryServiceClient::get_history), v1::GetHistoryRequest {})
@@ -275,7 +285,7 @@ impl Client {
         Ok(response.history.unwrap_or_default().into())
     }
 
-    /// Changes how long ended jobs of a tenant are kept: all rules of its own. It counts for jobs that end from then on.
+    /// Replaces all of a tenant's retention rules. The new rules apply only to jobs that finish afterwards.
     pub async fn set_tenant_retention(&self, name: &str, rules: &[Retention]) -> Result<TenantInfo> {
         let message = v1::UpdateTenantRequest {
             name: name.to_owned(),
@@ -286,7 +296,7 @@ impl Client {
         Ok(response.tenant.unwrap_or_default().into())
     }
 
-    /// Changes how long ended jobs are kept. It counts for jobs that end from then on.
+    /// Changes the cluster-wide history settings. New retention periods apply only to jobs that finish afterwards.
     pub async fn set_history(&self, change: HistoryChange) -> Result<HistoryInfo> {
         let retention = change.retention.as_deref().map(Retention::all_to_proto);
         let message = v1::SetHistoryRequest {

@@ -1,4 +1,4 @@
-//! Calls about API keys and roles.
+//! API keys and roles.
 
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
@@ -14,24 +14,24 @@ use crate::duration::optional;
 use crate::error::Result;
 use crate::jobs::views::{rfc3339, time};
 
-/// What somebody is to a tenant.
+/// A set of permissions in a tenant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Role {
-    /// Looks.
+    /// Can view jobs and settings.
     Viewer,
-    /// Brings jobs, follows and cancels them.
+    /// Can enqueue, monitor and cancel jobs.
     Producer,
-    /// Runs jobs.
+    /// Can lease and run jobs.
     Worker,
-    /// Keeps jobs going.
+    /// Can manage running work, for example by pausing queues and redriving jobs.
     Operator,
-    /// Everything within its tenants.
+    /// Has full control of the tenants for which the role is granted.
     TenantAdmin,
-    /// Everything. Only for all tenants.
+    /// Has full control of the cluster. This role can be granted only for all tenants.
     ClusterAdmin,
-    /// Sees who may do what.
+    /// Can list API keys and read the audit log.
     Auditor,
 }
 
@@ -46,7 +46,7 @@ const ROLES: [(Role, v1::Role, &str); 7] = [
 ];
 
 impl Role {
-    /// As it is written.
+    /// Returns the name of the role, such as `tenant-admin`.
     pub fn as_str(self) -> &'static str {
         ROLES
             .iter()
@@ -54,37 +54,37 @@ impl Role {
             .map_or("", |(.., text)| text)
     }
 
-    /// The role that is written so.
+    /// Returns the role with the given name, or `None` if there is no such role.
     pub fn parse(text: &str) -> Option<Self> {
         ROLES.iter().find(|(.., known)| *known == text).map(|(role, ..)| *role)
     }
 }
 
-/// A role, and where.
+/// A role and the tenant in which it applies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Grant {
-    /// `*`: in all tenants; empty: in the tenant of the client.
+    /// Name of the tenant, or `*` for all tenants. If empty, the client's tenant is used.
     pub tenant: String,
-    /// `None`: one that this version does not know.
+    /// The role. `None` if this version of the client does not recognise it.
     pub role: Option<Role>,
 }
 
-/// A key without its secret.
+/// An API key, without its secret.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct KeyInfo {
-    /// Stands in the key: `mst_<id>_…`.
+    /// ID of the key, which is also part of the secret: `mst_<id>_…`.
     pub id: String,
-    /// For people.
+    /// Human-readable name of the key.
     pub name: String,
-    /// What its holder may do.
+    /// The roles that the key grants.
     pub grants: Vec<Grant>,
-    /// When it was made.
+    /// Time at which the key was created.
     #[serde(serialize_with = "rfc3339")]
     pub created_at: Option<SystemTime>,
-    /// `None`: it does not expire.
+    /// Time at which the key expires. `None` if it never expires.
     #[serde(serialize_with = "rfc3339")]
     pub expires_at: Option<SystemTime>,
-    /// The beginning of the hour in which it was last used.
+    /// Start of the hour in which the key was last used.
     #[serde(serialize_with = "rfc3339")]
     pub used_at: Option<SystemTime>,
 }
@@ -110,19 +110,22 @@ impl From<v1::Key> for KeyInfo {
 }
 
 impl Client {
-    /// Whether it names no tenant, and has a key or certificate that chooses one.
+    /// Returns true if the client has no configured tenant and relies on its API key or certificate to select one.
     pub fn leaves_tenant_open(&self) -> bool {
         self.caller().leaves_tenant_open()
     }
 
-    /// The tenant that this client's calls are for. If it names none, its key or certificate chooses one.
+    /// Returns the tenant to which the cluster applies this client's calls. If no tenant is configured, the API key or
+    /// certificate selects it.
     pub async fn chosen_tenant(&self) -> Result<String> {
         let caller = self.ask(rpc!(KeyServiceClient::get_caller), v1::GetCallerRequest::default());
         Ok(caller.await?.tenant)
     }
 
-    /// A new key with these roles, for `ttl` or for ever. Returns the key itself, which the cluster does not keep. A repeat makes another
-    /// one, so an unknown outcome leaves at most a key that nobody has.
+    /// Creates an API key with the given roles. The key expires after `ttl`, or never if that is `None`.
+    ///
+    /// Returns the secret, which the cluster does not store, and the key's details. A retry creates another key, so an
+    /// unknown outcome leaves at worst a key whose secret was never delivered.
     pub async fn create_key(&self, name: &str, grants: &[Grant], ttl: Option<Duration>) -> Result<(String, KeyInfo)> {
         let grant = |grant: &Grant| v1::Grant {
             tenant: grant.tenant.clone(),
@@ -140,7 +143,7 @@ impl Client {
         Ok((response.secret, response.key.unwrap_or_default().into()))
     }
 
-    /// Keys with a role in the tenant, or all that the caller may see.
+    /// Lists the keys that have a role in the client's tenant or, with `all_tenants`, all keys that the caller can see.
     pub async fn keys(&self, all_tenants: bool) -> Result<Vec<KeyInfo>> {
         let mut keys: Vec<KeyInfo> = Vec::new();
         loop {
@@ -157,7 +160,7 @@ impl Client {
         }
     }
 
-    /// Makes a key useless, by its id.
+    /// Revokes the API key with the given ID.
     pub async fn revoke_key(&self, id: &str) -> Result<()> {
         let message = v1::RevokeKeyRequest { id: id.to_owned() };
         self.change(rpc!(KeyServiceClient::revoke_key), message).await.map(drop)
@@ -165,7 +168,8 @@ impl Client {
 }
 
 impl ClientBuilder {
-    /// Makes all calls through the socket in a node's data directory, where its user may do everything without a key.
+    /// Sends all calls through the Unix socket in a node's data directory. The user that runs the node has full access
+    /// through this socket without an API key.
     pub fn socket(self, socket: impl Into<PathBuf>) -> Self {
         let address = format!("unix:{}", socket.into().display());
         self.addresses(["http://localhost"]).connector(move |_| {

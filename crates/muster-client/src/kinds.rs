@@ -1,4 +1,4 @@
-//! Kinds of jobs, and jobs that no worker accepts.
+//! Job kinds and unroutable jobs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,48 +14,48 @@ use crate::error::Result;
 use crate::jobs::explain::WorkerMatch;
 use crate::queues::defaults::JobDefaults;
 
-/// Kinds asked for in one call.
+/// Number of kinds per page.
 const PAGE: u32 = 1_000;
 
-/// The handlers of one name, within a tenant.
+/// The status and settings of a job kind within a tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct KindInfo {
-    /// Name.
+    /// Name of the kind.
     pub name: String,
-    /// No job of it starts.
+    /// True if the kind is paused, so that none of its jobs start.
     pub paused: bool,
-    /// Why it is paused.
+    /// The reason given when the kind was paused.
     pub note: String,
-    /// Jobs that may start.
+    /// Number of jobs that are ready to start.
     pub available: u64,
-    /// Jobs under lease.
+    /// Number of running jobs.
     pub running: u64,
-    /// Mean run time of its attempts, as fair sharing estimates it; `None`: none has ended.
+    /// Mean run time of the kind's attempts, as estimated for fair sharing. `None` until an attempt has finished.
     pub mean_run: Option<Duration>,
-    /// Sessions of workers that serve the tenant and run the kind.
+    /// Number of worker sessions that serve the tenant and handle this kind.
     pub workers: u64,
-    /// What it gives to jobs that leave options open.
+    /// The kind's default job options.
     pub defaults: JobDefaults,
 }
 
-/// Available jobs that are alike, and that no connected worker accepts.
+/// A group of available jobs with the same requirements that no connected worker accepts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnroutableJobs {
-    /// Queue.
+    /// Name of the jobs' queue.
     pub queue: String,
-    /// Kind.
+    /// Kind of the jobs.
     pub kind: String,
     /// Version of the payload's schema.
     pub schema_version: u32,
-    /// Labels that their worker must carry.
+    /// Labels that a worker must have to run the jobs.
     pub required_labels: BTreeMap<String, String>,
-    /// How many.
+    /// Number of jobs in the group.
     pub jobs: u64,
-    /// How long the oldest of them has waited.
+    /// How long the oldest job in the group has been waiting.
     pub oldest_wait: Duration,
-    /// How far the connected workers match them.
+    /// Shows which requirement the connected workers do not meet.
     pub workers: WorkerMatch,
-    /// Slots that each of them takes.
+    /// Number of slots that each job needs.
     pub slots: u32,
 }
 
@@ -87,7 +87,8 @@ fn unroutable(group: v1::UnroutableJobs) -> UnroutableJobs {
 }
 
 impl Client {
-    /// Kinds of the tenant that have had jobs or have settings, by name; all of them, in as many calls as it takes.
+    /// Lists all of the tenant's kinds that have had jobs or have settings, sorted by name, using as many calls as
+    /// needed.
     pub async fn kinds(&self) -> Result<Vec<KindInfo>> {
         let mut all: Vec<KindInfo> = Vec::new();
         loop {
@@ -104,8 +105,9 @@ impl Client {
         }
     }
 
-    /// No job of the kind starts any more, in whatever queue; what runs goes on. `note` (at most 1 KiB) tells the next operator
-    /// why.
+    /// Pauses a kind so that none of its jobs start, in any queue. Running jobs continue.
+    ///
+    /// `note` records the reason for other operators and is limited to 1 KiB.
     pub async fn pause_kind(&self, kind: &str, note: &str) -> Result<()> {
         let message = v1::PauseKindRequest {
             kind: kind.to_owned(),
@@ -116,7 +118,7 @@ impl Client {
             .map(drop)
     }
 
-    /// Ends a pause.
+    /// Resumes a paused kind.
     pub async fn resume_kind(&self, kind: &str) -> Result<()> {
         let message = v1::ResumeKindRequest { kind: kind.to_owned() };
         self.change(rpc!(KindServiceClient::resume_kind), message)
@@ -124,7 +126,7 @@ impl Client {
             .map(drop)
     }
 
-    /// Available jobs of the tenant that no connected worker accepts, in groups, largest first; at most 1,000 groups.
+    /// Lists the tenant's available jobs that no connected worker accepts. Returns up to 1,000 groups, largest first.
     pub async fn unroutable(&self) -> Result<Vec<UnroutableJobs>> {
         let response = self
             .ask(

@@ -1,4 +1,6 @@
-//! Client library of Muster, the replicated background-job cluster.
+//! The Rust client library for Muster, a replicated background-job cluster.
+//!
+//! Use a [`Client`] to enqueue and manage jobs, and a `Worker` to run them.
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -19,7 +21,7 @@
 //! let client = Client::connect(["http://127.0.0.1:7001"]).await?;
 //! let job = client.enqueue(Count { text: "one two".into() }).await?;
 //!
-//! // Usually in another program:
+//! // The worker usually runs in a separate process.
 //! let worker = Worker::builder(&client)
 //!     .handler(|job: Count, _: Context| async move { Ok::<_, JobError>(job.text.split(' ').count()) })
 //!     .build()?;
@@ -29,21 +31,32 @@
 //! # Ok(()) }
 //! ```
 //!
-//! # How a call ends
-//! *Done* (`Ok`: synced to disk on a majority of nodes), *not done* ([`Error::NotDone`]: certainly no effect) or *unknown*
-//! ([`Error::Unknown`]: sent, not answered in time). The client repeats unanswered calls by itself until the deadline
-//! (30 s), with the same id, so a job is accepted once however often it was sent. To settle an unknown enqueue later,
-//! repeat it with [`Enqueue::id`].
+//! # Call outcomes
 //!
-//! # How a job runs
-//! At least once. [`Context::fence`] grows with every attempt of any job; services that refuse lower values than they have
-//! seen make a job's side effects exactly-once.
+//! A call has one of three outcomes:
 //!
-//! # Features
-//! `worker` (on by default): the worker runtime. Without it the crate only enqueues and asks.
-//! `log-layer` (on by default): `LogLayer`, which keeps the `tracing` events of handlers with their attempts.
-//! `secrets` (on by default): `Keyring`, with which payloads are encrypted.
-//! `tls` (on by default): `https://` addresses. Producers that only speak to their own machine do without.
+//! - `Ok`: the change has been synced to disk on a majority of nodes.
+//! - [`Error::NotDone`]: the call had no effect.
+//! - [`Error::Unknown`]: the request was sent, but no response arrived in time.
+//!
+//! The client automatically retries unanswered calls until their deadline, which defaults to 30 seconds. Retries use
+//! the same ID, so a job is enqueued only once, however many times it is sent. To resolve an enqueue with an unknown
+//! outcome later, retry it with the same [`Enqueue::id`].
+//!
+//! # Delivery guarantee
+//!
+//! Jobs run at least once. Each attempt has a fencing token, [`Context::fence`], which is greater than that of every
+//! earlier attempt of any job. Services that reject tokens lower than the highest they have seen can make a job's side
+//! effects exactly-once.
+//!
+//! # Feature flags
+//!
+//! All features are enabled by default.
+//!
+//! - `worker`: the worker runtime. Without it, the crate can only enqueue and manage jobs.
+//! - `log-layer`: `LogLayer`, which stores a handler's `tracing` events in the log of its attempt.
+//! - `secrets`: `Keyring`, for client-side payload encryption.
+//! - `tls`: support for `https://` addresses. A producer that connects only to its own machine does not need it.
 
 mod audit;
 mod backup;

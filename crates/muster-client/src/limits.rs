@@ -1,4 +1,4 @@
-//! The rule book of limits, and ordering keys that wait for a dead job.
+//! Rate and concurrency limits, and ordering keys that are blocked by a dead job.
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,19 +15,20 @@ use crate::duration::length;
 use crate::error::{Error, Result};
 use crate::jobs::views::time;
 
-/// At most `count` tokens per `period`, `burst` at once after a quiet time.
+/// A rate of `count` tokens per `period`, with bursts of up to `burst` tokens after an idle period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RateLimit {
-    /// Tokens per period, 1–1,000,000,000.
+    /// Number of tokens per period, from 1 to 1,000,000,000.
     pub count: u32,
-    /// 1 ms–31 days.
+    /// Length of the period, from 1 millisecond to 31 days.
     pub period: Duration,
-    /// Tokens at once; 0 means `count`. Jobs that cost more never start.
+    /// Maximum number of tokens that can be consumed at once. 0 means `count`. A job that costs more than this never
+    /// starts.
     pub burst: u32,
 }
 
 impl RateLimit {
-    /// `count` tokens per second, a second's worth at once.
+    /// Creates a rate of `count` tokens per second, with a burst of `count`.
     pub fn per_second(count: u32) -> Self {
         Self {
             count,
@@ -54,28 +55,28 @@ impl RateLimit {
     }
 }
 
-/// Where in the tree a limit stands.
+/// The scope of a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum LimitLevel {
-    /// All jobs of the cluster together.
+    /// All jobs in the cluster.
     Cluster,
-    /// All jobs of a tenant.
+    /// All jobs of one tenant.
     Tenant,
-    /// All jobs of a queue.
+    /// All jobs in one queue.
     Queue,
-    /// All jobs of a kind within a tenant.
+    /// All jobs of one kind within a tenant.
     Kind,
-    /// All jobs of a tenant that carry a limit key.
+    /// All jobs with one limit key within a tenant.
     Key,
 }
 
 impl LimitLevel {
-    /// All levels, widest first.
+    /// All levels, broadest first.
     pub const ALL: [Self; 5] = [Self::Cluster, Self::Tenant, Self::Queue, Self::Kind, Self::Key];
 
-    /// In lower case, as in the documentation.
+    /// Returns the name of the level in lowercase.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Cluster => "cluster",
@@ -128,19 +129,19 @@ impl FromStr for LimitLevel {
     }
 }
 
-/// What a rule is for. A pattern is a name, or the beginning of names followed by `*`.
+/// Selects the names to which a limit rule applies. Each pattern is either an exact name or a prefix followed by `*`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LimitSelector {
-    /// Level.
+    /// The scope of the rule.
     pub level: LimitLevel,
-    /// Pattern of tenants; empty: the client's tenant.
+    /// Pattern that selects tenants. If empty, the client's tenant is used.
     pub tenants: String,
-    /// Pattern of queues, kinds or keys; `*` for the cluster and for tenants.
+    /// Pattern that selects queues, kinds or keys. Use `*` at the cluster and tenant levels.
     pub names: String,
 }
 
 impl LimitSelector {
-    /// For names of the client's tenant.
+    /// Creates a selector for matching names in the client's tenant.
     pub fn new(level: LimitLevel, names: impl Into<String>) -> Self {
         Self {
             level,
@@ -149,7 +150,7 @@ impl LimitSelector {
         }
     }
 
-    /// For all tenants that the pattern matches.
+    /// Applies the selector to all tenants that match `pattern`.
     #[must_use]
     pub fn of_tenants(mut self, pattern: impl Into<String>) -> Self {
         self.tenants = pattern.into();
@@ -157,21 +158,22 @@ impl LimitSelector {
     }
 }
 
-/// A rule of the rule book. Every name that it matches has a limiter of its own.
+/// A limit rule. Every name that the rule matches has its own limiter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limit {
-    /// What it is for.
+    /// The names to which the rule applies.
     pub selector: LimitSelector,
-    /// Limit on tokens over time.
+    /// Maximum rate at which jobs start, in tokens. `None` means unlimited.
     pub rate: Option<RateLimit>,
-    /// Most jobs running at once, up to 1,000,000; 0: none. With neither, the rule exempts what it matches from broader rules.
+    /// Maximum number of concurrently running jobs, up to 1,000,000. 0 means unlimited. A rule with neither a rate nor
+    /// a concurrency exempts the matching names from less specific rules.
     pub concurrency: u32,
-    /// Why, for the next operator; at most 1 KiB.
+    /// Reason for the rule, which is shown to other operators. At most 1 KiB.
     pub note: String,
 }
 
 impl Limit {
-    /// A rule that limits nothing yet.
+    /// Creates a rule with no rate or concurrency limit.
     pub fn new(selector: LimitSelector) -> Self {
         Self {
             selector,
@@ -181,14 +183,14 @@ impl Limit {
         }
     }
 
-    /// Limits tokens over time.
+    /// Sets the rate limit.
     #[must_use]
     pub fn rate(mut self, rate: RateLimit) -> Self {
         self.rate = Some(rate);
         self
     }
 
-    /// Limits how many run at once.
+    /// Sets the maximum number of concurrently running jobs.
     #[must_use]
     pub fn concurrency(mut self, jobs: u32) -> Self {
         self.concurrency = jobs;
@@ -222,40 +224,40 @@ impl Limit {
     }
 }
 
-/// A rule and what goes on behind it, summed over the names that it applies to.
+/// A limit rule and its current usage, summed over all names to which it applies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct LimitInfo {
     /// The rule.
     pub limit: Limit,
-    /// Names with live jobs, or with tokens used lately.
+    /// Number of names that have live jobs or have recently consumed tokens.
     pub names: u64,
-    /// Running jobs.
+    /// Number of running jobs.
     pub running: u64,
-    /// Available jobs, for whatever they wait.
+    /// Number of available jobs, regardless of what they are waiting for.
     pub waiting: u64,
-    /// Names at which nothing can start now.
+    /// Number of names for which no job can currently start.
     pub closed: u64,
 }
 
-/// What a limiter says to the next start.
+/// Indicates whether a limiter would admit the next job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum LimiterState {
-    /// A job that costs no more than the tokens left may start.
+    /// A job that costs no more than the remaining tokens can start.
     Open,
-    /// The next job starts when a running one ends.
+    /// The concurrency limit has been reached. The next job starts when a running job finishes.
     Full,
-    /// The next job starts when there are tokens enough for it.
+    /// The rate limit has been reached. The next job starts when enough tokens are available.
     Shut,
-    /// A worker reported that a service throttles.
+    /// A worker reported that a downstream service is throttling requests.
     Throttled,
     /// The queue or kind is paused.
     Paused,
 }
 
 impl LimiterState {
-    /// In lower case, as in the documentation.
+    /// Returns the name of the state in lowercase.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Open => "open",
@@ -267,26 +269,27 @@ impl LimiterState {
     }
 }
 
-/// The limiter of one name.
+/// The status of the limiter for one name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LimiterInfo {
-    /// Rules that match the name: the first one applies.
+    /// The rules that match the name, most specific first. Only the first rule applies.
     pub rules: Vec<Limit>,
-    /// Tokens left; `None` if no rate applies.
+    /// Number of tokens that are currently available. `None` if no rate limit applies.
     pub tokens: Option<u32>,
-    /// Running jobs.
+    /// Number of running jobs.
     pub running: u64,
-    /// Available jobs, for whatever they wait.
+    /// Number of available jobs, regardless of what they are waiting for.
     pub waiting: u64,
-    /// What it says to the next start.
+    /// Whether the limiter would admit the next job.
     pub state: LimiterState,
-    /// When it opens, if that is known. Of a full limit it is an estimate by mean run times.
+    /// Time at which the next job can start, if known. For a concurrency limit, this is an estimate based on mean run
+    /// times.
     pub opens_at: Option<SystemTime>,
-    /// Running jobs, at most 100.
+    /// IDs of up to 100 running jobs.
     pub holders: Vec<String>,
-    /// Jobs that wait for this limiter, in their turn, at most 100.
+    /// IDs of up to 100 jobs that are waiting on this limiter, in the order in which they will start.
     pub waiters: Vec<String>,
-    /// Jobs that cost more than the burst and never start under this rule, at most 100.
+    /// IDs of up to 100 jobs that cost more than the burst and can never start under this rule.
     pub too_costly: Vec<String>,
 }
 
@@ -313,21 +316,21 @@ impl From<v1::ExplainLimitResponse> for LimiterInfo {
     }
 }
 
-/// An ordering key whose jobs wait for a dead one.
+/// An ordering key whose jobs are blocked by a dead job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct HeldOrder {
-    /// The key.
+    /// The ordering key.
     pub ordering_key: String,
-    /// The dead job: redrive it, or release the key.
+    /// ID of the dead job. Redrive it or release the key to continue.
     pub held_by: String,
-    /// The live job that would go on first.
+    /// ID of the live job that would run next, if any.
     pub next: Option<String>,
-    /// Live jobs of the key.
+    /// Number of live jobs with this key.
     pub waiting: u64,
 }
 
 impl Client {
-    /// Sets a rule, or replaces the one with the same selector. Returns it as it stands in the book.
+    /// Creates a limit rule, or replaces the rule with the same selector. Returns the rule as it was stored.
     pub async fn set_limit(&self, limit: &Limit) -> Result<Limit> {
         let message = v1::SetLimitRequest {
             limit: Some(limit.to_proto()?),
@@ -336,7 +339,7 @@ impl Client {
         Ok(Limit::from_proto(response.limit.unwrap_or_default()))
     }
 
-    /// Takes a rule out of the book. Refused with `LIMIT_NOT_FOUND` when there is none with this selector.
+    /// Deletes a limit rule. Fails with `LIMIT_NOT_FOUND` if no rule has this selector.
     pub async fn delete_limit(&self, selector: &LimitSelector) -> Result<()> {
         let message = v1::DeleteLimitRequest {
             level: selector.level.to_proto(),
@@ -348,7 +351,7 @@ impl Client {
             .map(drop)
     }
 
-    /// Rules that concern the client's tenant, or all of them.
+    /// Lists the limit rules that apply to the client's tenant or, with `all_tenants`, all rules.
     pub async fn limits(&self, all_tenants: bool) -> Result<Vec<LimitInfo>> {
         let response = self
             .ask(
@@ -369,7 +372,8 @@ impl Client {
         Ok(response.limits.into_iter().map(info).collect())
     }
 
-    /// The limiter of a queue, kind or key of the client's tenant; of the tenant or the cluster with an empty name.
+    /// Returns the status of the limiter for a queue, kind or key in the client's tenant. For the tenant and cluster
+    /// levels, pass an empty name.
     pub async fn explain_limit(&self, level: LimitLevel, name: &str) -> Result<LimiterInfo> {
         let message = v1::ExplainLimitRequest {
             level: level.to_proto(),
@@ -379,7 +383,7 @@ impl Client {
         Ok(response.into())
     }
 
-    /// Opens a limit key that workers reported as throttled, before its time.
+    /// Unblocks a limit key that a worker reported as throttled, without waiting for the throttling period to elapse.
     pub async fn open_limit_key(&self, key: &str) -> Result<()> {
         let message = v1::OpenLimitKeyRequest { key: key.to_owned() };
         self.change(rpc!(LimitServiceClient::open_limit_key), message)
@@ -387,7 +391,7 @@ impl Client {
             .map(drop)
     }
 
-    /// Ordering keys of a queue whose jobs wait for a dead one, by key; all of them, in as many calls as it takes.
+    /// Lists all ordering keys in a queue that are blocked by a dead job, sorted by key, using as many calls as needed.
     pub async fn held_orders(&self, queue: &str) -> Result<Vec<HeldOrder>> {
         let mut all: Vec<HeldOrder> = Vec::new();
         loop {
@@ -409,7 +413,7 @@ impl Client {
         }
     }
 
-    /// Lets the jobs of an ordering key go on without the dead one that they wait for.
+    /// Unblocks an ordering key so that its jobs continue without the dead job.
     pub async fn release_order(&self, queue: &str, ordering_key: &str) -> Result<()> {
         let message = v1::ReleaseOrderRequest {
             queue: queue.to_owned(),

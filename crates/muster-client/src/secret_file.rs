@@ -1,4 +1,4 @@
-//! Files with secrets.
+//! Reading files that contain secrets, with a check of their permissions.
 
 use std::fs::File;
 use std::io::Read;

@@ -1,4 +1,4 @@
-//! What happened in the last day.
+//! Job statistics for the last 24 hours.
 
 use std::time::{Duration, SystemTime};
 
@@ -12,41 +12,42 @@ use crate::error::Result;
 use crate::jobs::stale_reads::{Answer, Consistency, Stale, StaleReads};
 use crate::jobs::views::time;
 
-/// What happened lately, step by step.
+/// A time series of recent job activity.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stats {
-    /// Length of a step: a minute if it is of the last hour, else ten.
+    /// Length of each interval: 1 minute if the series covers at most an hour, and otherwise 10 minutes.
     pub step: Duration,
-    /// Oldest first, without gaps. The last one is under way.
+    /// One point per interval, oldest first and without gaps. The last interval is still in progress.
     pub points: Vec<StatsPoint>,
 }
 
-/// What happened in a step of time.
+/// Job activity during one interval.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StatsPoint {
-    /// Its beginning.
+    /// Start of the interval.
     pub from: Option<SystemTime>,
-    /// Jobs accepted.
+    /// Number of jobs that were enqueued.
     pub enqueued: u64,
-    /// Attempts begun.
+    /// Number of attempts that started.
     pub started: u64,
-    /// Jobs that ended well.
+    /// Number of jobs that succeeded.
     pub succeeded: u64,
-    /// Attempts that failed, timed out, or whose worker vanished.
+    /// Number of attempts that failed, timed out or lost their worker.
     pub failed: u64,
-    /// Jobs that died.
+    /// Number of jobs that became dead.
     pub dead: u64,
-    /// Jobs cancelled.
+    /// Number of jobs that were cancelled.
     pub cancelled: u64,
-    /// Jobs that expired.
+    /// Number of jobs that expired.
     pub expired: u64,
-    /// From when a job could start to its attempt, in the mean of the attempts begun; `None`: none began.
+    /// Mean time from available to started, for the attempts that started in this interval. `None` if none started.
     pub mean_wait: Option<Duration>,
-    /// The longest of these waits.
+    /// Longest time from available to started.
     pub longest_wait: Option<Duration>,
-    /// More than 1,000 tenants did something, and the counts of this one may lack some of what it did.
+    /// True if the counts are lower bounds. This happens when more than 1,000 tenants were active, so that some of this
+    /// tenant's activity may not have been recorded.
     pub at_least: bool,
 }
 
@@ -69,8 +70,9 @@ impl From<v1::StatsPoint> for StatsPoint {
 }
 
 impl Client {
-    /// What happened in the tenant in the last `since`, 1 min to 24 h. `all_tenants`: in all of them together, which needs the right to read
-    /// in all.
+    /// Returns the tenant's job activity during the last `since`, which must be from 1 minute to 24 hours.
+    ///
+    /// With `all_tenants`, returns the totals for all tenants, which requires read permission in all of them.
     pub async fn stats(&self, since: Duration, all_tenants: bool) -> Result<Stats> {
         Ok(self.read_stats(since, all_tenants, Consistency::Linearizable).await?.0)
     }
@@ -93,7 +95,7 @@ impl Client {
 }
 
 impl StaleReads<'_> {
-    /// What happened lately, as [`Client::stats`].
+    /// Returns recent job activity. See [`Client::stats`].
     pub async fn stats(&self, since: Duration, all_tenants: bool) -> Result<Stale<Stats>> {
         let answer = self.client.read_stats(since, all_tenants, Consistency::Stale).await;
         answer.map(Stale::new)

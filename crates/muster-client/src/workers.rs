@@ -1,4 +1,4 @@
-//! The workers that are connected to a cluster.
+//! Listing the workers that are connected to a cluster.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -16,34 +16,35 @@ use crate::jobs::views::{rfc3339, time};
 /// A connected worker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct WorkerInfo {
-    /// Identity of its session.
+    /// ID of the worker's session.
     pub session_id: String,
-    /// For people.
+    /// Human-readable name of the worker.
     pub name: String,
-    /// Node that holds its stream.
+    /// ID of the node that holds the session. 0 if the worker fetches jobs without a stream.
     pub node_id: u64,
-    /// Tenants served; empty: all.
+    /// Tenants that the worker serves, or `*` for all tenants.
     pub tenants: Vec<String>,
-    /// Queues served; empty: all.
+    /// Queues that the worker serves. If empty, it serves all queues.
     pub queues: Vec<String>,
-    /// Kinds it runs.
+    /// Job kinds that the worker handles.
     pub kinds: Vec<String>,
-    /// What it is.
+    /// Labels that describe the worker.
     pub labels: BTreeMap<String, String>,
-    /// When its session began.
+    /// Time at which the session was opened.
     #[serde(serialize_with = "rfc3339")]
     pub opened_at: Option<SystemTime>,
-    /// Leases held.
+    /// Number of leases that the worker holds.
     pub running: u32,
-    /// Slots it has free.
+    /// Number of free slots.
     pub credits: u32,
-    /// Takes no more jobs.
+    /// True if the worker is not accepting new jobs.
     pub quiet: bool,
-    /// Slots it has in all.
+    /// Total number of slots.
     pub slots: u32,
-    /// It gathers free slots until it has so many, for a job that takes them; 0: it does not.
+    /// Number of free slots that the session is accumulating for a job that needs several. 0 if it is not reserving
+    /// slots.
     pub gathers: u32,
-    /// An operator drains it.
+    /// True if an operator is draining the worker.
     pub drained: bool,
 }
 
@@ -69,7 +70,7 @@ impl From<v1::WorkerInfo> for WorkerInfo {
 }
 
 impl Client {
-    /// Open worker sessions in the cluster.
+    /// Lists the open worker sessions in the cluster.
     pub async fn workers(&self) -> Result<Vec<WorkerInfo>> {
         Ok(self.read_workers(Consistency::Linearizable).await?.0)
     }

@@ -1,4 +1,4 @@
-//! Workflows: jobs that wait for the ends of others.
+//! Workflows, which are dependency graphs of jobs.
 
 use std::time::{Duration, SystemTime};
 
@@ -17,19 +17,19 @@ use crate::jobs::id::JobId;
 use crate::jobs::states::JobState;
 use crate::jobs::views::{JobFailure, rfc3339, time};
 
-/// Workflows of one page.
+/// Number of workflows per page.
 const PAGE: u32 = 200;
 
-/// What a job demands of the end of a parent. If that ends otherwise, the job is cancelled.
+/// The outcome that a job requires of a parent. If the parent finishes with a different outcome, the job is cancelled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Need {
-    /// It succeeds.
+    /// The parent must succeed.
     #[default]
     Succeeded,
-    /// It ends, however it does.
+    /// The parent must finish, with any outcome.
     Ended,
-    /// It dies or expires. A cancelled one has not failed.
+    /// The parent must become dead or expire. Cancellation does not count as a failure.
     Failed,
 }
 
@@ -51,7 +51,7 @@ impl Need {
     }
 }
 
-/// A graph of up to 10,000 jobs that is run in one call.
+/// A dependency graph of up to 10,000 jobs, which is submitted with [`Client::run_workflow`].
 ///
 /// ```no_run
 /// # async fn example(client: muster_client::Client) -> muster_client::Result<()> {
@@ -77,7 +77,7 @@ pub struct Workflow {
 }
 
 impl Workflow {
-    /// One without jobs. People see `name`, up to 128 bytes; it need not be unique.
+    /// Creates an empty workflow. `name` is a human-readable name of up to 128 bytes and does not have to be unique.
     pub fn new(name: impl Into<String>) -> Self {
         Self {
             id: JobId::new(),
@@ -86,19 +86,19 @@ impl Workflow {
         }
     }
 
-    /// Its id, so that a program that starts again can repeat the call.
+    /// Sets the workflow's ID, so that an application can safely retry the call after a restart.
     pub fn id(mut self, id: JobId) -> Self {
         self.id = id;
         self
     }
 
-    /// Adds a job under a name that no other one of this workflow has.
+    /// Adds a job. `name` must be unique within the workflow.
     pub fn job<J: Job>(self, name: &str, job: &J, options: Enqueue) -> Result<Self> {
         let (_, spec) = options.typed(job)?;
         Ok(self.with(name, spec))
     }
 
-    /// The same for a job without a Rust type.
+    /// Like [`Self::job`], but for a job without a Rust type.
     pub fn raw(self, name: &str, job: RawJob, options: Enqueue) -> Result<Self> {
         let (_, spec) = options.raw(job)?;
         Ok(self.with(name, spec))
@@ -115,7 +115,8 @@ impl Workflow {
         self
     }
 
-    /// The job that was added last waits for this one, which may also be added later.
+    /// Makes the most recently added job depend on the job named `parent`, which can be added before or after this
+    /// call.
     pub fn after(mut self, parent: impl Into<String>, need: Need) -> Self {
         if let Some(job) = self.jobs.last_mut() {
             job.after.push(v1::WorkflowParent {
@@ -127,33 +128,33 @@ impl Workflow {
     }
 }
 
-/// An accepted workflow.
+/// The result of submitting a workflow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WorkflowRun {
-    /// Its id.
+    /// ID of the workflow.
     pub id: JobId,
-    /// It had been accepted before this call.
+    /// True if the workflow existed before this call.
     pub existed: bool,
 }
 
-/// Where a workflow stands.
+/// The lifecycle state of a workflow.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum WorkflowState {
-    /// Jobs of it have not ended.
+    /// Some of the workflow's jobs have not finished.
     #[default]
     Running,
-    /// Each job succeeded, or was skipped.
+    /// Every job succeeded or was skipped.
     Succeeded,
-    /// Jobs died or expired.
+    /// At least one job is dead or expired.
     Failed,
-    /// Somebody cancelled jobs of it, and none died or expired.
+    /// At least one job was explicitly cancelled, and no job is dead or expired.
     Cancelled,
 }
 
 impl WorkflowState {
-    /// As people write it.
+    /// Returns the name of the state in lowercase.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Running => "running",
@@ -164,93 +165,94 @@ impl WorkflowState {
     }
 }
 
-/// A workflow as it stands.
+/// The current state of a workflow.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct WorkflowInfo {
-    /// Its id.
+    /// ID of the workflow.
     pub id: String,
-    /// What people call it.
+    /// Human-readable name of the workflow.
     pub name: String,
-    /// Where it stands.
+    /// Lifecycle state of the workflow.
     pub state: WorkflowState,
-    /// When it was accepted.
+    /// Time at which the workflow was submitted.
     #[serde(serialize_with = "rfc3339")]
     pub created_at: Option<SystemTime>,
-    /// When its last job ended; `None`: it goes on.
+    /// Time at which the workflow's last job finished. `None` while the workflow is running.
     #[serde(serialize_with = "rfc3339")]
     pub ended_at: Option<SystemTime>,
-    /// How many jobs it has.
+    /// Total number of jobs.
     pub jobs: u32,
-    /// Jobs that succeeded.
+    /// Number of jobs that succeeded.
     pub succeeded: u32,
-    /// Jobs that died.
+    /// Number of dead jobs.
     pub dead: u32,
-    /// Jobs that somebody cancelled.
+    /// Number of jobs that were explicitly cancelled.
     pub cancelled: u32,
-    /// Jobs that expired.
+    /// Number of expired jobs.
     pub expired: u32,
-    /// Jobs that were cancelled since a parent ended otherwise than they demand.
+    /// Number of jobs that were cancelled because a parent did not finish with the required outcome.
     pub skipped: u32,
-    /// How often it was retried.
+    /// Number of times that the workflow has been retried.
     pub retries: u32,
-    /// Its jobs, parents before their children; empty in lists.
+    /// The workflow's jobs, with parents before their children. Empty in lists.
     pub members: Vec<MemberJob>,
 }
 
-/// A job of a workflow.
+/// The current state of one job in a workflow.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct MemberJob {
-    /// Its name in the workflow; empty if the history has forgotten the job.
+    /// Name of the job within the workflow. Empty if the job is no longer retained in the history.
     pub name: String,
-    /// Where it stands; `None`: it has ended, and the history has forgotten how.
+    /// State of the job. `None` if the job has finished and is no longer retained in the history.
     pub state: Option<JobState>,
-    /// The job.
+    /// ID of the job.
     pub job: String,
-    /// Its kind.
+    /// Kind of the job.
     pub kind: String,
-    /// The jobs that it waits for, or waited for.
+    /// The job's parents.
     pub after: Vec<ParentJob>,
-    /// What went wrong, or which parent ended otherwise.
+    /// The job's error. For a skipped job, it identifies the parent that did not finish with the required outcome.
     pub failure: Option<JobFailure>,
-    /// When its last attempt began.
+    /// Start time of the job's most recent attempt.
     #[serde(serialize_with = "rfc3339")]
     pub started_at: Option<SystemTime>,
-    /// When it ended.
+    /// Time at which the job finished.
     #[serde(serialize_with = "rfc3339")]
     pub ended_at: Option<SystemTime>,
 }
 
-/// A job that another one waits for.
+/// A dependency on another job in the workflow.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ParentJob {
-    /// Its name in the workflow.
+    /// Name of the parent job within the workflow.
     pub name: String,
-    /// What is demanded of it.
+    /// The outcome that is required of the parent.
     pub need: Need,
 }
 
-/// How a parent ended, as the handler of its child learns it.
+/// The outcome of a parent job, as delivered to the handler of its child.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ParentResult {
-    /// Its name in the workflow.
+    /// Name of the parent job within the workflow.
     pub name: String,
-    /// The job.
+    /// ID of the parent job.
     pub job: String,
-    /// How it ended.
+    /// Terminal state of the parent job.
     pub state: JobState,
-    /// What its handler returned.
+    /// The result that the parent's handler returned.
     pub result: Bytes,
-    /// `result` is left out, since an attempt gets 1 MiB of them; [`Client::get`] has it.
+    /// True if `result` was omitted because an attempt receives at most 1 MiB of parent results. Use [`Client::get`] to
+    /// retrieve it.
     pub left_out: bool,
-    /// What went wrong, unless it succeeded.
+    /// The parent's error. `None` if the parent succeeded.
     pub failure: Option<JobFailure>,
 }
 
 impl ParentResult {
-    /// What the handler of a job of this type returned.
+    /// Deserialises the result as the output of a job of type `J`.
     pub fn output<J: Job>(&self) -> Result<J::Output> {
         if self.left_out {
             return Err(Error::Invalid {
@@ -283,7 +285,7 @@ impl ParentResult {
 }
 
 impl Client {
-    /// Enqueues all jobs of a workflow, or none. A repeat under the same id finds the first one.
+    /// Enqueues all jobs in a workflow atomically. A retry with the same ID returns the original workflow.
     pub async fn run_workflow(&self, workflow: Workflow) -> Result<WorkflowRun> {
         let Workflow { id, name, mut jobs } = workflow;
         for job in &mut jobs {
@@ -304,7 +306,8 @@ impl Client {
         Ok(WorkflowRun { id, existed })
     }
 
-    /// A workflow with its jobs. The cluster knows those that go on, and the last 1,000 of the tenant that ended.
+    /// Returns a workflow and its jobs. The cluster retains all running workflows and the tenant's 1,000 most recently
+    /// finished workflows.
     pub async fn workflow(&self, id: JobId) -> Result<WorkflowInfo> {
         let message = v1::GetWorkflowRequest { id: id.to_string() };
         let response = self.ask(rpc!(WorkflowServiceClient::get_workflow), message).await?;
@@ -322,7 +325,7 @@ impl Client {
         Ok(workflow.into())
     }
 
-    /// Workflows of the tenant without their jobs, the last ones first, at most `limit`.
+    /// Lists up to `limit` of the tenant's workflows, newest first, without their jobs.
     pub async fn workflows(&self, limit: usize) -> Result<Vec<WorkflowInfo>> {
         let mut workflows: Vec<WorkflowInfo> = Vec::new();
         loop {
@@ -342,8 +345,10 @@ impl Client {
         }
     }
 
-    /// Cancels all jobs of a workflow that have not ended. `grace`: after so long running ones lose their leases. Returns how many waited and
-    /// are cancelled, and how many run and are told.
+    /// Cancels all unfinished jobs in a workflow. Running jobs lose their leases after `grace`.
+    ///
+    /// Returns the number of waiting jobs that were cancelled, and the number of running jobs that are being asked to
+    /// stop.
     pub async fn cancel_workflow(&self, id: JobId, grace: Option<Duration>) -> Result<(u32, u32)> {
         let message = v1::CancelWorkflowRequest {
             id: id.to_string(),
@@ -355,7 +360,7 @@ impl Client {
         Ok((response.cancelled, response.running))
     }
 
-    /// Runs an ended workflow again from where it failed. Returns how many jobs run again.
+    /// Reruns a finished workflow from the point of failure, and returns the number of jobs that will run again.
     pub async fn retry_workflow(&self, id: JobId) -> Result<u32> {
         let message = v1::RetryWorkflowRequest { id: id.to_string() };
         let response = self

@@ -1,4 +1,4 @@
-//! The cluster's time of day.
+//! Resetting cluster time.
 
 use muster_proto::v1;
 use muster_proto::v1::cluster_service_client::ClusterServiceClient;
@@ -8,8 +8,10 @@ use crate::connection::rpc::rpc;
 use crate::error::Result;
 
 impl Client {
-    /// Sets the cluster's time of day by the clocks of its nodes, if those of most voters agree. Returns by how many milliseconds it was
-    /// ahead; negative: behind, 0: it was right. A repeat is safe.
+    /// Resets cluster time to the nodes' clocks, provided that the clocks of a majority of voters agree.
+    ///
+    /// Returns the number of milliseconds by which cluster time was ahead: negative if it was behind, and 0 if it was
+    /// correct. Safe to retry.
     pub async fn reset_clock(&self) -> Result<i64> {
         let response = self
             .call(rpc!(ClusterServiceClient::reset_clock), v1::ResetClockRequest {})

@@ -1,4 +1,4 @@
-//! The cluster: its members, how they change, who leads.
+//! Cluster status, membership changes and leadership.
 
 pub(crate) mod clock;
 pub(crate) mod upgrade;
@@ -16,68 +16,71 @@ use crate::duration::optional;
 use crate::error::{Error, Result};
 use crate::jobs::views::{rfc3339, time};
 
-/// Before a node is asked again that could not be reached.
+/// Delay before retrying an unreachable node.
 const AGAIN: Duration = Duration::from_millis(50);
 
-/// The cluster as the answering node sees it.
+/// The status of the cluster, as seen by the responding node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ClusterStatus {
-    /// 32 hexadecimal digits.
+    /// ID of the cluster, as 32 hexadecimal digits.
     pub cluster_id: String,
-    /// The node that answered.
+    /// ID of the responding node.
     pub node_id: u64,
-    /// Raft term.
+    /// The current Raft term.
     pub term: u64,
-    /// `None`: no leader known.
+    /// ID of the leader, or `None` if no leader is known.
     pub leader_id: Option<u64>,
-    /// Last entry in the node's log.
+    /// Index of the last entry in the node's log.
     pub last_log_index: u64,
-    /// Last entry known to be on a majority.
+    /// Index of the last entry known to be stored on a majority of nodes.
     pub committed_index: u64,
-    /// Last entry applied by the node.
+    /// Index of the last entry that the node has applied.
     pub applied_index: u64,
-    /// All nodes.
+    /// All members of the cluster.
     pub members: Vec<MemberInfo>,
-    /// Version of the answering node.
+    /// Software version of the responding node.
     pub version: String,
-    /// Live jobs that wait for their time.
+    /// Number of jobs that are waiting for their scheduled time.
     pub scheduled: u64,
-    /// Live jobs that wait for an earlier one of their ordering key.
+    /// Number of jobs in the [`Blocked`](crate::JobState::Blocked) state.
     pub blocked: u64,
-    /// Live jobs that may start.
+    /// Number of jobs that are ready to start.
     pub available: u64,
-    /// Live jobs under lease.
+    /// Number of running jobs.
     pub running: u64,
-    /// Live jobs that wait for their backoff.
+    /// Number of jobs that are waiting for a retry backoff.
     pub retrying: u64,
     /// Rolling hash of the replicated state at `applied_index`.
     pub state_hash: u64,
-    /// What an acknowledgement means, e.g. `synced on a majority`.
+    /// Describes the durability of an acknowledged write, for example `synced on a majority`.
     pub durability: String,
-    /// Log index of the membership that the node knows.
+    /// Log index of the latest membership known to the node.
     pub membership_index: u64,
-    /// The membership is between two: a change is half-way.
+    /// True if the cluster is in joint consensus, partway through a membership change.
     pub joint: bool,
-    /// The change of the membership under way.
+    /// The membership change in progress, if any.
     pub change: Option<MembershipChange>,
-    /// The change that ended last.
+    /// The most recently finished membership change.
     pub last_change: Option<MembershipChange>,
-    /// The lowest node id above all that were ever used.
+    /// The next unused node ID: one more than the highest ID ever used.
     pub next_node_id: u64,
-    /// The data of the node that answered.
+    /// Storage status of the responding node.
     pub storage: StorageInfo,
-    /// What live jobs take of memory.
+    /// Memory usage of live jobs.
     pub memory: JobsMemory,
-    /// By how many milliseconds the cluster's time of day is ahead of most voters' clocks; negative: behind.
+    /// Offset in milliseconds of cluster time from the clocks of a majority of voters. Positive if cluster time is
+    /// ahead.
     pub time_ahead_ms: Option<i64>,
 }
 
-/// Memory of live jobs. Every node holds all of them, so the smallest node decides how much they may take.
+/// Memory usage of live jobs. Every node holds all live jobs in memory, so the node with the least memory sets the
+/// limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct JobsMemory {
-    /// Bytes that they take, about.
+    /// Approximate number of bytes that live jobs use.
     pub used_bytes: u64,
-    /// Bytes that they may take; 0: not bounded. Nearly full, the greediest tenants are refused (`MEMORY_FULL`), in the end all.
+    /// Maximum number of bytes that live jobs may use, or 0 if unlimited. Near the limit, new jobs from the heaviest
+    /// tenants are rejected with `MEMORY_FULL`. At the limit, all new jobs are rejected.
     pub limit_bytes: u64,
 }
 
@@ -90,16 +93,18 @@ impl From<v1::JobsMemory> for JobsMemory {
     }
 }
 
-/// What a node says of its own data.
+/// The storage status that a node reports for itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct StorageInfo {
-    /// It was damaged and is being got anew from the other nodes; until then the node neither votes nor leads.
+    /// True if the node's data was corrupt and is being recovered from the other nodes. The node does not vote or
+    /// become leader until recovery is complete.
     pub refilling: bool,
-    /// Room on its disk: `enough`, `low` (less than the reserve), `out` (less than a fourth of it) or `unknown`.
+    /// The level of free disk space: `enough`, `low` (below the reserve), `out` (below a quarter of the reserve) or
+    /// `unknown`.
     pub room: &'static str,
-    /// Bytes that the node may still write.
+    /// Number of bytes that the node can still write.
     pub disk_free_bytes: u64,
-    /// Bytes that are to stay free.
+    /// Number of bytes that the node tries to keep free.
     pub disk_reserve_bytes: u64,
 }
 
@@ -119,56 +124,58 @@ impl From<v1::NodeStorage> for StorageInfo {
     }
 }
 
-/// A node of the cluster.
+/// A node in the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct MemberInfo {
-    /// Identity.
+    /// ID of the node.
     pub node_id: u64,
-    /// Where it serves clients.
+    /// Address at which the node serves clients.
     pub api_address: String,
-    /// Where it serves its peers.
+    /// Address at which the node serves other nodes.
     pub peer_address: String,
-    /// `leader`, `follower`, `learner` or `unknown`.
+    /// The node's Raft role: `leader`, `follower`, `learner` or `unknown`.
     pub role: &'static str,
-    /// How far its log matches the leader's. The leader knows it of those that have answered it, other nodes only of themselves.
+    /// Highest log index known to match the leader's log. The leader reports it for every member that has responded;
+    /// other nodes report it only for themselves.
     pub matched_index: Option<u64>,
-    /// Has it answered the node that was asked lately.
+    /// Whether the responding node has heard from this member recently.
     pub reachable: Option<bool>,
-    /// It takes no worker sessions and leads only if nobody else can.
+    /// True if the node is drained. It accepts no worker sessions and becomes leader only if no other node can.
     pub drained: bool,
-    /// Why it is drained.
+    /// The reason given when the node was drained.
     pub drain_note: String,
-    /// Worker sessions that it holds.
+    /// Number of worker sessions on the node.
     pub worker_sessions: u32,
-    /// By how many milliseconds its clock is ahead of most voters' clocks; negative: behind.
+    /// Offset in milliseconds of the node's clock from the clocks of a majority of voters. Positive if the node's clock
+    /// is ahead.
     pub clock_ahead_ms: Option<i64>,
 }
 
-/// A change of the membership.
+/// A change to the cluster's membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct MembershipChange {
-    /// Log index of its acceptance.
+    /// ID of the change, which is the log index at which it was accepted.
     pub id: u64,
-    /// In words, e.g. `add node 4`.
+    /// Human-readable description, for example `add node 4`.
     pub change: String,
-    /// The node that it is about; of a replacement the one that comes.
+    /// ID of the affected node. For a replacement, this is the new node.
     pub node_id: u64,
-    /// When it was accepted, by the cluster's time.
+    /// Time at which the change started, in cluster time.
     #[serde(serialize_with = "rfc3339")]
     pub begun_at: Option<SystemTime>,
-    /// When it ended, by the cluster's time.
+    /// Time at which the change finished, in cluster time.
     #[serde(serialize_with = "rfc3339")]
     pub ended_at: Option<SystemTime>,
-    /// `under way`, `aborting`, `done` or `undone`.
+    /// Status of the change: `under way`, `aborting`, `done` or `undone`.
     pub outcome: &'static str,
-    /// Why it was, or is to be, given up.
+    /// The reason why the change was or is being aborted.
     pub reason: String,
-    /// What the leader does about it; known to the leader alone.
+    /// Describes what the leader is currently waiting for. Only the leader reports this.
     pub stage: String,
 }
 
 impl MembershipChange {
-    /// The membership is as asked for.
+    /// Returns true if the change completed successfully.
     pub fn is_done(&self) -> bool {
         self.outcome == "done"
     }
@@ -247,51 +254,52 @@ impl From<v1::GetStatusResponse> for ClusterStatus {
     }
 }
 
-/// A new node that is to join.
+/// Describes a node that may join the cluster. Pass it to [`Client::create_join_token`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewNode {
-    /// Its id: from 1, never used before.
+    /// ID of the new node. It must be at least 1 and must never have been used.
     pub node_id: u64,
-    /// Life of the token; `None`: 15 minutes.
+    /// How long the join token is valid. Defaults to 15 minutes.
     pub ttl: Option<Duration>,
-    /// It stays a learner.
+    /// If true, the node remains a learner and does not vote.
     pub learner: bool,
-    /// The voter whose place it takes.
+    /// ID of a voter that the new node replaces.
     pub replaces: Option<u64>,
-    /// Where it must be for other nodes, `host:port`; empty: where its configuration says.
+    /// Peer address that the node must have, as `host:port`. If empty, the address in the node's configuration is used.
     pub peer_address: String,
-    /// Where it must be for clients; likewise.
+    /// API address that the node must have, as `host:port`. If empty, the address in the node's configuration is used.
     pub api_address: String,
 }
 
-/// The permission for a node to join.
+/// A token that authorises a node to join the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinToken {
-    /// To be given to the new node. A secret; the cluster does not keep it.
+    /// The secret token to give to the new node. The cluster does not store it.
     pub token: String,
-    /// When it becomes useless, by the cluster's time.
+    /// Time at which the token expires, in cluster time.
     pub expires_at: Option<SystemTime>,
 }
 
-/// A join token that is neither used nor revoked nor expired, without its secret.
+/// A join token that has not been used, revoked or expired, without its secret.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct JoinTokenInfo {
-    /// Node that may join.
+    /// ID of the node that may join.
     pub node_id: u64,
-    /// When it was made.
+    /// Time at which the token was created.
     #[serde(serialize_with = "rfc3339")]
     pub created_at: Option<SystemTime>,
-    /// When it becomes useless.
+    /// Time at which the token expires.
     #[serde(serialize_with = "rfc3339")]
     pub expires_at: Option<SystemTime>,
-    /// The node stays a learner.
+    /// True if the node will remain a learner.
     pub learner: bool,
-    /// The voter whose place it takes.
+    /// ID of the voter that the new node will replace, if any.
     pub replaces: Option<u64>,
 }
 
 impl Client {
-    /// Members, roles and positions, as the node that answers sees them: the leader when it can be reached.
+    /// Returns the cluster's members, roles and log positions, as seen by the responding node, which is the leader if
+    /// the leader is reachable.
     pub async fn cluster_status(&self) -> Result<ClusterStatus> {
         let response = self
             .ask(rpc!(ClusterServiceClient::get_status), v1::GetStatusRequest {})
@@ -299,7 +307,9 @@ impl Client {
         Ok(response.into())
     }
 
-    /// Lets one new node join, once. A repeat makes another token, so an unknown outcome does no harm.
+    /// Creates a single-use token that allows a new node to join.
+    ///
+    /// A retry creates another token, so an unknown outcome is harmless.
     pub async fn create_join_token(&self, node: &NewNode) -> Result<JoinToken> {
         let message = v1::CreateJoinTokenRequest {
             node_id: node.node_id,
@@ -326,7 +336,7 @@ impl Client {
         })
     }
 
-    /// Join tokens that can still be used.
+    /// Lists the join tokens that can still be used.
     pub async fn join_tokens(&self) -> Result<Vec<JoinTokenInfo>> {
         let response = self
             .ask(
@@ -344,7 +354,7 @@ impl Client {
         Ok(response.tokens.into_iter().map(info).collect())
     }
 
-    /// Makes all tokens for a node useless.
+    /// Revokes all join tokens for a node.
     pub async fn revoke_join_token(&self, node_id: u64) -> Result<()> {
         let message = v1::RevokeJoinTokenRequest { node_id };
         self.change(rpc!(ClusterServiceClient::revoke_join_token), message)
@@ -352,7 +362,8 @@ impl Client {
             .map(drop)
     }
 
-    /// Takes a member out; returns the change that began. [`Client::cluster_status`] shows how it goes.
+    /// Starts removing a node from the cluster, and returns the ID of the membership change. Use
+    /// [`Client::cluster_status`] to follow its progress.
     pub async fn remove_node(&self, node_id: u64) -> Result<u64> {
         let message = v1::RemoveNodeRequest { node_id };
         self.change(rpc!(ClusterServiceClient::remove_node), message)
@@ -360,7 +371,7 @@ impl Client {
             .map(|response| response.change_id)
     }
 
-    /// Gives a learner a vote; returns the change that began.
+    /// Starts promoting a learner to a voter, and returns the ID of the membership change.
     pub async fn promote_node(&self, node_id: u64) -> Result<u64> {
         let message = v1::PromoteNodeRequest { node_id };
         self.change(rpc!(ClusterServiceClient::promote_node), message)
@@ -368,7 +379,7 @@ impl Client {
             .map(|response| response.change_id)
     }
 
-    /// Takes the vote from a voter; returns the change that began.
+    /// Starts demoting a voter to a learner, and returns the ID of the membership change.
     pub async fn demote_node(&self, node_id: u64) -> Result<u64> {
         let message = v1::DemoteNodeRequest { node_id };
         self.change(rpc!(ClusterServiceClient::demote_node), message)
@@ -376,7 +387,9 @@ impl Client {
             .map(|response| response.change_id)
     }
 
-    /// Says where a member is to be found; what is empty stays. Returns the change that began; 0: it is there already.
+    /// Changes a member's addresses. An empty address is left unchanged.
+    ///
+    /// Returns the ID of the membership change, or 0 if the node already has these addresses.
     pub async fn set_node_address(&self, node_id: u64, peer_address: &str, api_address: &str) -> Result<u64> {
         let message = v1::SetNodeAddressRequest {
             node_id,
@@ -388,7 +401,10 @@ impl Client {
             .map(|response| response.change_id)
     }
 
-    /// Gives up the change of the membership under way; what has gone too far is completed. `change_id` 0: whichever it is.
+    /// Aborts the membership change in progress.
+    ///
+    /// A change that can no longer be rolled back is completed instead. A `change_id` of 0 selects whichever change is
+    /// in progress.
     pub async fn abort_change(&self, change_id: u64, reason: &str) -> Result<()> {
         let message = v1::AbortChangeRequest {
             change_id,
@@ -399,8 +415,9 @@ impl Client {
             .map(drop)
     }
 
-    /// Has a node hand over the lead and its worker sessions and take no new ones. `note` (at most 1 KiB) tells the next
-    /// operator why.
+    /// Drains a node, so that it hands over leadership and its worker sessions and accepts no new sessions.
+    ///
+    /// `note` records the reason for other operators and is limited to 1 KiB.
     pub async fn drain_node(&self, node_id: u64, note: &str) -> Result<()> {
         let message = v1::DrainNodeRequest {
             node_id,
@@ -411,7 +428,7 @@ impl Client {
             .map(drop)
     }
 
-    /// Ends a drain.
+    /// Returns a drained node to normal service.
     pub async fn undrain_node(&self, node_id: u64) -> Result<()> {
         let message = v1::UndrainNodeRequest { node_id };
         self.change(rpc!(ClusterServiceClient::undrain_node), message)
@@ -419,7 +436,7 @@ impl Client {
             .map(drop)
     }
 
-    /// Has a voter take the lead. `Ok`: it leads.
+    /// Transfers leadership to a voter. `Ok` means that this voter is now the leader.
     pub async fn transfer_leader(&self, node_id: u64) -> Result<()> {
         let message = v1::TransferLeaderRequest { node_id };
         self.change(rpc!(ClusterServiceClient::transfer_leader), message)
@@ -427,7 +444,8 @@ impl Client {
             .map(drop)
     }
 
-    /// The status as the node at `address` alone sees it, for a look at each node in turn.
+    /// Returns the cluster status as seen by the node at `address`, without redirecting to the leader. Use this to
+    /// inspect nodes individually.
     pub async fn node_status(&self, address: &str) -> Result<ClusterStatus> {
         let attempt = self.members().timing().attempt;
         let client = Self::builder()

@@ -1,4 +1,4 @@
-//! Feature levels: what the programs of the members understand, and bringing a level into force.
+//! Inspecting and activating feature levels.
 
 use muster_proto::v1;
 use muster_proto::v1::cluster_service_client::ClusterServiceClient;
@@ -9,23 +9,24 @@ use crate::connection::rpc::rpc;
 use crate::error::Result;
 use crate::jobs::definition::number;
 
-/// Feature levels of a cluster.
+/// The feature levels of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct UpgradeInfo {
-    /// In force.
+    /// The active feature level.
     pub level: u32,
-    /// The highest that all members understand; `None` while one has not been heard of.
+    /// Highest feature level that all members support. `None` if any member's level is unknown.
     pub level_possible: Option<u32>,
-    /// What each member's program understands.
+    /// The version and supported level of each member.
     pub members: Vec<MemberLevel>,
 }
 
-/// What the program of a member understands.
+/// The software version of a member and the feature level that it supports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct MemberLevel {
-    /// The member.
+    /// ID of the member.
     pub node_id: u64,
-    /// Version of its program and the highest level it understands; `None`: it has not been heard of lately.
+    /// The member's software version and the highest level that it supports. `None` if the member has not responded
+    /// recently.
     pub understands: Option<(String, u32)>,
 }
 
@@ -44,7 +45,7 @@ impl From<v1::GetUpgradeResponse> for UpgradeInfo {
 }
 
 impl Client {
-    /// The feature level in force, and what the members' programs understand.
+    /// Returns the active feature level and the highest level that each member supports.
     pub async fn upgrade_info(&self) -> Result<UpgradeInfo> {
         let response = self
             .ask(rpc!(ClusterServiceClient::get_upgrade), v1::GetUpgradeRequest {})
@@ -52,8 +53,9 @@ impl Client {
         Ok(response.into())
     }
 
-    /// Brings a feature level into force, `None`: the highest that all members understand. Returns the level before and the
-    /// one in force. A repeat is safe. There is no way back.
+    /// Activates a feature level, or the highest level that all members support if `level` is `None`.
+    ///
+    /// Returns the previous level and the level that is now active. The call is safe to retry, but it cannot be undone.
     pub async fn upgrade(&self, level: Option<u32>) -> Result<(u32, u32)> {
         let message = v1::UpgradeRequest {
             level: number("level", level)?,

@@ -1,4 +1,4 @@
-//! Addresses of nodes.
+//! Parsing and classifying node addresses.
 
 use std::net::IpAddr;
 

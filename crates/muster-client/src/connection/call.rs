@@ -1,4 +1,4 @@
-//! Unary calls: one attempt after another, on one node after another, until an answer or the deadline.
+//! The retry loop for unary calls, which tries nodes in turn until it receives a response or reaches the deadline.
 
 use std::future::Future;
 use std::time::Duration;

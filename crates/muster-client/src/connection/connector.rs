@@ -1,4 +1,4 @@
-//! How connections to nodes are set up.
+//! Establishing connections to nodes over TCP, TLS or a custom transport.
 
 use std::fmt;
 use std::future::Future;

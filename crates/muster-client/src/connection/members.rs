@@ -1,4 +1,4 @@
-//! The nodes the client knows: which one leads, which ones to leave alone for a while.
+//! The client's view of the cluster: the known nodes, the leader, and the nodes to avoid after a failure.
 
 use std::sync::Arc;
 use std::time::Duration;

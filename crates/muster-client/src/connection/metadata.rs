@@ -1,4 +1,4 @@
-//! What every request says of its caller.
+//! The tenant and credentials that are attached to every request.
 
 use std::fmt;
 use std::path::Path;

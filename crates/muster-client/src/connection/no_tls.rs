@@ -1,4 +1,4 @@
-//! In the place of TLS, for programs that are built without it.
+//! A placeholder for TLS in builds without the `tls` feature.
 
 use std::io;
 

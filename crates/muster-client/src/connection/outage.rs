@@ -1,4 +1,4 @@
-//! When it is to be told that no node serves the client.
+//! Decides when to log that no node is serving the client, and when service has recovered.
 
 use std::time::Duration;
 

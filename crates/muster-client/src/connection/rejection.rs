@@ -1,7 +1,8 @@
-//! What is said at once by whoever does not take a connection.
+//! Extracts the reason why a server rejected a connection from the first bytes that it sends.
 //!
-//! A node that is full ends it with HTTP/2's frame for that, which has room for a text. Whether the text comes with the error of a call
-//! depends on which of the two is faster, so it is read here. Others do not speak HTTP/2, and only their bytes tell why.
+//! A node at its connection limit closes the connection with an HTTP/2 GOAWAY frame that contains a message. Whether
+//! that message appears in the call's error depends on a race, so this module reads it directly. For servers that do
+//! not speak HTTP/2, the raw bytes are the only source of a reason.
 
 use std::io;
 use std::pin::Pin;

@@ -1,4 +1,4 @@
-//! The ways to make a call of the API. They differ in what a repeat is, and in what a missing answer means.
+//! Helpers for making RPCs. They differ in how retries are deduplicated and in what a missing response means.
 
 use std::future::Future;
 use std::time::Duration;

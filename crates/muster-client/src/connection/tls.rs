@@ -1,4 +1,4 @@
-//! Connections by TLS. Files are read for each connection, so that renewed ones count at once.
+//! TLS connections. Certificate files are read for each connection, so renewals take effect immediately.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Encrypts payloads, results and error texts on their way to the cluster, and decrypts what comes back.
+//! Encrypts payloads, results and error messages before they are sent to the cluster, and decrypts them in responses.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! Keys for secret payloads.
+//! The keyring for client-side encryption, and its file format.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,10 +21,12 @@ const KEY_BYTES: usize = 32;
 /// Ids stand in media types and texts.
 const ID_BYTES_MAX: usize = 32;
 
-/// Keys with which a client encrypts payloads, and decrypts them again: [`ClientBuilder::keyring`](crate::ClientBuilder::keyring).
+/// The keys with which a client encrypts and decrypts payloads. See
+/// [`ClientBuilder::keyring`](crate::ClientBuilder::keyring).
 ///
-/// One key is *current* and encrypts. The others are kept to read what they have encrypted. A further one tells repeats of a
-/// call from other calls and is never changed. Made with `muster keyring create`, or [`Self::create`].
+/// The *current* key encrypts new data, and older keys are retained to decrypt existing data. A separate key, which is
+/// never rotated, computes the digests that identify retried calls. Create a keyring with `muster keyring create` or
+/// [`Self::create`].
 #[derive(Clone)]
 pub struct Keyring(Arc<Keys>);
 
@@ -53,19 +55,20 @@ pub(crate) struct Sealed {
 }
 
 impl Keyring {
-    /// Reads a file. One that everybody on the machine can read is refused.
+    /// Reads a keyring from a file. Fails if the file is world-readable.
     pub fn read(path: impl AsRef<Path>) -> Result<Self> {
         let path = path.as_ref();
         stored(path)?.open().map_err(|why| invalid(path, &why))
     }
 
-    /// The same from the text of such a file, for keys that come from elsewhere.
+    /// Parses the contents of a keyring file. Use this for keyrings from another source, such as a secret manager.
     pub fn parse(text: &str) -> Result<Self> {
         let stored: Stored = serde_json::from_str(text).map_err(|_| refused("this is no keyring".to_owned()))?;
         stored.open().map_err(refused)
     }
 
-    /// Makes a file with one key, for its owner alone. Refused if there is a file of that name. Returns the id of the key.
+    /// Creates a keyring file with one key, accessible only to its owner, and returns the key's ID. Fails if the file
+    /// already exists.
     pub fn create(path: impl AsRef<Path>) -> Result<String> {
         let id = "1".to_owned();
         let stored = Stored {
@@ -77,7 +80,7 @@ impl Keyring {
         Ok(id)
     }
 
-    /// Adds a key to a file and makes it the current one. Returns its id.
+    /// Adds a new key to a keyring file, makes it the current key, and returns its ID.
     pub fn rotate(path: impl AsRef<Path>) -> Result<String> {
         let path = path.as_ref();
         let mut stored = stored(path)?;

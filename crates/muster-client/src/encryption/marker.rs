@@ -1,4 +1,5 @@
-//! How encrypted things look. Programs without the keys recognise them by this as well, and can say what they lack.
+//! The prefixes that mark encrypted data. They let a client without the key recognise the data and report which key it
+//! needs.
 
 /// Media type of an encrypted payload, before the id of its key.
 pub(crate) const PAYLOAD: &str = "application/vnd.muster.encrypted;key=";

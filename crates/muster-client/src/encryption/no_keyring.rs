@@ -1,4 +1,4 @@
-//! In the place of the keyring, for programs that are built without it: there is none.
+//! An uninhabited placeholder for the keyring in builds without the `secrets` feature.
 
 use crate::encryption::codec::{Encrypted, Owner};
 

@@ -1,4 +1,4 @@
-//! Rules that make jobs of events.
+//! Rules that enqueue jobs in response to events.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -13,13 +13,14 @@ use crate::error::Result;
 use crate::jobs::definition::{Enqueue, Job, RawJob};
 use crate::jobs::views::{NextJob, rfc3339, time};
 
-/// Which events bring which job. The job gets the payload of the event.
+/// A rule that enqueues a job for each matching event. The job receives the event's payload.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct EventRule(v1::EventRule);
 
 impl EventRule {
-    /// The rule `name`: each `event` brings a job of this type, as which its payload is read.
+    /// Creates a rule called `name` that enqueues a job of type `J` for each event called `event`. The event's payload
+    /// is deserialised as `J`.
     pub fn typed<J: Job>(name: &str, event: &str, options: Enqueue) -> Result<Self> {
         let job = RawJob {
             schema_version: J::VERSION,
@@ -28,7 +29,7 @@ impl EventRule {
         Self::raw(name, event, job, options.of_type::<J>())
     }
 
-    /// The same for a job without a Rust type, whose payload must be empty.
+    /// Like [`Self::typed`], but for a job without a Rust type. The job's payload must be empty.
     pub fn raw(name: &str, event: &str, job: RawJob, options: Enqueue) -> Result<Self> {
         let (_, mut job) = options.raw(job)?;
         job.id.clear();
@@ -40,28 +41,29 @@ impl EventRule {
         }))
     }
 
-    /// Only events with this pair in their metadata; at most 16. A trailing `*` of the value matches any ending.
+    /// Restricts the rule to events that have this metadata entry. A value that ends in `*` matches by prefix. A rule
+    /// can have at most 16 filters.
     pub fn filter(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.0.filter.insert(key.into(), value.into());
         self
     }
 }
 
-/// A rule as it stands.
+/// An event rule and its statistics.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct EventRuleInfo {
-    /// Its name.
+    /// Name of the rule.
     pub name: String,
-    /// Name of its events.
+    /// Name of the events that the rule matches.
     pub event: String,
-    /// Pairs that their metadata must have.
+    /// Entries that must be present in an event's metadata.
     pub filter: BTreeMap<String, String>,
-    /// What it makes of them.
+    /// The job that the rule enqueues.
     pub job: NextJob,
-    /// Events that it fitted.
+    /// Number of events that the rule has matched.
     pub matched: u64,
-    /// When the last of them came.
+    /// Time of the most recent matching event.
     #[serde(serialize_with = "rfc3339")]
     pub matched_at: Option<SystemTime>,
 }
@@ -80,7 +82,7 @@ impl From<v1::EventRule> for EventRuleInfo {
 }
 
 impl Client {
-    /// Makes a rule, or replaces the one of its name.
+    /// Creates an event rule, or replaces the rule with the same name.
     pub async fn set_event_rule(&self, rule: EventRule) -> Result<()> {
         let message = v1::SetEventRuleRequest { rule: Some(rule.0) };
         self.change(rpc!(EventServiceClient::set_event_rule), message)
@@ -88,7 +90,7 @@ impl Client {
             .map(drop)
     }
 
-    /// Takes a rule away. Jobs that it has made stay.
+    /// Deletes an event rule. Jobs that the rule has already created are not affected.
     pub async fn delete_event_rule(&self, name: &str) -> Result<()> {
         let message = v1::DeleteEventRuleRequest { name: name.to_owned() };
         self.change(rpc!(EventServiceClient::delete_event_rule), message)
@@ -96,7 +98,7 @@ impl Client {
             .map(drop)
     }
 
-    /// All rules of the tenant, by name.
+    /// Lists all of the tenant's event rules, sorted by name.
     pub async fn event_rules(&self) -> Result<Vec<EventRuleInfo>> {
         let mut rules: Vec<EventRuleInfo> = Vec::new();
         loop {

@@ -1,4 +1,4 @@
-//! What happened to a job, attempt by attempt.
+//! The attempt history of a job.
 
 use std::time::SystemTime;
 
@@ -8,37 +8,37 @@ use serde::{Deserialize, Serialize};
 use crate::encryption::marker;
 use crate::jobs::views::{JobFailure, rfc3339, time};
 
-/// How an attempt ended.
+/// The outcome of an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum AttemptEnd {
-    /// Done.
+    /// The handler completed successfully.
     Succeeded,
     /// The handler reported a failure.
     Failed,
-    /// It took longer than it may.
+    /// The attempt exceeded its timeout.
     TimedOut,
-    /// The worker vanished.
+    /// The worker was lost.
     Crashed,
-    /// The worker handed the job back unfinished.
+    /// The worker handed the job back without finishing it.
     HandedBack,
-    /// The handler put the job off.
+    /// The handler snoozed the job.
     Snoozed,
-    /// The handler said that a service throttles.
+    /// The handler reported that a downstream service is throttling requests.
     Throttled,
-    /// The handler stopped for a cancel.
+    /// The handler stopped in response to a cancellation request.
     Cancelled,
-    /// It went on after a cancel for longer than its grace, and lost its lease.
+    /// The attempt lost its lease because it was still running when the cancellation grace period elapsed.
     GraceOver,
-    /// The worker went away in order and said nothing of it.
+    /// The worker closed its session cleanly without reporting an outcome for the attempt.
     WorkerLeft,
-    /// An end that this version of the client does not know.
+    /// An outcome that this version of the client does not recognise.
     Unknown,
 }
 
 impl AttemptEnd {
-    /// In lower case, as in the documentation.
+    /// Returns the name of the outcome in `snake_case`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Succeeded => "succeeded",
@@ -76,45 +76,46 @@ impl AttemptEnd {
 /// A line that a handler logged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct LogLine {
-    /// When, by the worker's clock.
+    /// Time at which the line was logged, according to the worker's clock.
     #[serde(serialize_with = "rfc3339")]
     pub at: Option<SystemTime>,
-    /// The line.
+    /// Text of the line.
     pub text: String,
 }
 
 impl LogLine {
-    /// Id of the key with which it is encrypted, if the client could not decrypt it.
+    /// Returns the ID of the encryption key if the client could not decrypt the line.
     pub fn key(&self) -> Option<&str> {
         marker::text(&self.text).map(|(key, _)| key)
     }
 }
 
-/// A run of a job.
+/// One execution of a job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct AttemptInfo {
-    /// From 1. An attempt that did not count has the number of the next one.
+    /// Attempt number, starting at 1. An attempt that does not count towards the job's maximum has the same number as
+    /// the next attempt.
     pub number: u32,
-    /// Its fencing token.
+    /// The attempt's fencing token.
     pub fence: u64,
-    /// Name of its worker. `None` if the first attempt of the job succeeded: that is not kept.
+    /// Name of the worker. `None` if the name was not recorded, as for jobs that finished under release 0.1.
     pub worker: Option<String>,
-    /// The node that held the worker's session.
+    /// ID of the node that held the worker's session.
     pub node_id: Option<u64>,
-    /// When it began.
+    /// Time at which the attempt started.
     #[serde(serialize_with = "rfc3339")]
     pub started_at: Option<SystemTime>,
-    /// When it ended; `None`: it is in progress.
+    /// Time at which the attempt finished. `None` while it is running.
     #[serde(serialize_with = "rfc3339")]
     pub ended_at: Option<SystemTime>,
-    /// How it ended; `None`: it is in progress.
+    /// Outcome of the attempt. `None` while it is running.
     pub end: Option<AttemptEnd>,
-    /// What went wrong, or why the job came back.
+    /// The failure, or the reason why the job was handed back.
     pub failure: Option<JobFailure>,
-    /// The latest lines that its handler logged, oldest first.
+    /// The most recent lines that the handler logged, oldest first.
     pub log: Vec<LogLine>,
-    /// So many lines before them were left out.
+    /// Number of earlier lines that were dropped from `log`.
     pub log_left_out: u64,
 }
 

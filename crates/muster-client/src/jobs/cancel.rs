@@ -1,4 +1,4 @@
-//! Cancelling jobs.
+//! Cancelling jobs and configuring cancellation grace periods.
 
 use std::time::Duration;
 
@@ -15,24 +15,25 @@ use crate::jobs::id::JobId;
 use crate::jobs::states::JobState;
 use crate::limits::LimitLevel;
 
-/// Jobs of one call.
+/// Maximum number of job IDs per call.
 const IDS_MAX: usize = 1_000;
 
-/// What became of a cancel.
+/// The outcome of a cancellation request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum CancelOutcome {
-    /// The job did not run, or its handler stopped.
+    /// The job was not running, or its handler stopped as requested.
     Cancelled,
-    /// Its handler finished all the same.
+    /// The handler completed successfully despite the request.
     Succeeded,
-    /// It ended as cancelled, and nobody said how far its last attempt came: what it did outside may have happened or not.
+    /// The job was cancelled, but its last attempt never reported an outcome. The attempt's side effects may or may not
+    /// have occurred.
     Unknown,
 }
 
 impl CancelOutcome {
-    /// In lower case, as in the documentation.
+    /// Returns the name of the outcome in lowercase.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Cancelled => "cancelled",
@@ -51,43 +52,49 @@ impl CancelOutcome {
     }
 }
 
-/// What came of cancelling many jobs.
+/// The result of cancelling multiple jobs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Cancelled {
-    /// Jobs that did not run and are cancelled now, also by an earlier call.
+    /// Number of jobs that were not running and are now cancelled, including jobs cancelled by an earlier call.
     pub cancelled: u64,
-    /// Jobs that run: their workers are being told.
+    /// Number of running jobs whose workers are being asked to stop.
     pub running: u64,
-    /// Of the ids given: how each job stands after it. `None`: the tenant has no such job, or it ended long ago.
+    /// State of each requested job after the call, in request order. `None` if the tenant has no such job or the job
+    /// finished long ago.
     pub states: Vec<Option<JobState>>,
 }
 
-/// How long running jobs of a queue or kind have after a cancel.
+/// The time that running jobs in a queue or of a kind have to stop after they are cancelled.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct CancelGrace {
-    /// Queue or kind.
+    /// Either [`LimitLevel::Queue`] or [`LimitLevel::Kind`].
     pub level: LimitLevel,
-    /// Its name.
+    /// Name of the queue or kind.
     pub name: String,
-    /// After so long a job that still runs loses its lease.
+    /// Time after which a cancelled job that is still running loses its lease.
     pub grace: Duration,
 }
 
 impl Client {
-    /// Cancels a job: one that waits ends at once; the worker of one that runs is told ([`JobState::Running`] is
-    /// returned; [`Self::wait`] for its end).
+    /// Cancels a job and returns its new state.
+    ///
+    /// A waiting job is cancelled immediately. For a running job, the worker is asked to stop and [`JobState::Running`]
+    /// is returned; use [`Self::wait`] to wait until the job has finished.
     pub async fn cancel(&self, id: JobId) -> Result<JobState> {
         self.cancel_one(id, None).await
     }
 
-    /// The same. If the job still runs after `grace`, it loses its lease and ends as cancelled.
+    /// Cancels a job with a grace period. If the job is still running after `grace`, it loses its lease and is marked
+    /// as cancelled.
     pub async fn cancel_within(&self, id: JobId, grace: Duration) -> Result<JobState> {
         self.cancel_one(id, Some(grace)).await
     }
 
-    /// Cancels a job, waits at most `timeout` for its end and says what became of it. [`Error::StillLive`] when the time passed first,
-    /// [`Error::JobEnded`] when it had ended otherwise before.
+    /// Cancels a job, waits up to `timeout` for it to finish, and returns the outcome.
+    ///
+    /// Fails with [`Error::StillLive`] if the timeout elapses, and with [`Error::JobEnded`] if the job had already
+    /// finished unsuccessfully for another reason.
     pub async fn cancel_and_wait(&self, id: JobId, grace: Duration, timeout: Duration) -> Result<CancelOutcome> {
         self.cancel_within(id, grace).await?;
         let job = self.wait(id, timeout).await?;
@@ -112,7 +119,7 @@ impl Client {
         Ok(JobState::from_proto(response.state))
     }
 
-    /// Cancels many jobs. Without a `grace`, each has that of its kind or queue, if they set one.
+    /// Cancels multiple jobs. If `grace` is `None`, each job uses the grace period of its kind or queue, if one is set.
     pub async fn cancel_many(&self, ids: &[JobId], grace: Option<Duration>) -> Result<Cancelled> {
         let mut all = Cancelled::default();
         for ids in ids.chunks(IDS_MAX) {
@@ -126,13 +133,15 @@ impl Client {
         Ok(all)
     }
 
-    /// The same for all live jobs that the filter matches, in as many calls as it takes. It may only have queue, kind, states, tag,
-    /// correlation id, batch, parent and origin. `done` has what was done also if this fails midway.
+    /// Cancels all live jobs that match a filter, using as many calls as needed.
+    ///
+    /// The filter may specify only the queue, kind, states, tag, correlation ID, batch, parent and origin. Results are
+    /// accumulated in `done`, so they are available even if the operation fails partway through.
     pub async fn cancel_where(&self, filter: &JobSearch, grace: Option<Duration>, done: &mut Cancelled) -> Result<()> {
         self.cancel_pages(filter, grace, false, done).await
     }
 
-    /// How many jobs [`Self::cancel_where`] would meet now.
+    /// Counts the jobs that [`Self::cancel_where`] would currently cancel.
     pub async fn count_cancel(&self, filter: &JobSearch) -> Result<Cancelled> {
         let mut counted = Cancelled::default();
         self.cancel_pages(filter, None, true, &mut counted).await?;
@@ -170,7 +179,9 @@ impl Client {
         Ok(response.next_page_token)
     }
 
-    /// Says how long running jobs of a queue or kind have after a cancel that names no grace. `None`: as long as their attempts may take.
+    /// Sets the default grace period for a queue or kind, which applies to cancellations that do not specify one.
+    ///
+    /// `None` removes the setting. Without any grace period, a cancelled job can run until its attempt times out.
     pub async fn set_cancel_grace(&self, level: LimitLevel, name: &str, grace: Option<Duration>) -> Result<()> {
         let message = v1::SetCancelGraceRequest {
             level: level.to_proto(),
@@ -182,7 +193,7 @@ impl Client {
             .map(drop)
     }
 
-    /// The queues and kinds of the tenant that have one.
+    /// Lists the tenant's queues and kinds that have a default grace period.
     pub async fn cancel_graces(&self) -> Result<Vec<CancelGrace>> {
         let response = self
             .ask(

@@ -1,4 +1,4 @@
-//! Jobs as Rust types, and what may be said about one when it is enqueued.
+//! The [`Job`] trait and the options for enqueueing a job.
 
 use std::collections::HashMap;
 use std::time::{Duration, SystemTime};
@@ -16,15 +16,15 @@ use crate::jobs::id::{JobId, id_text};
 use crate::jobs::states::Priority;
 use crate::jobs::unique::{OnConflict, UniqueOptions, UniqueUntil};
 
-/// Key of the metadata that has a job's tags, with commas between them.
+/// The metadata key that holds a job's comma-separated tags.
 pub(crate) const TAGS: &str = "tags";
-/// Tags of a job.
+/// Maximum number of tags per job.
 const TAGS_MAX: usize = 16;
 
 /// Media type of typed payloads.
 pub(crate) const JSON: &str = "application/json";
 
-/// A kind of job: the arguments are the type's fields, sent as JSON.
+/// A kind of job. The type's fields are the job's arguments, and are serialised as JSON.
 ///
 /// ```
 /// use serde::{Deserialize, Serialize};
@@ -41,36 +41,38 @@ pub(crate) const JSON: &str = "application/json";
 /// }
 /// ```
 pub trait Job: Serialize + DeserializeOwned + Send + 'static {
-    /// Name of the handler, `[A-Za-z0-9._-]{1,128}`. Never rename one with jobs waiting.
+    /// Name of the kind, which selects the handler. Must match `[A-Za-z0-9._-]{1,128}`. Do not rename a kind while jobs
+    /// of that kind are waiting.
     const KIND: &'static str;
-    /// Version of the fields, from 1. Raise it when older workers could not read the new form.
+    /// Schema version of the payload, starting at 1. Increase it when older workers would be unable to read the new
+    /// format.
     const VERSION: u32 = 1;
-    /// Queue, unless the enqueue says otherwise.
+    /// The default queue for jobs of this kind.
     const QUEUE: &'static str = "default";
-    /// What the handler returns; kept with the job as JSON, at most 64 KiB.
+    /// The handler's return type. The value is stored with the job as JSON and is limited to 64 KiB.
     type Output: Serialize + DeserializeOwned + Send + 'static;
 
-    /// Options of every job of this kind; each can be overridden per enqueue.
+    /// Returns the default options for jobs of this kind. Each option can be overridden when a job is enqueued.
     fn options() -> Enqueue {
         Enqueue::new()
     }
 }
 
-/// A job without a Rust type: any bytes.
+/// A job without a Rust type, whose payload is arbitrary bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RawJob {
-    /// Name of the handler.
+    /// The kind of job, which selects the handler.
     pub kind: String,
-    /// Version of the payload's schema; 0 means 1.
+    /// Version of the payload's schema. 0 means 1.
     pub schema_version: u32,
-    /// At most 1 MiB (a tenant's setting).
+    /// The payload. The default limit is 1 MiB and is configurable per tenant.
     pub payload: Bytes,
-    /// Media type, at most 128 bytes; may be empty.
+    /// Media type of the payload, at most 128 bytes. May be empty.
     pub content_type: String,
 }
 
 impl RawJob {
-    /// A job of this kind with this payload, schema version 1.
+    /// Creates a job with the given kind and payload, and schema version 1.
     pub fn new(kind: impl Into<String>, payload: impl Into<Bytes>) -> Self {
         Self {
             kind: kind.into(),
@@ -81,26 +83,27 @@ impl RawJob {
     }
 }
 
-/// Wait between a failed attempt and the next.
+/// The policy that determines the delay between a failed attempt and the next attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Backoff {
-    /// Always the same.
+    /// Waits for the same delay after every failure.
     Fixed(Duration),
-    /// `base` × failures so far, at most `cap`.
+    /// Waits for `base` multiplied by the number of failures so far, up to `cap`.
     Linear {
-        /// First wait.
+        /// Delay after the first failure.
         base: Duration,
-        /// Longest wait.
+        /// Maximum delay.
         cap: Duration,
     },
-    /// `base` × 2^(failures − 1), at most `cap`, ± `jitter_percent`. The cluster's default: 2 s, 1 h, 20 %.
+    /// Waits for `base × 2^(failures − 1)`, up to `cap`, plus or minus a random jitter. The cluster's default policy
+    /// has a base of 2 seconds, a cap of 1 hour and 20% jitter.
     Exponential {
-        /// First wait.
+        /// Delay after the first failure.
         base: Duration,
-        /// Longest wait.
+        /// Maximum delay.
         cap: Duration,
-        /// 0–100.
+        /// Maximum random variation as a percentage of the delay, from 0 to 100.
         jitter_percent: u32,
     },
 }
@@ -147,7 +150,7 @@ impl Backoff {
     }
 }
 
-/// A number that was set. 0 would reach the cluster as "not set".
+/// Converts an optional number, rejecting 0 because the cluster would read it as unset.
 pub(crate) fn number(field: &'static str, value: Option<u32>) -> Result<u32> {
     match value {
         None => Ok(0),
@@ -159,7 +162,7 @@ pub(crate) fn number(field: &'static str, value: Option<u32>) -> Result<u32> {
     }
 }
 
-/// A text that was set. An empty one would reach the cluster as "not set".
+/// Converts an optional string, rejecting an empty one because the cluster would read it as unset.
 pub(crate) fn text(field: &'static str, value: Option<String>) -> Result<String> {
     match value {
         None => Ok(String::new()),
@@ -171,14 +174,15 @@ pub(crate) fn text(field: &'static str, value: Option<String>) -> Result<String>
     }
 }
 
-/// What becomes of the jobs behind a job of their ordering key that died.
+/// Determines what happens to later jobs with the same ordering key when a job becomes dead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OrderingPolicy {
-    /// They go on.
+    /// Later jobs continue without the dead job.
     #[default]
     SkipDead,
-    /// They wait until the dead job is redriven and ends otherwise, or until an operator releases the key.
+    /// Later jobs wait until the dead job is redriven and finishes in another state, or until an operator releases the
+    /// key.
     Strict,
 }
 
@@ -189,8 +193,10 @@ enum Start {
     After(Duration),
 }
 
-/// Options of an enqueue. What is not set comes from [`Job::options`], then from the cluster: from the defaults of the kind, of the queue
-/// ([`JobDefaults`](crate::JobDefaults)), and those named here.
+/// Options for enqueueing a job.
+///
+/// An option that is not set falls back to [`Job::options`], then to the [`JobDefaults`](crate::JobDefaults) of the
+/// job's kind and then its queue, and finally to the default documented on each method.
 ///
 /// ```
 /// # use std::time::Duration;
@@ -230,127 +236,142 @@ pub struct Enqueue {
 }
 
 impl Enqueue {
-    /// Nothing set.
+    /// Creates an empty set of options.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The job's id; minted when not given. Give the id of an earlier call to repeat that call.
+    /// Sets the job's ID, which is generated by default. To retry an earlier call safely, pass the same ID.
     pub fn id(mut self, id: JobId) -> Self {
         self.id = Some(id);
         self
     }
 
-    /// Owner of the job. Default: the client's tenant. The fast way for a process that enqueues for many tenants: the jobs of
-    /// one client share frames, whoever owns them. They also wait for each other, so a bulk import had better have a client of
-    /// its own ([`Client::with_tenant`](crate::Client::with_tenant)).
+    /// Sets the tenant that owns the job. Defaults to the client's tenant.
+    ///
+    /// This is the most efficient way to enqueue for many tenants, because one client's jobs share frames regardless of
+    /// tenant. They also wait in the same send queue, so give a bulk import its own client with
+    /// [`Client::with_tenant`](crate::Client::with_tenant).
     pub fn tenant(mut self, tenant: impl Into<String>) -> Self {
         self.tenant = Some(tenant.into());
         self
     }
 
-    /// Queue, `[A-Za-z0-9._-]{1,128}`. Default: [`Job::QUEUE`]; `default` for raw jobs.
+    /// Sets the queue, which must match `[A-Za-z0-9._-]{1,128}`. Defaults to [`Job::QUEUE`], or to `default` for raw
+    /// jobs.
     pub fn queue(mut self, queue: impl Into<String>) -> Self {
         self.queue = Some(queue.into());
         self
     }
 
-    /// Urgency within the tenant. Default: normal.
+    /// Sets the job's priority relative to the tenant's other jobs. Defaults to [`Priority::Normal`].
     pub fn priority(mut self, priority: Priority) -> Self {
         self.priority = Some(priority);
         self
     }
 
-    /// Not to start before this much later than acceptance. Replaces [`Self::run_at`].
+    /// Prevents the job from starting until `delay` after it is enqueued. Replaces [`Self::run_at`].
     pub fn delay(mut self, delay: Duration) -> Self {
         self.start = Some(Start::After(delay));
         self
     }
 
-    /// Not to start before this instant. Replaces [`Self::delay`].
+    /// Prevents the job from starting before the given time. Replaces [`Self::delay`].
     pub fn run_at(mut self, at: SystemTime) -> Self {
         self.start = Some(Start::At(at));
         self
     }
 
-    /// At most 256 bytes, unique in the tenant for 24 h: a repeat returns the first job.
+    /// Sets a key that deduplicates enqueue calls. For 24 hours, another call in the tenant with the same key returns
+    /// the original job. At most 256 bytes.
     pub fn idempotency_key(mut self, key: impl Into<String>) -> Self {
         self.idempotency_key = Some(key.into());
         self
     }
 
-    /// Failures and timeouts allowed, 1–1,000. Default 20.
+    /// Sets the maximum number of attempts that may fail or time out, from 1 to 1,000. Defaults to 20.
     pub fn max_attempts(mut self, attempts: u32) -> Self {
         self.max_attempts = Some(attempts);
         self
     }
 
-    /// Attempts with a vanished worker allowed, 1–100. Default 3.
+    /// Sets the maximum number of attempts that may crash (lose their worker), from 1 to 100. Defaults to 3.
     pub fn max_crashes(mut self, crashes: u32) -> Self {
         self.max_crashes = Some(crashes);
         self
     }
 
-    /// Wait between a failed attempt and the next.
+    /// Sets the policy for the delay between a failed attempt and the next attempt.
     pub fn backoff(mut self, backoff: Backoff) -> Self {
         self.backoff = Some(backoff);
         self
     }
 
-    /// Longest run of an attempt, 1 ms–31 days. Default 10 min.
+    /// Sets the maximum duration of one attempt, from 1 millisecond to 31 days. Defaults to 10 minutes.
     pub fn attempt_timeout(mut self, timeout: Duration) -> Self {
         self.attempt_timeout = Some(timeout);
         self
     }
 
-    /// A job not started within this time of its availability expires. Default: never.
+    /// Makes the job expire if it has not started within this time of becoming available. By default, a job never
+    /// expires.
     pub fn expires_in(mut self, after: Duration) -> Self {
         self.expires_in = Some(after);
         self
     }
 
-    /// After so long without a word of its handler ([`Context::heartbeat`](crate::Context::heartbeat), progress or a checkpoint) an attempt loses
-    /// its lease, as if its worker had vanished; 1 s–31 days. Default: its worker's connection alone counts.
+    /// Sets the maximum time between heartbeats, from 1 second to 31 days.
+    ///
+    /// An attempt that exceeds it loses its lease and counts as a crash.
+    /// [`Context::heartbeat`](crate::Context::heartbeat), progress reports and checkpoints all count as heartbeats. By
+    /// default, only the worker's session is monitored.
     pub fn heartbeat_timeout(mut self, timeout: Duration) -> Self {
         self.heartbeat_timeout = Some(timeout);
         self
     }
 
-    /// Longest life of the job from its acceptance on, waits and all attempts included; 1 s–3,650 days. Then it expires, also while it runs: its
-    /// handler is told to stop, and has 10 s unless its kind or queue has another grace. Default: no such end. For the call itself:
-    /// [`Self::deadline`].
+    /// Sets the maximum lifetime of the job, from 1 second to 3,650 days. By default, there is no limit.
+    ///
+    /// The lifetime is measured from when the job is enqueued and includes all waiting time and attempts. When it
+    /// elapses, the job expires. A running handler is asked to stop and has 10 seconds to do so, unless the job's kind
+    /// or queue has a different grace period. To limit the enqueue call itself, use [`Self::deadline`].
     pub fn job_deadline(mut self, deadline: Duration) -> Self {
         self.job_deadline = Some(deadline);
         self
     }
 
-    /// A label its worker must carry; at most 16.
+    /// Adds a label that a worker must have to run the job. At most 16 are allowed.
     pub fn required_label(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.required_labels.insert(key.into(), value.into());
         self
     }
 
-    /// A label its worker had better carry; at most 16. Of the workers with room whose turn it is to take the job, one with most
-    /// of them gets it; it waits for none of them.
+    /// Adds a label that the job's worker should preferably have. At most 16 are allowed.
+    ///
+    /// Among the workers that have capacity and are next in line for the job, the one that matches the most labels
+    /// receives it. The job never waits for a better match.
     pub fn preferred_label(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.preferred_labels.insert(key.into(), value.into());
         self
     }
 
-    /// Slots of its worker that an attempt takes, 1–256. Default 1. A worker with fewer slots in all does not get it.
+    /// Sets the number of worker slots that an attempt occupies, from 1 to 256. Defaults to 1. The job is never
+    /// assigned to a worker that has fewer slots in total.
     pub fn slots(mut self, slots: u32) -> Self {
         self.slots = Some(slots);
         self
     }
 
-    /// A pair given to the worker; at most 16, 1 KiB together.
+    /// Adds a metadata entry that is passed to the worker. At most 16 entries and 1 KiB in total are allowed.
     pub fn metadata(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.metadata.insert(key.into(), value.into());
         self
     }
 
-    /// A tag by which the job is found ([`JobSearch::tag`](crate::JobSearch)), without commas; at most 16, with those of [`Job::options`]. Tags
-    /// are the metadata `tags`.
+    /// Adds a tag for finding the job with [`JobSearch::tag`](crate::JobSearch).
+    ///
+    /// A tag cannot contain a comma. A job can have at most 16 tags, including those from [`Job::options`]. Tags are
+    /// stored in the `tags` metadata entry.
     ///
     /// ```
     /// let options = muster_client::Enqueue::new().tag("urgent").tag("vip");
@@ -360,43 +381,52 @@ impl Enqueue {
         self
     }
 
-    /// What the job has in common with those that belong to it, by which they are found. It is the metadata `correlation_id`.
+    /// Sets a correlation ID for finding related jobs. It is stored in the `correlation_id` metadata entry.
     pub fn correlation_id(self, id: impl Into<String>) -> Self {
         self.metadata("correlation_id", id)
     }
 
-    /// A limit key, e.g. `stripe:acct_7`: 1 to 128 visible ASCII characters other than `*`; at most 8. The job starts only
-    /// when the limits of all its keys, which stand in the cluster's rule book, admit it at once.
+    /// Adds a limit key, such as `stripe:acct_7`.
+    ///
+    /// The job starts only when the limits of all its keys admit it at the same time. A key consists of 1 to 128
+    /// visible ASCII characters other than `*`, and a job can have at most 8 keys.
     pub fn limit_key(self, key: impl Into<String>) -> Self {
         self.limit_key_costing(key, 1)
     }
 
-    /// The same, with the tokens that each start takes of the key's rate, 1–1,000,000.
+    /// Adds a limit key like [`Self::limit_key`], and sets the number of tokens that each attempt consumes from the
+    /// key's rate limit, from 1 to 1,000,000.
     pub fn limit_key_costing(mut self, key: impl Into<String>, cost: u32) -> Self {
         self.limit_keys.insert(key.into(), cost);
         self
     }
 
-    /// Tokens that each start takes of the rates of cluster, tenant, queue and kind, 1–1,000,000. Default 1.
+    /// Sets the number of tokens that each attempt consumes from the cluster, tenant, queue and kind rate limits, from
+    /// 1 to 1,000,000. Defaults to 1.
     pub fn cost(mut self, cost: u32) -> Self {
         self.cost = Some(cost);
         self
     }
 
-    /// Jobs of one key (at most 256 bytes) in a queue run one at a time, in the order of their acceptance. One that waits
-    /// for its time or its backoff holds up those behind it; one that dies lets the next one go.
+    /// Sets an ordering key of up to 256 bytes.
+    ///
+    /// Jobs in a queue that share a key run one at a time, in the order in which they were enqueued. A job that is
+    /// waiting for its scheduled time or its backoff blocks the later jobs. If a job becomes dead, the next job
+    /// continues.
     pub fn ordering_key(self, key: impl Into<String>) -> Self {
         self.ordered(key, OrderingPolicy::SkipDead)
     }
 
-    /// The same, with what becomes of those behind a job that dies.
+    /// Sets an ordering key like [`Self::ordering_key`], with a policy for later jobs if this job becomes dead.
     pub fn ordered(mut self, key: impl Into<String>, policy: OrderingPolicy) -> Self {
         self.ordering = Some((key.into(), policy));
         self
     }
 
-    /// A job that is enqueued in the moment in which this one ends as cancelled, whoever cancelled it: to give back what it took. It belongs to
-    /// the same tenant, and has no id, idempotency key, instant or such job of its own.
+    /// Sets a cleanup job that is enqueued when this job finishes as cancelled, regardless of who cancelled it.
+    ///
+    /// Use it to release resources that this job acquired. The cleanup job belongs to the same tenant, and cannot have
+    /// an ID, an idempotency key, a `run_at` time or a cleanup job of its own.
     pub fn on_cancel<J: Job>(self, job: &J, options: Enqueue) -> Result<Self> {
         let (payload, kind) = (json_of(job)?, J::KIND.to_owned());
         let options = options.of_type::<J>();
@@ -409,20 +439,22 @@ impl Enqueue {
         Ok(self.on_cancel_raw(job, options))
     }
 
-    /// The same for a job without a Rust type.
+    /// Like [`Self::on_cancel`], but for a job without a Rust type.
     pub fn on_cancel_raw(mut self, job: RawJob, options: Enqueue) -> Self {
         self.on_cancel = Some(Box::new((job, options)));
         self
     }
 
-    /// Makes it the only job of its kind with this key (at most 256 bytes) in the tenant, until it ends. A second one is refused, unless
-    /// [`Self::on_conflict`] says otherwise.
+    /// Sets a unique key of up to 256 bytes.
+    ///
+    /// Until this job finishes, no other job of the same kind in the tenant can hold the key. A duplicate is rejected
+    /// unless [`Self::on_conflict`] selects another policy.
     ///
     /// ```
     /// # use std::time::Duration;
     /// use muster_client::{Enqueue, OnConflict};
     ///
-    /// // However often a document is saved, it is indexed once, ten seconds after the last time.
+    /// // Index the document once, ten seconds after its last save, however often it is saved.
     /// let options = Enqueue::new().unique("document:17").on_conflict(OnConflict::Debounce).delay(Duration::from_secs(10));
     /// ```
     pub fn unique(mut self, key: impl Into<String>) -> Self {
@@ -430,31 +462,32 @@ impl Enqueue {
         self
     }
 
-    /// How long it holds its unique key. Default: until it ends.
+    /// Sets how long the job holds its unique key. Defaults to [`UniqueUntil::Finished`].
     pub fn unique_until(mut self, until: UniqueUntil) -> Self {
         self.unique.until = Some(until);
         self
     }
 
-    /// What becomes of it if another job holds its unique key. Default: it is refused.
+    /// Sets what happens if another job holds the unique key. Defaults to [`OnConflict::Reject`].
     pub fn on_conflict(mut self, policy: OnConflict) -> Self {
         self.unique.on_conflict = Some(policy);
         self
     }
 
-    /// The open batch that it comes into ([`Client::open_batch`](crate::Client::open_batch)).
+    /// Adds the job to an open batch. See [`Client::open_batch`](crate::Client::open_batch).
     pub fn batch(mut self, batch: JobId) -> Self {
         self.batch = Some(batch);
         self
     }
 
-    /// It is blocked until this event comes, which its handler gets as [`Context::event`](crate::Context::event).
+    /// Blocks the job until an event is published. The handler receives the event through
+    /// [`Context::event`](crate::Context::event).
     pub fn wait_for(mut self, event: WaitFor) -> Self {
         self.wait_for = Some(Box::new(event));
         self
     }
 
-    /// How long the call may take, retries included. Default: the client's.
+    /// Sets the time limit for the enqueue call, including retries. Defaults to the client's deadline.
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.deadline = Some(deadline);
         self

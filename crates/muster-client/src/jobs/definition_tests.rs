@@ -1,4 +1,4 @@
-//! Options of an enqueue, as they are sent.
+//! Tests for the conversion of enqueue options to the wire format.
 
 use serde::Deserialize;
 

@@ -1,4 +1,4 @@
-//! Why a job does not run now.
+//! Explanations of why a job is not running.
 
 use std::time::{Duration, SystemTime};
 
@@ -16,121 +16,125 @@ use crate::jobs::states::JobState;
 use crate::jobs::views::{JobInfo, time};
 use crate::limits::{Limit, LimitLevel};
 
-/// Why a job does not run now, as far as the cluster knows.
+/// Explains why a job is not running. Returned by [`Client::explain`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JobExplanation {
-    /// The job, without payload and result.
+    /// The job, without its payload and result.
     pub job: JobInfo,
-    /// Everything that keeps it from starting, what decides first. None: it has ended, it runs, or it is about to start.
+    /// Every condition that prevents the job from starting, most significant first. Empty if the job has finished, is
+    /// running or is about to start.
     pub reasons: Vec<WaitReason>,
-    /// Who runs it.
+    /// The worker session that is running the job, if any.
     pub holder: Option<AttemptHolder>,
-    /// Its place among the available jobs that are like it; `None` unless it is available.
+    /// Position of the job among the available jobs in its lane. `None` unless the job is available.
     pub position: Option<LanePosition>,
-    /// What of its tenant comes before it; `None` unless it is available and workers accept it.
+    /// The tenant's work that is ahead of this job. `None` unless the job is available and a worker accepts it.
     pub backlog: Option<Backlog>,
-    /// Where its tenant stands before the largest group of like workers that accept it; `None` if none accepts it.
+    /// The tenant's fair-share position within the largest group of equivalent workers that accept the job. `None` if
+    /// no worker accepts the job.
     pub share: Option<TenantShare>,
-    /// How far the connected workers match it; `None` once it has ended.
+    /// Number of connected workers that meet each of the job's requirements. `None` once the job has finished.
     pub workers: Option<WorkerMatch>,
-    /// When it starts if nothing happens that is not known now. `None`: unknown, or it runs already.
+    /// Expected start time, assuming that conditions do not change. `None` if the time is unknown or the job is already
+    /// running.
     pub expected_start: Option<SystemTime>,
-    /// The session that gathers free slots for the tenant's next job that takes as many as this one.
+    /// The worker session that is reserving free slots for the tenant's next job that needs as many slots as this one.
     pub gatherer: Option<AttemptHolder>,
 }
 
-/// One thing that keeps a job from starting.
+/// One condition that prevents a job from starting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WaitReason {
-    /// Its time has not come.
+    /// The job's scheduled time has not been reached.
     NotDue {
-        /// When it comes.
+        /// Time at which the job becomes due.
         at: Option<SystemTime>,
-        /// It waits for the backoff after an attempt, not for a delay that was asked for.
+        /// True if the job is waiting for a retry backoff rather than for a requested delay.
         backoff: bool,
     },
-    /// An earlier job of its ordering key has not ended.
+    /// An earlier job with the same ordering key has not finished.
     Ordering(OrderingWait),
-    /// No connected worker accepts it; [`JobExplanation::workers`] says what is missing.
+    /// No connected worker accepts the job. [`JobExplanation::workers`] shows which requirement is not met.
     NoWorker,
-    /// Nothing of its queue or kind starts until somebody resumes it.
+    /// The job's queue or kind is paused.
     Paused {
-        /// What is paused: [`LimitLevel::Queue`] or [`LimitLevel::Kind`].
+        /// Either [`LimitLevel::Queue`] or [`LimitLevel::Kind`].
         level: LimitLevel,
-        /// Its name.
+        /// Name of the queue or kind.
         name: String,
-        /// Why, by who paused it.
+        /// The reason given when the queue or kind was paused.
         note: String,
     },
-    /// A limit refuses its start.
+    /// A limit prevents the job from starting.
     Limit(Box<LimitWait>),
-    /// Workers accept it, and none of them has as many slots free as it takes.
+    /// Workers accept the job, but none of them has enough free slots.
     NoSlot,
-    /// Another job holds its unique key.
+    /// Another job holds this job's unique key.
     UniqueKey(UniqueKeyWait),
-    /// Its event has not come.
+    /// The event that the job is waiting for has not been published.
     Event {
-        /// Which.
+        /// The event that the job is waiting for.
         wait: WaitFor,
-        /// When it stops waiting; `None`: never, or its parents have not ended.
+        /// Time at which the wait times out. `None` if there is no timeout or the job's parents have not finished.
         until: Option<SystemTime>,
     },
-    /// Jobs of its workflow have not ended.
+    /// The job's parents in its workflow have not all finished.
     Parents {
-        /// How many.
+        /// Number of unfinished parents.
         count: u32,
-        /// The first 20 or fewer, and their states.
+        /// IDs and states of up to 20 unfinished parents.
         first: Vec<(String, JobState)>,
     },
-    /// A reason that this version of the client does not know.
+    /// A reason that this version of the client does not recognise.
     Unknown,
 }
 
-/// Whom a job waits for that is to hold its unique key next.
+/// Details of a job's wait for its unique key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UniqueKeyWait {
-    /// The key.
+    /// The unique key.
     pub key: String,
-    /// The job that holds it.
+    /// ID of the job that holds the key.
     pub holder: String,
-    /// Its state; `None`: it has succeeded, and the key is held for a time.
+    /// State of the job that holds the key. `None` if that job has succeeded and the key is being held for a fixed
+    /// period.
     pub holder_state: Option<JobState>,
-    /// When the key is free at the latest; `None`: when the holder ends.
+    /// Latest time at which the key is released. If `None`, the key is released when its holder finishes.
     pub until: Option<SystemTime>,
 }
 
-/// Whom a job waits for within its ordering key.
+/// Details of a job's wait for earlier jobs with the same ordering key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OrderingWait {
-    /// The key.
+    /// The ordering key.
     pub ordering_key: String,
-    /// The dead job that holds the key: redrive it, or release the key.
+    /// ID of the dead job that blocks the key, if any. Redrive that job or release the key to continue.
     pub held_by: Option<String>,
-    /// The first live job of the key.
+    /// ID of the first live job with this key.
     pub first: Option<String>,
-    /// Its state.
+    /// State of the first live job with this key.
     pub first_state: JobState,
-    /// Live jobs of the key before this one.
+    /// Number of live jobs with this key that are ahead of this job.
     pub before: u64,
 }
 
-/// How a limit refuses.
+/// The reason why a limit prevents a job from starting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LimitCause {
-    /// As many run as may: the next one starts when one of them ends.
+    /// The concurrency limit has been reached. The next job starts when a running job finishes.
     Full,
-    /// There are not tokens enough.
+    /// The rate limit does not have enough tokens.
     Rate,
-    /// A worker reported that a service throttles.
+    /// A worker reported that a downstream service is throttling requests.
     Throttled,
-    /// The job costs more than the burst: it never starts under this rule.
+    /// The job's cost exceeds the burst, so the job can never start under this rule.
     TooCostly,
 }
 
 impl LimitCause {
-    /// In lower case, as in the documentation.
+    /// Returns the name of the cause in `snake_case`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Full => "full",
@@ -141,109 +145,115 @@ impl LimitCause {
     }
 }
 
-/// A limit that refuses the start of a job.
+/// A limit that prevents a job from starting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LimitWait {
-    /// Level.
+    /// The scope of the limit.
     pub level: LimitLevel,
-    /// Queue, kind or key; empty for cluster and tenant.
+    /// Name of the queue, kind or key. Empty at the cluster and tenant levels.
     pub name: String,
-    /// How it refuses.
+    /// The reason why the limit blocks the job.
     pub cause: LimitCause,
-    /// When it admits the next start, whosever that is.
+    /// Time at which the limit next admits a job, which is not necessarily this job.
     pub opens_at: Option<SystemTime>,
-    /// The rule in force; `None` for a key that is throttled without one.
+    /// The rule that applies. `None` for a throttled key that has no rule.
     pub rule: Option<Limit>,
-    /// Tokens that a start of the job takes of its rate.
+    /// Number of tokens that the job needs from this rate limit to start.
     pub cost: u32,
-    /// Tokens left; `None` if no rate applies.
+    /// Number of tokens that are currently available. `None` if no rate limit applies.
     pub tokens: Option<u32>,
-    /// Running jobs.
+    /// Number of running jobs that count towards the limit.
     pub running: u64,
-    /// Available jobs behind it, whatever they wait for.
+    /// Number of available jobs that are subject to this limit, regardless of what they are waiting for.
     pub waiting: u64,
-    /// The job waits in the line of this limit; others that are told refuse it besides.
+    /// True if the job is on this limit's wait list. Any other limits in the explanation also block the job.
     pub parked: bool,
-    /// Running jobs that count at a full limit, at most 20.
+    /// If the concurrency limit has been reached, the IDs of up to 20 running jobs that count towards it.
     pub holders: Vec<String>,
 }
 
-/// A session that runs a job, or gathers slots for one.
+/// A worker session that is running a job or reserving slots for one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AttemptHolder {
-    /// Identity.
+    /// ID of the session.
     pub session_id: String,
-    /// The worker's name.
+    /// Name of the worker.
     pub worker: String,
-    /// The node that holds its stream.
+    /// ID of the node that holds the session.
     pub node_id: u64,
 }
 
-/// A place among the available jobs alike in queue, kind, schema version, required labels, cost and limit keys.
+/// The position of a job in its lane: the available jobs that have the same queue, kind, schema version, required
+/// labels, cost and limit keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LanePosition {
-    /// Jobs before it.
+    /// Number of jobs ahead of this job in the lane.
     pub before: u64,
-    /// All of them.
+    /// Total number of jobs in the lane.
     pub available: u64,
 }
 
-/// What of its own tenant, or of its queue if that has a weight, comes before a job at the workers that accept it.
+/// The work that is ahead of a job on the workers that accept it. It covers the job's tenant, or only the job's queue
+/// if that queue has a weight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backlog {
-    /// Available jobs before it, of all kinds.
+    /// Number of available jobs of all kinds that are ahead of the job.
     pub before: u64,
-    /// About how long until it starts, by mean run times and the tenant's present share of the workers, or the number that a full limit
-    /// lets run at once. `None` if something else than busy workers or one full limit holds it up, or if the run time of a kind is not
-    /// known yet.
+    /// Estimated time until the job starts.
+    ///
+    /// The estimate uses mean run times together with the tenant's current share of the workers, or with the
+    /// concurrency limit that is blocking the job. `None` if the job is blocked by anything other than busy workers or
+    /// a single concurrency limit, or if the run time of a kind is not yet known.
     pub wait: Option<Duration>,
 }
 
-/// A tenant's place in fair sharing.
+/// A tenant's position in fair sharing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TenantShare {
-    /// Its weight.
+    /// Weight of the tenant.
     pub weight: u32,
-    /// Tenants that compete, this one included.
+    /// Number of tenants that compete for the same workers, including this tenant.
     pub tenants: u64,
-    /// Sum of their weights; `None` if there are too many to add up.
+    /// Sum of the competing tenants' weights. `None` if there are too many tenants to examine.
     pub weights: Option<u64>,
-    /// Tenants served before it; `None` if there are too many to count.
+    /// Number of tenants that will be served before this tenant. `None` if there are too many to count.
     pub before: Option<u64>,
-    /// If queues of the tenant have weights: that of the job's queue, or 100 if it has none, and the sum of those of queues with
-    /// available jobs.
+    /// The weight of the job's queue (100 if it has none), and the sum of the weights of the tenant's queues that have
+    /// available jobs. `None` if none of the tenant's queues has a weight.
     pub queue: Option<(u32, u64)>,
-    /// Of those before it: they run in fewer slots than they are guaranteed, which it does not. `None` if there are too many to
-    /// count.
+    /// Number of tenants in `before` that are ahead because they are using fewer than their guaranteed slots, while
+    /// this tenant is not. `None` if there are too many to count.
     pub before_by_guarantee: Option<u64>,
-    /// If slots are guaranteed to it: how many, and how many its running jobs take.
+    /// The number of slots guaranteed to the tenant, and the number that its running jobs occupy. `None` if the tenant
+    /// has no guarantee.
     pub guarantee: Option<(u32, u64)>,
 }
 
-/// Sessions of workers: each number is of those in the number before that match one thing more.
+/// Counts the worker sessions that meet a job's requirements. The requirements are checked in turn, and each count
+/// includes only the sessions that also passed the earlier checks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WorkerMatch {
-    /// Connected.
+    /// Number of connected sessions.
     pub open: u64,
-    /// They serve its tenant.
+    /// Number of sessions that serve the job's tenant.
     pub tenant: u64,
-    /// They serve its queue.
+    /// Number of sessions that also serve the job's queue.
     pub queue: u64,
-    /// They run its kind.
+    /// Number of sessions that also handle the job's kind.
     pub kind: u64,
-    /// They accept its schema version.
+    /// Number of sessions that also accept the job's schema version.
     pub version: u64,
-    /// They carry its required labels.
+    /// Number of sessions that also have the job's required labels.
     pub labels: u64,
-    /// They have as many slots as it takes in all, and so accept it.
+    /// Number of sessions that also have enough slots in total, and therefore accept the job.
     pub accept: u64,
-    /// Of those that accept it: they take no new jobs, since they drain.
+    /// Number of accepting sessions that are draining and take no new jobs.
     pub quiet: u64,
-    /// Jobs that those that accept it run.
+    /// Number of jobs that the accepting sessions are running.
     pub running: u64,
-    /// Slots that those that accept it have free, in all.
+    /// Total number of free slots in the accepting sessions.
     pub free: u64,
-    /// Most slots that one of those that accept it has free, but for one that gathers slots.
+    /// Largest number of free slots in any accepting session, excluding a session that is reserving slots.
     pub most_free: u64,
 }
 
@@ -377,7 +387,7 @@ fn session(holder: v1::AttemptHolder) -> AttemptHolder {
 }
 
 impl Client {
-    /// Why a job does not run now, and when it starts if that can be known.
+    /// Explains why a job is not running, and estimates its start time if possible.
     pub async fn explain(&self, id: JobId) -> Result<JobExplanation> {
         Ok(self.read_explanation(id, Consistency::Linearizable).await?.0)
     }

@@ -1,4 +1,4 @@
-//! Job ids.
+//! Job IDs.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,15 +10,16 @@ use uuid::Uuid;
 
 use crate::error::Error;
 
-/// Identity of a job: a UUID, version 7 when minted here, so ids sort by the time they were made.
+/// The ID of a job.
 ///
-/// The client mints the id before it sends anything; a repeat of the call carries the same id and is recognised.
+/// An ID is a UUID. The client generates version 7 UUIDs, which sort by creation time. It generates the ID before
+/// sending a request, so the cluster can recognise a retry by its ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct JobId(Uuid);
 
 impl JobId {
-    /// A new id from the clock and 74 random bits.
+    /// Generates an ID from the current time and 74 random bits.
     pub fn new() -> Self {
         let millis = SystemTime::now()
             .duration_since(UNIX_EPOCH)
@@ -28,7 +29,9 @@ impl JobId {
         Self(uuid::Builder::from_unix_timestamp_millis(millis, &random).into_uuid())
     }
 
-    /// The id so many behind this one. A program that numbers its jobs from one id gives them the same ids when it runs again.
+    /// Returns the ID that is `steps` after this one.
+    ///
+    /// An application that derives its job IDs from one base ID produces the same IDs when it runs again.
     #[must_use]
     pub fn plus(self, steps: u64) -> Self {
         const RANDOM: u64 = (1 << 62) - 1;
@@ -39,7 +42,7 @@ impl JobId {
         ))
     }
 
-    /// The UUID.
+    /// Returns the underlying UUID.
     pub fn as_uuid(self) -> Uuid {
         self.0
     }
@@ -74,7 +77,7 @@ impl FromStr for JobId {
     }
 }
 
-/// An id as the proto has it: empty for none.
+/// Formats an optional ID for the wire, where an empty string means none.
 pub(crate) fn id_text(id: Option<JobId>) -> String {
     id.map(|id| id.to_string()).unwrap_or_default()
 }

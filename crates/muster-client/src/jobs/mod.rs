@@ -1,4 +1,4 @@
-//! Calls about jobs.
+//! Enqueueing, reading, awaiting and redriving jobs.
 
 pub(crate) mod attempts;
 pub(crate) mod cancel;
@@ -35,19 +35,20 @@ use crate::jobs::states::JobState;
 use crate::jobs::views::{JobInfo, JobPage};
 use crate::producer::Entry;
 
-/// Jobs of one all-or-nothing call at most.
+/// Maximum number of jobs in an all-or-nothing call.
 const MANY_MAX: usize = 10_000;
-/// A wait is a series of calls no longer than this, so that a silent node is noticed.
+/// Maximum duration of each call during a wait, so that an unresponsive node is detected.
 const WAIT_SLICE: Duration = Duration::from_secs(20);
 
-/// A job was accepted: synced to disk on a majority of nodes.
+/// The result of a successful enqueue. The job has been synced to disk on a majority of nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Enqueued {
-    /// Its id; that of the first job when this was a repeat.
+    /// ID of the job. For a duplicate, this is the ID of the original job.
     pub id: JobId,
-    /// Where it stood when accepted.
+    /// State of the job when it was accepted.
     pub state: JobState,
-    /// It had been accepted before this call: under this id or idempotency key, or as the holder of this unique key.
+    /// True if the job existed before this call: it has the same ID or idempotency key, or it holds the same unique
+    /// key.
     pub existed: bool,
 }
 
@@ -67,7 +68,7 @@ impl Enqueued {
     }
 }
 
-/// An accepted job of a known type.
+/// A handle to an enqueued job of type `J`.
 pub struct JobHandle<J> {
     client: Client,
     enqueued: Enqueued,
@@ -99,66 +100,72 @@ impl<J: Job> JobHandle<J> {
         }
     }
 
-    /// Its id.
+    /// Returns the job's ID.
     pub fn id(&self) -> JobId {
         self.enqueued.id
     }
 
-    /// True when it had been accepted before.
+    /// Returns true if the job existed before the enqueue call.
     pub fn existed(&self) -> bool {
         self.enqueued.existed
     }
 
-    /// What the acceptance said.
+    /// Returns the result of the enqueue call.
     pub fn enqueued(&self) -> Enqueued {
         self.enqueued
     }
 
-    /// The job as it stands.
+    /// Fetches the job's current state.
     pub async fn get(&self) -> Result<JobInfo> {
         self.client.get(self.enqueued.id).await
     }
 
-    /// Waits at most `timeout` for the handler's output. [`Error::JobEnded`] when the job ended otherwise,
-    /// [`Error::StillLive`] when the time passed first.
+    /// Waits up to `timeout` for the job to finish, and returns the handler's output.
+    ///
+    /// Fails with [`Error::JobEnded`] if the job finishes without succeeding, and with [`Error::StillLive`] if the
+    /// timeout elapses first.
     pub async fn wait(&self, timeout: Duration) -> Result<J::Output> {
         self.client.wait_output::<J>(self.enqueued.id, timeout).await
     }
 
-    /// See [`Client::cancel`].
+    /// Cancels the job. See [`Client::cancel`].
     pub async fn cancel(&self) -> Result<JobState> {
         self.client.cancel(self.enqueued.id).await
     }
 }
 
-/// Which jobs to list. What is not set matches all.
+/// A filter for [`Client::list`]. An unset field matches all jobs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use]
 pub struct ListJobs {
-    /// Of this queue.
+    /// Selects jobs in this queue.
     pub queue: Option<String>,
-    /// Of this kind.
+    /// Selects jobs of this kind.
     pub kind: Option<String>,
-    /// In one of these states; empty: in any.
+    /// Selects jobs in any of these states. If empty, matches all states.
     pub states: Vec<JobState>,
-    /// Jobs per page, 1–1,000; 0 means 100.
+    /// Maximum number of jobs per page, from 1 to 1,000. 0 means 100.
     pub page_size: u32,
-    /// [`JobPage::next`] of the page before.
+    /// The [`JobPage::next`] token from the previous page.
     pub page: Option<String>,
 }
 
 impl Client {
-    /// Enqueues a job. `Ok`: it is synced to disk on a majority of nodes and will run.
+    /// Enqueues a job. `Ok` means that the job has been synced to disk on a majority of nodes and will run.
     ///
-    /// Concurrent calls share frames, so many tasks that each await one enqueue are fast. A call whose connection breaks
-    /// is repeated with the same id until the deadline; [`Error::Unknown`] says that it may have been accepted.
-    /// After the future was dropped the job may or may not be accepted; other callers are not hurt. To settle it, choose
-    /// [`Enqueue::id`] beforehand and repeat the call with it.
+    /// Concurrent calls are batched into shared frames, so many tasks that each await one enqueue achieve high
+    /// throughput. If the connection breaks, the call is retried with the same ID until its deadline.
+    /// [`Error::Unknown`] means that the job may have been enqueued.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the job may or may not be enqueued; other callers are not affected. To resolve the
+    /// outcome, set [`Enqueue::id`] in advance and retry the call with the same ID.
     pub async fn enqueue<J: Job>(&self, job: J) -> Result<JobHandle<J>> {
         self.enqueue_with(job, Enqueue::new()).await
     }
 
-    /// Enqueues a job with options.
+    /// Enqueues a job with the given options. See [`Self::enqueue`].
     pub async fn enqueue_with<J: Job>(&self, job: J, options: Enqueue) -> Result<JobHandle<J>> {
         let deadline = self.deadline_of(options.call_deadline());
         let (id, spec) = options.typed(&job)?;
@@ -168,7 +175,8 @@ impl Client {
         Ok(JobHandle::new(owner, enqueued))
     }
 
-    /// As [`JobHandle::wait`], for a job that came by something else: a workflow, a rule, a batch.
+    /// Waits for a job's output like [`JobHandle::wait`], for a job that has no handle, such as one created by a
+    /// workflow, an event rule or a batch.
     pub async fn wait_output<J: Job>(&self, id: JobId, timeout: Duration) -> Result<J::Output> {
         let job = self.wait(id, timeout).await?;
         if job.state == JobState::Succeeded {
@@ -203,7 +211,8 @@ impl Client {
         self.producer().enqueue(self.entry(id, spec)?, deadline).await
     }
 
-    /// Enqueues many jobs, each with its own result, in the order given. They share frames with other callers.
+    /// Enqueues multiple jobs and returns one result per job, in input order. The jobs share frames with those of other
+    /// callers.
     pub async fn enqueue_many<J: Job>(&self, jobs: impl IntoIterator<Item = J>) -> Result<Vec<Result<JobHandle<J>>>> {
         let (mut entries, mut owners) = (Vec::new(), Vec::new());
         for job in jobs {
@@ -219,7 +228,7 @@ impl Client {
             .collect())
     }
 
-    /// As [`Self::enqueue_many`], for jobs without a Rust type.
+    /// Like [`Self::enqueue_many`], but for jobs without a Rust type.
     pub async fn enqueue_many_raw(&self, jobs: impl IntoIterator<Item = (RawJob, Enqueue)>) -> Vec<Result<Enqueued>> {
         let mut entries = Vec::new();
         let invalid: Vec<Option<Error>> = jobs
@@ -240,7 +249,8 @@ impl Client {
         invalid.into_iter().filter_map(result).collect()
     }
 
-    /// Enqueues all of these jobs or none, in one log entry: 1–10,000 jobs, at most 16 MiB.
+    /// Enqueues jobs atomically, in one log entry: either all of them are enqueued or none is. Accepts 1 to 10,000
+    /// jobs, with a total size of at most 16 MiB.
     pub async fn enqueue_all(&self, jobs: impl IntoIterator<Item = (RawJob, Enqueue)>) -> Result<Vec<Enqueued>> {
         let jobs = jobs.into_iter().map(|(job, options)| options.raw(job));
         let (ids, mut specs): (Vec<_>, Vec<_>) = jobs.collect::<Result<Vec<_>>>()?.into_iter().unzip();
@@ -293,7 +303,7 @@ impl Client {
         }
     }
 
-    /// A job, live or from history.
+    /// Returns one job, which may be live or finished.
     pub async fn get(&self, id: JobId) -> Result<JobInfo> {
         Ok(self.read_job(id, Consistency::Linearizable).await?.0)
     }
@@ -307,7 +317,8 @@ impl Client {
         Ok((self.found(response.job)?, response.freshness))
     }
 
-    /// A page of the tenant's jobs, without payloads: live ones first, then ended ones, newest first within each.
+    /// Returns a page of the tenant's jobs, without payloads. Live jobs come before finished jobs, and each group is
+    /// sorted newest first.
     pub async fn list(&self, filter: &ListJobs) -> Result<JobPage> {
         self.search(&filter.into()).await
     }
@@ -335,7 +346,7 @@ impl Client {
             .ok_or_else(|| settle(local(Code::Internal, "BAD_ANSWER", "the answer has no job"), false))
     }
 
-    /// Waits until the job has ended, at most `timeout`: then [`Error::StillLive`].
+    /// Waits for a job to finish and returns it. Fails with [`Error::StillLive`] if `timeout` elapses first.
     pub async fn wait(&self, id: JobId, timeout: Duration) -> Result<JobInfo> {
         let until = after(Instant::now(), timeout);
         loop {
@@ -368,8 +379,10 @@ impl Client {
         }
     }
 
-    /// The job now, then as it stands after each change until it ends. Changes that follow each other fast, or while a
-    /// broken connection is replaced by one to another node, are told as one; the end always is.
+    /// Streams a job's current state, followed by an update after each change until the job finishes.
+    ///
+    /// Changes that occur in quick succession, or while the client is reconnecting to another node, are coalesced into
+    /// the latest state. The terminal state is always delivered.
     pub fn watch(&self, id: JobId) -> impl Stream<Item = Result<JobInfo>> + Send + 'static {
         let client = self.clone();
         let state = Watch {
@@ -385,12 +398,14 @@ impl Client {
         .fuse()
     }
 
-    /// Makes a new job out of a dead one, with fresh budgets. Once: called again it returns that job, which has `existed`.
+    /// Creates a new job from a dead job, with its attempt and crash counts reset.
+    ///
+    /// The call is idempotent: calling it again returns the same new job, with `existed` set.
     pub async fn redrive(&self, id: JobId) -> Result<Enqueued> {
         self.revive(id, String::new()).await
     }
 
-    /// As [`Self::redrive`], with the new job's id given: another one makes another job.
+    /// Like [`Self::redrive`], but with an explicit ID for the new job. Each distinct ID creates another job.
     pub async fn redrive_as(&self, id: JobId, new_id: JobId) -> Result<Enqueued> {
         self.revive(id, new_id.to_string()).await
     }

@@ -1,4 +1,4 @@
-//! What operators do by hand: start jobs before their time, delete ended ones, drain a worker, follow many jobs.
+//! Operator actions: running jobs early, deleting finished jobs, draining workers and watching multiple jobs.
 
 use std::time::Duration;
 
@@ -14,37 +14,37 @@ use crate::history::JobSearch;
 use crate::jobs::id::JobId;
 use crate::jobs::views::JobInfo;
 
-/// Jobs of one call.
+/// Maximum number of job IDs per call.
 const IDS_MAX: usize = 1_000;
 
-/// A job that stays as it is, and why.
+/// A job that a bulk operation did not change, with the reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RefusedJob {
-    /// Its id.
+    /// ID of the job.
     pub id: String,
-    /// Why.
+    /// The reason why the job was not changed.
     pub why: Box<Reason>,
 }
 
-/// What came of a change of many jobs.
+/// The result of a bulk operation on jobs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ChangedJobs {
-    /// Jobs that are as they were to be.
+    /// Number of jobs that are now in the requested state.
     pub changed: u64,
-    /// Those of the ids given that are not.
+    /// The requested jobs that could not be changed.
     pub refused: Vec<RefusedJob>,
 }
 
-/// What [`Client::watch_jobs`] tells.
+/// An item in the stream from [`Client::watch_jobs`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum JobEvent {
-    /// A job as it stands after a change, without payload and result.
+    /// The state of a job after a change, without its payload and result.
     Changed(Box<JobInfo>),
-    /// Changes were left out, since they came faster than they were read, or while there was no connection. [`Client::search`] has the jobs
-    /// as they stand.
+    /// Some updates were dropped, because they arrived faster than they were read or while the client was disconnected.
+    /// Use [`Client::search`] to get the current state of the jobs.
     Missed,
 }
 
@@ -64,8 +64,10 @@ impl ChangedJobs {
 }
 
 impl Client {
-    /// Starts waiting jobs before their time: what they still wait for of a delay, an instant or a backoff is skipped. Limits, order and
-    /// pauses hold. Those that run or have ended are refused.
+    /// Makes waiting jobs due immediately by skipping the rest of their delay, `run_at` time or backoff.
+    ///
+    /// Limits, ordering keys and pauses still apply. Running and finished jobs are reported in
+    /// [`ChangedJobs::refused`].
     pub async fn run_now(&self, ids: &[JobId]) -> Result<ChangedJobs> {
         let mut done = ChangedJobs::default();
         for ids in ids.chunks(IDS_MAX) {
@@ -78,13 +80,16 @@ impl Client {
         Ok(done)
     }
 
-    /// The same for all scheduled and retrying jobs that the filter matches, in as many calls as it takes. It may only have queue, kind,
-    /// states, tag, correlation id, batch, parent and origin. `done` has what was done also if this fails midway.
+    /// Like [`Self::run_now`], but for all scheduled and retrying jobs that match a filter, using as many calls as
+    /// needed.
+    ///
+    /// The filter may specify only the queue, kind, states, tag, correlation ID, batch, parent and origin. Results are
+    /// accumulated in `done`, so they are available even if the operation fails partway through.
     pub async fn run_now_where(&self, filter: &JobSearch, done: &mut ChangedJobs) -> Result<()> {
         self.run_pages(filter, false, done).await
     }
 
-    /// How many jobs [`Self::run_now_where`] would start now.
+    /// Counts the jobs that [`Self::run_now_where`] would currently make due.
     pub async fn count_run_now(&self, filter: &JobSearch) -> Result<u64> {
         let mut counted = ChangedJobs::default();
         self.run_pages(filter, true, &mut counted).await?;
@@ -112,8 +117,10 @@ impl Client {
         Ok(response.next_page_token)
     }
 
-    /// Takes ended jobs out of the history at once. Their ids and idempotency keys stay taken for as long as if they had left by themselves.
-    /// Those that have not ended are refused, and dead ones that hold up their ordering keys.
+    /// Deletes finished jobs from the history immediately.
+    ///
+    /// Their IDs and idempotency keys remain reserved for as long as they would have without the deletion. Unfinished
+    /// jobs, and dead jobs that are blocking an ordering key, are reported in [`ChangedJobs::refused`].
     pub async fn delete_jobs(&self, ids: &[JobId]) -> Result<ChangedJobs> {
         let mut done = ChangedJobs::default();
         for ids in ids.chunks(IDS_MAX) {
@@ -126,8 +133,9 @@ impl Client {
         Ok(done)
     }
 
-    /// Sends a worker no more jobs, and tells it so; `session_id` as in [`crate::WorkerInfo`]. What it runs goes on: returns how many jobs
-    /// that are.
+    /// Stops assigning jobs to a worker and notifies the worker.
+    ///
+    /// `session_id` comes from [`crate::WorkerInfo`]. The worker's running jobs continue, and their number is returned.
     pub async fn drain_worker(&self, session_id: &str) -> Result<u32> {
         let message = v1::DrainWorkerRequest {
             session_id: session_id.to_owned(),
@@ -136,9 +144,11 @@ impl Client {
         Ok(response.running)
     }
 
-    /// The jobs that a filter fits, each as it stands after a change. Nothing is missed from when this returns. Changes of a job that follow each
-    /// other faster than they are read are told as one: the latest. The filter may only have queue, kind, states, tag, correlation id,
-    /// batch, parent and origin. The stream goes on until it is dropped, or fails.
+    /// Streams an update whenever a job that matches the filter changes.
+    ///
+    /// The stream covers every change from the time this call returns, and continues until it is dropped or fails.
+    /// Changes to a job that occur faster than they are read are coalesced into the latest state. The filter may
+    /// specify only the queue, kind, states, tag, correlation ID, batch, parent and origin.
     pub async fn watch_jobs(
         &self,
         filter: &JobSearch,

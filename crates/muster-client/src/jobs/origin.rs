@@ -1,4 +1,4 @@
-//! What makes jobs.
+//! The ways in which a job can be created.
 
 use std::str::FromStr;
 
@@ -7,30 +7,30 @@ use serde::Serialize;
 
 use crate::error::Error;
 
-/// What made a job.
+/// Identifies how a job was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Origin {
-    /// A call that enqueues jobs or runs a workflow.
+    /// The job was created by an enqueue call or as part of a workflow.
     #[default]
     Api,
-    /// The redrive of another job.
+    /// The job was created by redriving another job.
     Redrive,
-    /// The cancel of a job that had named it.
+    /// The job is the cleanup job of a cancelled job.
     Cancel,
-    /// A schedule.
+    /// The job was created by a schedule.
     Schedule,
-    /// The handler of another job.
+    /// The job was created by another job's handler.
     Parent,
-    /// A batch whose callback it is.
+    /// The job is a batch callback.
     Callback,
-    /// A rule, for an event.
+    /// The job was created by an event rule.
     Event,
 }
 
 impl Origin {
-    /// As people write it.
+    /// Returns the name of the origin in lowercase.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Api => "api",

@@ -1,4 +1,4 @@
-//! Priorities: how they order the jobs of a tenant, and other ones for jobs that wait.
+//! Priority ordering within a tenant, and changing the priority of live jobs.
 
 use std::fmt;
 use std::time::Duration;
@@ -16,19 +16,20 @@ use crate::jobs::definition::text;
 use crate::jobs::id::JobId;
 use crate::jobs::states::Priority;
 
-/// Jobs of one call.
+/// Maximum number of job IDs per call.
 const IDS_MAX: usize = 1_000;
 const DEFAULT_AGING: Duration = Duration::from_secs(30);
 
-/// How the jobs of a tenant are ordered among themselves, in all of its queues.
+/// Determines how a tenant's jobs are ordered across all of its queues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PriorityOrder {
-    /// By `available_at + level × aging`, so that nothing starves; 1 ms–31 days. The default, with 30 s.
+    /// Jobs start in order of `available_at + level × aging`, so no job starves. The aging interval ranges from 1
+    /// millisecond to 31 days. This is the default, with an interval of 30 seconds.
     Aging(Duration),
-    /// A level starts before all of the next one, however long those wait.
+    /// Jobs with a higher priority always start first, however long other jobs have waited.
     Strict,
-    /// By the time at which they became available; priorities do not count.
+    /// Jobs start in the order in which they became available. Priorities are ignored.
     Fifo,
 }
 
@@ -39,7 +40,7 @@ impl Default for PriorityOrder {
 }
 
 impl PriorityOrder {
-    /// In lower case, as in the documentation.
+    /// Returns the name of the order in lowercase.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Aging(_) => "aging",
@@ -82,17 +83,18 @@ impl fmt::Display for PriorityOrder {
     }
 }
 
-/// What came of a change of priorities.
+/// The result of changing the priority of jobs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct PriorityChange {
-    /// Jobs that have another priority now.
+    /// Number of jobs whose priority changed.
     pub changed: u64,
-    /// Of the ids given: those that are no live jobs of the tenant.
+    /// The requested IDs that do not belong to live jobs in the tenant.
     pub not_live: Vec<String>,
 }
 
 impl Client {
-    /// Changes the priority of live jobs. What runs goes on; the priority counts when it starts again.
+    /// Changes the priority of live jobs. Running attempts are not affected; the new priority applies to the next
+    /// attempt.
     pub async fn set_priority(&self, ids: &[JobId], priority: Priority) -> Result<PriorityChange> {
         let mut all = PriorityChange::default();
         for ids in ids.chunks(IDS_MAX) {
@@ -108,7 +110,8 @@ impl Client {
         Ok(all)
     }
 
-    /// The same for all live jobs that the filter matches, in as many calls as it takes. Its pages mean nothing here.
+    /// Changes the priority of all live jobs that match a filter, using as many calls as needed. The filter's
+    /// pagination fields are ignored.
     pub async fn set_priority_where(&self, filter: &ListJobs, priority: Priority) -> Result<PriorityChange> {
         let mut all = PriorityChange::default();
         let mut page_token = String::new();

@@ -1,4 +1,4 @@
-//! Reads that any node answers from what it has: with their age, and without a leader.
+//! Stale reads, which any node serves from its local state, even without a leader.
 
 use std::time::{Duration, SystemTime};
 
@@ -35,24 +35,24 @@ impl Consistency {
 /// An answer, and how old it is if it is stale.
 pub(crate) type Answer<T> = (T, Option<v1::Freshness>);
 
-/// A stale answer.
+/// The result of a stale read, with information about how out of date it may be.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stale<T> {
-    /// What the node knows.
+    /// The value that the node returned.
     pub value: T,
-    /// It contains everything up to this log entry.
+    /// The value reflects all log entries up to this index.
     pub applied_index: u64,
-    /// Everything that was acknowledged before so long ago is in it, whatever clocks say. `None`: the node could not
-    /// tell; it may be any age.
+    /// Upper bound on staleness: the value reflects every write that was acknowledged more than this long ago,
+    /// regardless of clock skew. `None` if the node could not determine a bound.
     pub age: Option<Duration>,
-    /// The cluster's time of the last entry that it contains.
+    /// Timestamp of the last log entry that the value reflects, in cluster time.
     pub applied_at: Option<SystemTime>,
-    /// The node that answered.
+    /// ID of the node that served the read.
     pub node_id: u64,
 }
 
 impl<T> Stale<T> {
-    /// The value, and what is said of it.
+    /// Separates the value from its staleness information.
     pub fn split(self) -> (T, Stale<()>) {
         let rest = Stale {
             value: (),
@@ -64,7 +64,8 @@ impl<T> Stale<T> {
         (self.value, rest)
     }
 
-    /// It may be older than the other one; of unknown age is older than all.
+    /// Returns true if this result has a larger staleness bound than `other`. An unknown age is larger than any known
+    /// age.
     pub fn is_older_than<U>(&self, other: &Stale<U>) -> bool {
         match (self.age, other.age) {
             (None, Some(_)) => true,
@@ -85,59 +86,61 @@ impl<T> Stale<T> {
     }
 }
 
-/// Stale reads: from [`Client::stale`].
+/// Read operations that may return stale data. Returned by [`Client::stale`].
 #[derive(Clone, Copy, Debug)]
 pub struct StaleReads<'a> {
     pub(crate) client: &'a Client,
 }
 
 impl Client {
-    /// Reads that may be stale. Any node answers from what it has applied, so they spare the leader, cost no round to a
-    /// majority, and work while there is no leader; each answer says how old it may be. All other reads are linearizable.
+    /// Returns an interface for reads that may be stale.
+    ///
+    /// Any node serves these reads from its local state, so they put no load on the leader, need no quorum round trip,
+    /// and work while there is no leader. Each result reports how stale it may be. All other reads are linearizable.
     pub fn stale(&self) -> StaleReads<'_> {
         StaleReads { client: self }
     }
 }
 
 impl StaleReads<'_> {
-    /// One job. A job enqueued a moment ago may not be found yet.
+    /// Returns one job. A job that was enqueued very recently may not be found yet.
     pub async fn get(&self, id: JobId) -> Result<Stale<JobInfo>> {
         self.client.read_job(id, Consistency::Stale).await.map(Stale::new)
     }
 
-    /// Why a job does not run now, by what the node knows.
+    /// Explains why a job is not running, based on the node's local state.
     pub async fn explain(&self, id: JobId) -> Result<Stale<JobExplanation>> {
         let explained = self.client.read_explanation(id, Consistency::Stale).await;
         explained.map(Stale::new)
     }
 
-    /// A page of the tenant's jobs. Pages may come from different nodes.
+    /// Returns a page of the tenant's jobs. Successive pages may come from different nodes.
     pub async fn list(&self, filter: &ListJobs) -> Result<Stale<JobPage>> {
         self.search(&filter.into()).await
     }
 
-    /// The same, by all that can be looked for.
+    /// Like [`Self::list`], but with the full set of search filters.
     pub async fn search(&self, search: &JobSearch) -> Result<Stale<JobPage>> {
         self.client.read_jobs(search, Consistency::Stale).await.map(Stale::new)
     }
 
-    /// Queues of the tenant.
+    /// Lists the tenant's queues.
     pub async fn queues(&self) -> Result<Stale<Vec<QueueInfo>>> {
         self.client.read_queues(Consistency::Stale).await.map(Stale::new)
     }
 
-    /// One tenant.
+    /// Returns one tenant.
     pub async fn get_tenant(&self, name: &str) -> Result<Stale<TenantInfo>> {
         let answer = self.client.read_tenant(name, Consistency::Stale).await;
         answer.map(Stale::new)
     }
 
-    /// All tenants.
+    /// Lists all tenants.
     pub async fn tenants(&self) -> Result<Stale<Vec<TenantInfo>>> {
         self.client.read_tenants(Consistency::Stale).await.map(Stale::new)
     }
 
-    /// Open worker sessions.
+    /// Lists the open worker sessions.
     pub async fn workers(&self) -> Result<Stale<Vec<WorkerInfo>>> {
         self.client.read_workers(Consistency::Stale).await.map(Stale::new)
     }

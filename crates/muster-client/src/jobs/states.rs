@@ -1,4 +1,4 @@
-//! States and priorities of jobs.
+//! Job states and priorities.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,35 +8,37 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
 
-/// Where a job stands.
+/// The lifecycle state of a job. A job is *live* until it reaches a terminal state, and *finished* afterwards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum JobState {
-    /// Waits for its time.
+    /// The job is waiting for its scheduled time.
     Scheduled,
-    /// Its time has come, but it waits for an earlier job of its ordering key.
+    /// The job is due, but is waiting for an earlier job with the same ordering key, the holder of its unique key, its
+    /// workflow dependencies, or an event.
     Blocked,
-    /// May start as soon as a worker, its tenant's share and its limits allow.
+    /// The job can start as soon as a worker is free and its tenant's share and its limits allow.
     Available,
-    /// A worker holds its lease.
+    /// A worker holds the job's lease and is running it.
     Running,
-    /// An attempt failed; waits for its backoff.
+    /// An attempt failed, and the job is waiting for its backoff to elapse.
     Retrying,
-    /// Ended well. Terminal.
+    /// The job completed successfully. This state is terminal.
     Succeeded,
-    /// Ended without success, waits for an operator. Terminal until redriven.
+    /// The job failed permanently and needs an operator's attention. This state is terminal, but the job can be
+    /// redriven.
     Dead,
-    /// Ended by request. Terminal.
+    /// The job was cancelled on request. This state is terminal.
     Cancelled,
-    /// Never started in time. Terminal.
+    /// The job did not start in time or missed its deadline. This state is terminal.
     Expired,
-    /// A state that this version of the client does not know.
+    /// A state that this version of the client does not recognise.
     Unknown,
 }
 
 impl JobState {
-    /// All states that a filter can ask for.
+    /// All states that can be used in a filter.
     pub const ALL: [Self; 9] = [
         Self::Scheduled,
         Self::Blocked,
@@ -49,12 +51,12 @@ impl JobState {
         Self::Expired,
     ];
 
-    /// True when the job has ended.
+    /// Returns true if a job in this state has finished.
     pub fn is_terminal(self) -> bool {
         matches!(self, Self::Succeeded | Self::Dead | Self::Cancelled | Self::Expired)
     }
 
-    /// In lower case, as in the documentation.
+    /// Returns the name of the state in lowercase.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Scheduled => "scheduled",
@@ -122,29 +124,31 @@ impl FromStr for JobState {
     }
 }
 
-/// Urgency within the tenant. Each level below critical counts as one aging step (30 s, unless the tenant has another
-/// [`crate::PriorityOrder`]) of waiting.
+/// The priority of a job relative to the tenant's other jobs.
+///
+/// By default, each level below critical is equivalent to one aging interval (30 seconds) of waiting time. A tenant can
+/// change this with [`crate::PriorityOrder`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Priority {
-    /// First.
+    /// The highest priority.
     Critical,
-    /// Before normal.
+    /// Higher than normal priority.
     High,
-    /// The default.
+    /// The default priority.
     #[default]
     Normal,
-    /// After normal.
+    /// Lower than normal priority.
     Low,
-    /// Last.
+    /// The lowest priority.
     Bulk,
 }
 
 impl Priority {
-    /// All levels, most urgent first.
+    /// All priorities, from highest to lowest.
     pub const ALL: [Self; 5] = [Self::Critical, Self::High, Self::Normal, Self::Low, Self::Bulk];
 
-    /// In lower case, as in the documentation.
+    /// Returns the name of the priority in lowercase.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Critical => "critical",

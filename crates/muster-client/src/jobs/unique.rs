@@ -1,4 +1,4 @@
-//! Unique jobs.
+//! Unique keys and their conflict policies.
 
 use std::time::Duration;
 
@@ -9,17 +9,17 @@ use crate::duration::length;
 use crate::error::Result;
 use crate::jobs::definition::text;
 
-/// How long a job holds its unique key.
+/// Determines how long a job holds its unique key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum UniqueUntil {
-    /// Until it ends, however it does.
+    /// The job holds the key until it reaches any terminal state.
     #[default]
     Finished,
-    /// Until it starts for the first time, or ends before.
+    /// The job holds the key until its first attempt starts, or until it finishes without starting.
     Started,
-    /// For so long from when it takes the key, 1 ms–31 days, also when it has succeeded meanwhile. A job that ends otherwise frees the key at
-    /// once.
+    /// The job holds the key for a fixed period of 1 millisecond to 31 days from when it acquires the key, even if it
+    /// succeeds in the meantime. A job that finishes without succeeding releases the key immediately.
     For(Duration),
 }
 
@@ -32,7 +32,7 @@ impl UniqueUntil {
         })
     }
 
-    /// `None`: it is not said.
+    /// Returns `None` if the setting is unspecified.
     pub(crate) fn from_proto(until: v1::UniqueUntil, hold_for: Option<prost_types::Duration>) -> Option<Self> {
         match until {
             v1::UniqueUntil::Finished => Some(Self::Finished),
@@ -42,26 +42,27 @@ impl UniqueUntil {
     }
 }
 
-/// What becomes of a job whose unique key another one holds.
+/// Determines what happens when a job is enqueued with a unique key that another job holds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OnConflict {
-    /// The call fails with the reason `UNIQUE_CONFLICT`; [`Reason::facts`](crate::Reason::facts) has the `holder`.
+    /// The call fails with the reason `UNIQUE_CONFLICT`. The `holder` entry in [`Reason::facts`](crate::Reason::facts)
+    /// identifies the job that holds the key.
     #[default]
     Reject,
-    /// The call returns the holder and changes nothing.
+    /// The call returns the job that holds the key and changes nothing.
     ReturnExisting,
-    /// The job that waits takes the new payload and keeps its time. If the holder runs, the call makes one job that waits for its end, and
-    /// later calls change that one.
+    /// The new payload replaces that of the waiting job, which keeps its scheduled time. If the job that holds the key
+    /// is running, the call creates one job that waits for it to finish, and later calls update that waiting job.
     Replace,
-    /// As [`Self::Replace`], and the time of the job that waits begins again.
+    /// Like [`Self::Replace`], but the waiting job is also rescheduled to the time given in the new call.
     Debounce,
-    /// The holder is cancelled, also while it runs, and the new job takes its place.
+    /// The job that holds the key is cancelled, even if it is running, and the new job replaces it.
     Supersede,
 }
 
 impl OnConflict {
-    /// In lower case, as in the documentation.
+    /// Returns the name of the policy in `snake_case`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Reject => "reject",
@@ -82,7 +83,7 @@ impl OnConflict {
         }
     }
 
-    /// `None`: it is not said.
+    /// Returns `None` if the policy is unspecified.
     pub(crate) fn from_proto(policy: v1::OnConflict) -> Option<Self> {
         match policy {
             v1::OnConflict::Unspecified => None,
@@ -95,14 +96,14 @@ impl OnConflict {
     }
 }
 
-/// How a job is the only one of its kind with a key.
+/// A job's unique key and conflict policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unique {
-    /// The key.
+    /// The unique key.
     pub key: String,
-    /// How long the job holds it.
+    /// How long the job holds the key.
     pub until: UniqueUntil,
-    /// What became of it if another one held the key.
+    /// The conflict policy with which the job was enqueued.
     pub on_conflict: OnConflict,
 }
 

@@ -1,4 +1,4 @@
-//! What the cluster tells of jobs. Plain data, all of it serialisable.
+//! Serialisable data types that describe jobs.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,12 +19,12 @@ use crate::jobs::origin::Origin;
 use crate::jobs::states::{JobState, Priority};
 use crate::jobs::unique::Unique;
 
-/// A failure as the handler reported it.
+/// A failure as reported by a handler.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobFailure {
-    /// Kind of failure, e.g. the error's type.
+    /// The error class, such as the name of the error's type.
     pub class: String,
-    /// For people.
+    /// Human-readable description of the failure.
     pub message: String,
 }
 
@@ -40,210 +40,219 @@ impl fmt::Display for JobFailure {
     }
 }
 
-/// A job as it stands. Times serialise as RFC 3339 text; payload and result are left out of the serialised form,
-/// since only the caller knows what they are.
+/// The current state of a job.
+///
+/// Timestamps are serialised as RFC 3339 strings. The payload and result are not serialised, because only the
+/// application knows their format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct JobInfo {
-    /// Identity.
+    /// ID of the job.
     pub id: String,
-    /// Owner.
+    /// The tenant that owns the job.
     pub tenant: String,
-    /// Queue.
+    /// Name of the job's queue.
     pub queue: String,
-    /// Name of the handler.
+    /// The kind of job, which selects the handler.
     pub kind: String,
     /// Version of the payload's schema.
     pub schema_version: u32,
-    /// What the handler gets; empty in lists.
+    /// The handler's input. Empty in lists.
     #[serde(skip)]
     pub payload: Bytes,
-    /// Bytes of a payload that lies in the object store of the cluster; 0: it lies with the job. If `payload` is empty all the same, the store
-    /// did not answer, or the job was not asked for by its id.
+    /// Size of the payload in bytes if it is stored in the cluster's object store, or 0 if it is stored with the job.
+    /// For a stored payload, `payload` is empty if the object store was unavailable or the job was not requested by ID.
     pub payload_stored: u64,
-    /// Payload and result are left out: the role may not see them, or the node has lost its leader.
+    /// True if the payload and result were omitted, because the caller lacks permission to read them or the node has
+    /// lost contact with the leader.
     pub data_withheld: bool,
     /// Media type of the payload.
     pub content_type: String,
-    /// How the payload is packed, e.g. `zstd`; `None`: it is not.
+    /// The compression applied to the payload, such as `zstd`. `None` if it is not compressed.
     pub encoding: Option<String>,
-    /// Urgency.
+    /// Priority of the job.
     pub priority: Priority,
-    /// Where it stands.
+    /// Lifecycle state of the job.
     pub state: JobState,
-    /// When it was accepted.
+    /// Time at which the job was enqueued.
     #[serde(serialize_with = "rfc3339")]
     pub enqueued_at: Option<SystemTime>,
-    /// When it may start (again).
+    /// Earliest time at which the next attempt may start.
     #[serde(serialize_with = "rfc3339")]
     pub available_at: Option<SystemTime>,
-    /// When its last attempt began.
+    /// Start time of the most recent attempt.
     #[serde(serialize_with = "rfc3339")]
     pub started_at: Option<SystemTime>,
-    /// When it ended.
+    /// Time at which the job finished.
     #[serde(serialize_with = "rfc3339")]
     pub ended_at: Option<SystemTime>,
-    /// Attempts begun that count.
+    /// Number of started attempts that count towards `max_attempts`.
     pub attempts: u32,
-    /// Failures and timeouts allowed.
+    /// Maximum number of attempts that may fail or time out.
     pub max_attempts: u32,
-    /// Attempts whose worker vanished.
+    /// Number of attempts whose worker was lost.
     pub crashes: u32,
-    /// Such attempts allowed.
+    /// Maximum number of attempts that may lose their worker.
     pub max_crashes: u32,
-    /// The last failure; `None` once it has succeeded.
+    /// The most recent failure. `None` once the job has succeeded.
     pub failure: Option<JobFailure>,
-    /// What the handler returned; JSON for typed handlers.
+    /// The result that the handler returned. Typed handlers return JSON.
     #[serde(skip)]
     pub result: Bytes,
-    /// The job that ended without success and that this one revives.
+    /// If this job was created by a redrive, the ID of the original job.
     pub redriven_from: Option<String>,
-    /// The caller's key.
+    /// The idempotency key with which the job was enqueued.
     pub idempotency_key: Option<String>,
-    /// Free pairs.
+    /// Arbitrary key-value pairs that are passed to the worker.
     pub metadata: BTreeMap<String, String>,
-    /// Log index of its last change: grows with every change.
+    /// Log index of the job's most recent change. It increases with every change.
     pub changed_index: u64,
-    /// Limit keys, with the tokens that a start takes of each.
+    /// Maps each limit key to the number of tokens that an attempt consumes from it.
     pub limit_keys: BTreeMap<String, u32>,
-    /// Tokens that a start takes of the rates of cluster, tenant, queue and kind.
+    /// Number of tokens that each attempt consumes from the cluster, tenant, queue and kind rate limits.
     pub cost: u32,
-    /// Key of the jobs that run in order with it.
+    /// The job's ordering key. Jobs in a queue that share a key run one at a time, in order.
     pub ordering_key: Option<String>,
-    /// What becomes of those behind it if it dies.
+    /// Determines what happens to later jobs with the same ordering key if this job becomes dead.
     pub ordering_policy: Option<OrderingPolicy>,
-    /// Its place among the jobs of its ordering key; 0 without one.
+    /// Position of the job among the jobs with its ordering key, or 0 if it has no ordering key.
     pub sequence: u64,
-    /// Labels that its worker must carry.
+    /// Labels that a worker must have to run the job.
     pub required_labels: BTreeMap<String, String>,
-    /// Labels that its worker had better carry.
+    /// Labels that the job's worker should preferably have.
     pub preferred_labels: BTreeMap<String, String>,
-    /// Slots of its worker that an attempt takes.
+    /// Number of worker slots that an attempt occupies.
     pub slots: u32,
-    /// What the last attempt came to that went wrong, also when the job has succeeded since: its failure, or why the job was handed
-    /// back.
+    /// The error from the most recent unsuccessful attempt: its failure, or the reason why the job was handed back. It
+    /// remains set after the job succeeds.
     pub attempt_failure: Option<JobFailure>,
-    /// How often in a row the job came back from an attempt without a result.
+    /// Number of consecutive attempts that produced no result because the job was handed back, was snoozed, or lost its
+    /// worker.
     pub returns: u32,
-    /// The schedule that made it.
+    /// Name of the schedule that created the job, if any.
     pub schedule: Option<String>,
-    /// The instant for which that made it.
+    /// Time of the schedule tick that created the job.
     #[serde(serialize_with = "rfc3339")]
     pub scheduled_for: Option<SystemTime>,
-    /// Of a job that ended without success: the one that revives it.
+    /// If this job has been redriven, the ID of the new job.
     pub redriven_as: Option<String>,
-    /// Of a dead job that none has revived: its group ([`crate::DeadGroup`]).
+    /// ID of the job's [`crate::DeadGroup`], if the job is dead and has not been redriven.
     pub group: Option<String>,
-    /// Wait between attempts.
+    /// The policy for the delay between attempts.
     pub backoff: Option<Backoff>,
-    /// Longest run of an attempt; `None`: not limited.
+    /// Maximum duration of one attempt. `None` if there is no limit.
     pub attempt_timeout: Option<Duration>,
-    /// It expires if it does not start within this time of its availability; `None`: never.
+    /// Time within which the job must start after becoming available. `None` if the job does not expire.
     pub expires_in: Option<Duration>,
-    /// The instant before which it was not to start for the first time; `None`: it might at once.
+    /// Earliest start time of the first attempt. `None` if the job could start immediately.
     #[serde(serialize_with = "rfc3339")]
     pub run_at: Option<SystemTime>,
-    /// How it is the only one of its kind with a key.
+    /// The job's unique key and conflict policy.
     pub unique: Option<Unique>,
-    /// Its attempts, oldest first, with the one in progress. Of very many, some after the first are left out. Empty in lists.
+    /// The job's attempts, oldest first, including the running attempt. If there are many, some of the attempts after
+    /// the first are dropped. Empty in lists.
     pub attempt_history: Vec<AttemptInfo>,
-    /// So many are left out.
+    /// Number of attempts that were dropped from `attempt_history`.
     pub attempts_left_out: u32,
-    /// A cancel was asked for while it ran.
+    /// True if cancellation was requested while the job was running.
     pub cancel_asked: bool,
-    /// When it loses its lease, if it still runs then, since it was cancelled.
+    /// End of the cancellation grace period. The attempt loses its lease if it is still running at this time.
     #[serde(serialize_with = "rfc3339")]
     pub cancel_until: Option<SystemTime>,
-    /// What became of its cancel, once it has ended.
+    /// Outcome of the cancellation request. Set once the job has finished.
     pub cancel_outcome: Option<CancelOutcome>,
-    /// The job that is enqueued when this one ends as cancelled.
+    /// ID of the cleanup job that is enqueued if this job finishes as cancelled.
     pub on_cancel: Option<String>,
-    /// That job, as it was described.
+    /// Specification of that cleanup job.
     pub on_cancel_job: Option<Box<NextJob>>,
-    /// The job whose cancel brought this one.
+    /// If this is a cleanup job, the ID of the job whose cancellation created it.
     pub cancelled_parent: Option<String>,
-    /// The workflow that it is of.
+    /// ID of the workflow that the job belongs to, if any.
     pub workflow: Option<String>,
-    /// Its name there.
+    /// Name of the job within its workflow.
     pub workflow_job: Option<String>,
-    /// What made it.
+    /// How the job was created.
     pub origin: Origin,
-    /// The job that made it, by its handler or by its cancel.
+    /// ID of the job that created this job, either from its handler or through its cancellation.
     pub parent: Option<String>,
-    /// The innermost batch that it is of.
+    /// ID of the innermost batch that contains the job, if any.
     pub batch: Option<String>,
-    /// The event that it waits for, or did.
+    /// The event that the job is waiting for or has waited for.
     pub wait_for: Option<Box<WaitFor>>,
-    /// That event, once it has come.
+    /// The event that the job received, once it has been published.
     pub event: Option<Box<ReceivedEvent>>,
-    /// Names of the steps that its handler has done and is not to do again; none once it has succeeded.
+    /// Names of the steps that the handler has completed and that later attempts skip. Empty once the job has
+    /// succeeded.
     pub steps: Vec<String>,
-    /// How far its last attempt is, or was.
+    /// Progress of the most recent attempt.
     pub progress: Option<Progress>,
-    /// When the running attempt may end: by its progress, or by how long others of its kind took.
+    /// Estimated finish time of the running attempt, based on its progress or on the run time of other jobs of its
+    /// kind.
     #[serde(serialize_with = "rfc3339")]
     pub expected_end: Option<SystemTime>,
-    /// After so long without a sign of life an attempt loses its lease; `None`: its worker's session alone counts.
+    /// Maximum time between heartbeats before an attempt loses its lease. If `None`, only the worker's session is
+    /// monitored.
     pub heartbeat_timeout: Option<Duration>,
-    /// When it ends whatever becomes of it; `None`: never for that.
+    /// Time at which the job expires if it has not finished. `None` if the job has no deadline.
     #[serde(serialize_with = "rfc3339")]
     pub deadline: Option<SystemTime>,
-    /// It runs for far longer than others of its kind.
+    /// True if the job has been running for much longer than others of its kind.
     pub suspected_stuck: bool,
-    /// When the running attempt loses its lease, unless a sign of life comes before. `None` in lists.
+    /// Time at which the running attempt loses its lease unless a heartbeat arrives first. `None` in lists.
     #[serde(serialize_with = "rfc3339")]
     pub lease_until: Option<SystemTime>,
 }
 
-/// A job that the cluster is to enqueue later, as it was described.
+/// The specification of a job that the cluster will enqueue later, such as a cleanup job or the job of a schedule or
+/// event rule.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct NextJob {
-    /// Queue.
+    /// Name of the job's queue.
     pub queue: String,
-    /// Name of the handler.
+    /// The kind of job, which selects the handler.
     pub kind: String,
     /// Version of the payload's schema.
     pub schema_version: u32,
-    /// What the handler gets; empty in lists.
+    /// The handler's input. Empty in lists.
     #[serde(skip)]
     pub payload: Bytes,
     /// Media type of the payload.
     pub content_type: String,
-    /// Urgency.
+    /// Priority of the job.
     pub priority: Priority,
-    /// Not to start before this much later.
+    /// Minimum time between enqueueing the job and starting it.
     pub delay: Option<Duration>,
-    /// Failures and timeouts allowed.
+    /// Maximum number of attempts that may fail or time out.
     pub max_attempts: u32,
-    /// Free pairs.
+    /// Arbitrary key-value pairs that are passed to the worker.
     pub metadata: BTreeMap<String, String>,
-    /// Attempts that may end with a vanished worker.
+    /// Maximum number of attempts that may lose their worker.
     pub max_crashes: u32,
-    /// Wait between attempts.
+    /// The policy for the delay between attempts.
     pub backoff: Option<Backoff>,
-    /// Longest run of one attempt.
+    /// Maximum duration of one attempt.
     pub attempt_timeout: Option<Duration>,
-    /// It expires if it has not started so long after it could.
+    /// Time within which the job must start after becoming available, or else expire.
     pub expires_in: Option<Duration>,
-    /// An attempt loses its lease after so long without a sign of life.
+    /// Maximum time between heartbeats before an attempt loses its lease.
     pub heartbeat_timeout: Option<Duration>,
-    /// So long after it is enqueued it ends, whatever becomes of it.
+    /// Maximum lifetime of the job from when it is enqueued.
     pub deadline: Option<Duration>,
-    /// Labels that its worker must have.
+    /// Labels that a worker must have to run the job.
     pub required_labels: BTreeMap<String, String>,
-    /// Labels that its worker should have.
+    /// Labels that the job's worker should preferably have.
     pub preferred_labels: BTreeMap<String, String>,
-    /// Slots of its worker that an attempt takes.
+    /// Number of worker slots that an attempt occupies.
     pub slots: u32,
-    /// What a start takes of the rates of its tenant, queue and kind.
+    /// Number of tokens that each attempt consumes from the cluster, tenant, queue and kind rate limits.
     pub cost: u32,
-    /// Its limit keys, with what a start takes of each.
+    /// Maps each limit key to the number of tokens that an attempt consumes from it.
     pub limit_keys: BTreeMap<String, u32>,
-    /// Jobs with this key run one after the other.
+    /// The job's ordering key. Jobs in a queue that share a key run one at a time, in order.
     pub ordering_key: Option<String>,
-    /// What becomes of those behind it if it dies.
+    /// Determines what happens to later jobs with the same ordering key if this job becomes dead.
     pub ordering_policy: Option<OrderingPolicy>,
-    /// Its unique key.
+    /// The job's unique key and conflict policy.
     pub unique: Option<Unique>,
 }
 
@@ -290,24 +299,24 @@ impl From<v1::JobSpec> for NextJob {
 }
 
 impl NextJob {
-    /// Id of the key with which the payload is encrypted, if the client could not decrypt it.
+    /// Returns the ID of the encryption key if the client could not decrypt the payload.
     pub fn payload_key(&self) -> Option<&str> {
         marker::payload_key(&self.content_type)
     }
 }
 
-/// How far an attempt is, by its handler's word.
+/// The progress of an attempt, as reported by its handler.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Progress {
-    /// Parts that are done.
+    /// Number of completed units.
     pub done: u64,
-    /// Of so many; 0: nobody knows.
+    /// Total number of units, or 0 if unknown.
     pub total: u64,
-    /// What is counted.
+    /// Name of the unit, for example `rows`.
     pub unit: String,
-    /// One line for people.
+    /// One-line, human-readable status message.
     pub message: String,
-    /// When it was that far.
+    /// Time at which this progress was reported.
     #[serde(serialize_with = "rfc3339")]
     pub at: Option<SystemTime>,
 }
@@ -322,29 +331,29 @@ impl From<v1::JobError> for JobFailure {
 }
 
 impl JobInfo {
-    /// Its id, as calls take it.
+    /// Parses the job's ID into the [`JobId`] that client methods accept.
     pub fn job_id(&self) -> Result<JobId> {
         self.id.parse()
     }
 
-    /// By what people find it ([`crate::JobSearch::tag`]).
+    /// Returns the job's tags. See [`crate::JobSearch::tag`].
     pub fn tags(&self) -> Vec<&str> {
         let all = self.metadata.get(TAGS).map_or("", String::as_str);
         all.split(',').map(str::trim).filter(|tag| !tag.is_empty()).collect()
     }
 
-    /// Id of the key with which the payload is encrypted, if the client could not decrypt it.
+    /// Returns the ID of the encryption key if the client could not decrypt the payload.
     pub fn payload_key(&self) -> Option<&str> {
         marker::payload_key(&self.content_type)
     }
 
-    /// The same of the line that came with its progress.
+    /// Returns the ID of the encryption key if the client could not decrypt the progress message.
     pub fn progress_key(&self) -> Option<&str> {
         let progress = self.progress.as_ref()?;
         marker::text(&progress.message).map(|(key, _)| key)
     }
 
-    /// The same of the result.
+    /// Returns the ID of the encryption key if the client could not decrypt the result.
     pub fn result_key(&self) -> Option<&str> {
         marker::result(&self.result).map(|(key, _)| key)
     }
@@ -435,9 +444,9 @@ impl From<v1::Job> for JobInfo {
 /// A page of jobs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct JobPage {
-    /// Without their payloads.
+    /// The jobs, without their payloads.
     pub jobs: Vec<JobInfo>,
-    /// For the next page; `None` at the end.
+    /// Token for the next page. `None` on the last page.
     pub next: Option<String>,
 }
 

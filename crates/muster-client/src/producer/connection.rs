@@ -1,4 +1,4 @@
-//! One stream to one node.
+//! One enqueue stream to one node, and its frames in flight.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

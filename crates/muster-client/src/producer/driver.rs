@@ -1,4 +1,4 @@
-//! The task that sends.
+//! The background task that sends frames, retries jobs and switches between nodes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,8 +1,9 @@
-//! Gathers concurrent enqueues into frames of one stream.
+//! Batches concurrent enqueues into frames on one stream.
 //!
-//! Callers hand [`Ticket`]s to one task, the [`driver`]. It sends what waits as one frame, while frames it sent before
-//! are unanswered; so the more callers there are, the larger the frames, without any linger. Results go back to each
-//! caller. Jobs whose frame went unanswered are sent again, with the same ids, on another stream.
+//! Callers pass [`Ticket`]s to a single task, the [`driver`]. While earlier frames are in flight, new tickets
+//! accumulate and are then sent as one frame. Frames therefore grow with the number of callers, without a linger delay.
+//! Each caller receives its own results. If a frame receives no response, its jobs are resent on another stream with
+//! the same IDs.
 
 mod connection;
 mod driver;

@@ -1,4 +1,4 @@
-//! What one caller waits for.
+//! The jobs and pending results of one enqueue call.
 
 use std::time::Duration;
 

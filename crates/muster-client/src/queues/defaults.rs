@@ -1,4 +1,4 @@
-//! Options that queues and kinds give to jobs which leave them open.
+//! Default job options for queues and kinds.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,39 +18,41 @@ use crate::jobs::unique::{OnConflict, UniqueUntil};
 use crate::kinds::{KindInfo, kind};
 use crate::queues::QueueInfo;
 
-/// Options for the jobs of a queue or kind that leave them open, with the ranges of [`Enqueue`](crate::Enqueue). `None`: no default here. The
-/// job's own options come first, then those of its kind, then those of its queue, then the built-in ones.
+/// Default values for options that the jobs in a queue or of a kind do not set.
+///
+/// Each field has the same range as in [`Enqueue`](crate::Enqueue), and `None` provides no default. A job's own options
+/// take precedence, followed by its kind's defaults, its queue's defaults and the built-in defaults.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct JobDefaults {
-    /// Failures and timeouts allowed.
+    /// Maximum number of attempts that may fail or time out.
     pub max_attempts: Option<u32>,
-    /// Attempts with a vanished worker allowed.
+    /// Maximum number of attempts that may lose their worker.
     pub max_crashes: Option<u32>,
-    /// Wait between attempts.
+    /// The policy for the delay between attempts.
     pub backoff: Option<Backoff>,
-    /// Longest run of an attempt.
+    /// Maximum duration of one attempt.
     pub attempt_timeout: Option<Duration>,
-    /// A job not started within this time of its availability expires.
+    /// Time within which a job must start after becoming available, or else expire.
     pub expires_in: Option<Duration>,
-    /// Longest silence of an attempt.
+    /// Maximum time between heartbeats before an attempt loses its lease.
     pub heartbeat_timeout: Option<Duration>,
-    /// Longest life of a job, from its acceptance.
+    /// Maximum lifetime of a job from when it is enqueued.
     pub deadline: Option<Duration>,
-    /// Urgency.
+    /// Priority of the jobs.
     pub priority: Option<Priority>,
-    /// Slots of its worker that an attempt takes.
+    /// Number of worker slots that an attempt occupies.
     pub slots: Option<u32>,
-    /// Labels that its worker must carry, besides those of the job. If both have a key, the job's counts.
+    /// Labels that are added to the job's required labels. If both have the same key, the job's value is used.
     pub required_labels: BTreeMap<String, String>,
-    /// The same of labels that its worker had better carry.
+    /// Labels that are added to the job's preferred labels. If both have the same key, the job's value is used.
     pub preferred_labels: BTreeMap<String, String>,
-    /// How long it holds its unique key, if it has one.
+    /// How long a job holds its unique key, if it has one.
     pub unique_until: Option<UniqueUntil>,
-    /// What becomes of it if another job holds that.
+    /// Determines what happens if another job holds the unique key.
     pub on_conflict: Option<OnConflict>,
 }
 
-/// An option that a queue or kind can give.
+/// Identifies a field of [`JobDefaults`], for example to clear it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -72,7 +74,7 @@ pub enum JobOption {
 }
 
 impl JobOption {
-    /// As the field is called.
+    /// Returns the name of the corresponding field.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::MaxAttempts => "max_attempts",
@@ -144,7 +146,7 @@ impl JobDefaults {
 }
 
 impl Client {
-    /// One queue with its settings. It need not have jobs.
+    /// Returns one queue and its settings, even if it has no jobs.
     pub async fn get_queue(&self, queue: &str) -> Result<QueueInfo> {
         let message = v1::GetQueueRequest {
             queue: queue.to_owned(),
@@ -153,15 +155,17 @@ impl Client {
         Ok(response.queue.unwrap_or_default().into())
     }
 
-    /// One kind with its settings. It need not have had jobs.
+    /// Returns one kind and its settings, even if it has never had a job.
     pub async fn get_kind(&self, name: &str) -> Result<KindInfo> {
         let message = v1::GetKindRequest { kind: name.to_owned() };
         let response = self.ask(rpc!(KindServiceClient::get_kind), message).await?;
         Ok(kind(response.kind.unwrap_or_default()))
     }
 
-    /// Changes what jobs of a queue get that leave options open: `set` sets some, `clear` takes defaults away, the others stay. Returns all that the
-    /// queue has now. It counts for jobs that are accepted from then on.
+    /// Changes a queue's default job options and returns all of its defaults.
+    ///
+    /// The options in `set` are set, those in `clear` are removed, and the rest are unchanged. The new defaults apply
+    /// only to jobs that are enqueued afterwards.
     ///
     /// ```no_run
     /// # async fn example(client: &muster_client::Client) -> muster_client::Result<()> {
@@ -183,7 +187,8 @@ impl Client {
         Ok(JobDefaults::from_proto(response.defaults))
     }
 
-    /// The same of a kind, in whatever queue its jobs are. What a kind gives comes before what a queue gives.
+    /// Like [`Self::set_queue_defaults`], but for a kind. A kind's defaults apply in every queue and take precedence
+    /// over the queue's defaults.
     pub async fn set_kind_defaults(&self, kind: &str, set: &JobDefaults, clear: &[JobOption]) -> Result<JobDefaults> {
         let message = v1::SetKindDefaultsRequest {
             kind: kind.to_owned(),

@@ -1,4 +1,4 @@
-//! Queues: what waits in them, pauses and weights.
+//! Listing, pausing and weighting queues.
 
 pub(crate) mod defaults;
 
@@ -14,32 +14,33 @@ use crate::error::{Error, Result};
 use crate::jobs::stale_reads::{Answer, Consistency};
 use crate::queues::defaults::JobDefaults;
 
-/// A named line within a tenant.
+/// The status and settings of a queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct QueueInfo {
-    /// Name.
+    /// Name of the queue.
     pub name: String,
-    /// No job of it starts.
+    /// True if the queue is paused, so that none of its jobs start.
     pub paused: bool,
-    /// Why it is paused.
+    /// The reason given when the queue was paused.
     pub note: String,
-    /// Jobs that wait for their time.
+    /// Number of jobs that are waiting for their scheduled time.
     pub scheduled: u64,
-    /// Jobs that wait for an earlier one of their ordering key.
+    /// Number of jobs in the [`Blocked`](crate::JobState::Blocked) state.
     pub blocked: u64,
-    /// Jobs that may start.
+    /// Number of jobs that are ready to start.
     pub available: u64,
-    /// Jobs under lease.
+    /// Number of running jobs.
     pub running: u64,
-    /// Jobs that wait for their backoff.
+    /// Number of jobs that are waiting for a retry backoff.
     pub retrying: u64,
-    /// How long the oldest available job has waited.
+    /// How long the oldest available job has been waiting.
     pub oldest_wait: Option<Duration>,
-    /// Available jobs that no connected worker accepts.
+    /// Number of available jobs that no connected worker accepts.
     pub unroutable: u64,
-    /// Its weight among the tenant's queues; `None`: it stands with all others that have none.
+    /// Weight of the queue relative to the tenant's other queues. If `None`, the queue shares one weight with all other
+    /// unweighted queues.
     pub weight: Option<u32>,
-    /// What it gives to jobs that leave options open.
+    /// The queue's default job options.
     pub defaults: JobDefaults,
 }
 
@@ -63,7 +64,7 @@ impl From<v1::Queue> for QueueInfo {
 }
 
 impl Client {
-    /// Queues of the tenant that have jobs or settings.
+    /// Lists the tenant's queues that have jobs or settings.
     pub async fn queues(&self) -> Result<Vec<QueueInfo>> {
         Ok(self.read_queues(Consistency::Linearizable).await?.0)
     }
@@ -79,7 +80,9 @@ impl Client {
         Ok((queues, response.freshness))
     }
 
-    /// No job of the queue starts any more; what runs goes on. `note` (at most 1 KiB) tells the next operator why.
+    /// Pauses a queue so that none of its jobs start. Running jobs continue.
+    ///
+    /// `note` records the reason for other operators and is limited to 1 KiB.
     pub async fn pause_queue(&self, queue: &str, note: &str) -> Result<()> {
         let message = v1::PauseQueueRequest {
             queue: queue.to_owned(),
@@ -90,7 +93,7 @@ impl Client {
             .map(drop)
     }
 
-    /// Ends a pause.
+    /// Resumes a paused queue.
     pub async fn resume_queue(&self, queue: &str) -> Result<()> {
         let message = v1::ResumeQueueRequest {
             queue: queue.to_owned(),
@@ -100,7 +103,9 @@ impl Client {
             .map(drop)
     }
 
-    /// Gives a queue a weight within the tenant, 1–10,000; `None` takes it away. Queues without weights together count as one of 100.
+    /// Sets a queue's weight within the tenant, from 1 to 10,000. `None` removes the weight.
+    ///
+    /// All unweighted queues together count as one queue with a weight of 100.
     pub async fn set_queue_weight(&self, queue: &str, weight: Option<u32>) -> Result<()> {
         // On the wire 0 takes the weight away. Whoever computed a share of 0 did not mean that.
         if weight == Some(0) {

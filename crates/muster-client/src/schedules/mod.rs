@@ -1,4 +1,4 @@
-//! Schedules: jobs that are made again and again.
+//! Cron and interval schedules, and calendars.
 
 pub(crate) mod views;
 
@@ -17,27 +17,27 @@ use crate::jobs::Enqueued;
 use crate::jobs::definition::{Enqueue, Job, RawJob};
 use crate::schedules::views::{PreviewedInstant, ScheduleChange, ScheduleInfo};
 
-/// Schedules of one page.
+/// Number of schedules per page.
 const PAGE: u32 = 200;
 
-/// What becomes of a tick while an earlier run of the schedule has not ended.
+/// Determines what happens to a tick when an earlier run of the schedule has not finished.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Overlap {
-    /// It is skipped.
+    /// The tick is skipped.
     #[default]
     Skip,
-    /// It runs after the earlier one. While one waits, others are skipped.
+    /// The tick runs after the earlier run finishes. Further ticks are skipped while one is waiting.
     BufferOne,
-    /// All run, one after the other.
+    /// All ticks run, one at a time.
     BufferAll,
-    /// The earlier run is cancelled, and the tick runs once that has ended.
+    /// The earlier run is cancelled, and the tick runs once that run has finished.
     CancelRunning,
-    /// It runs at the same time.
+    /// The tick runs concurrently with the earlier run.
     Allow,
 }
 
 impl Overlap {
-    /// All of them, with the names that people use.
+    /// All policies and their names.
     pub const ALL: [(Self, &'static str); 5] = [
         (Self::Skip, "skip"),
         (Self::BufferOne, "buffer-one"),
@@ -57,18 +57,20 @@ impl Overlap {
     }
 }
 
-/// Which ticks run late that could not run within a minute, since no leader was there or no room for jobs.
+/// Determines which missed ticks run late. A tick is missed if it could not run within a minute of its time because the
+/// cluster had no leader or no capacity for new jobs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CatchUp {
-    /// None of them.
+    /// No missed ticks run.
     None,
-    /// The last one, if it is no older than this and no later one runs in time. The default, with an hour.
+    /// The most recent missed tick runs, provided that it is no older than this duration and no later tick runs on
+    /// time. This is the default, with a duration of 1 hour.
     Last(Duration),
-    /// The last ones, 1–1,000, oldest first.
+    /// Up to this many of the most recent missed ticks run, oldest first. The number must be from 1 to 1,000.
     All(u32),
 }
 
-/// A schedule to be made: a time, and the job that each tick enqueues.
+/// The definition of a schedule: the times at which it is due, called *ticks*, and the job that each tick enqueues.
 ///
 /// ```no_run
 /// # async fn example(client: muster_client::Client) -> muster_client::Result<()> {
@@ -111,63 +113,63 @@ impl Schedule {
         Ok(self)
     }
 
-    /// Ticks at the times of a cron pattern: five fields, or six with seconds first.
+    /// Creates a schedule from a cron expression with five fields, or with six fields starting with seconds.
     pub fn cron(name: &str, pattern: &str, job: RawJob, options: Enqueue) -> Result<Self> {
         Ok(Self::new(name, options.raw(job)?.1).with_cron(pattern))
     }
 
-    /// Ticks again and again after the same time, 1 s to 366 days.
+    /// Creates a schedule that ticks at a fixed interval, from 1 second to 366 days.
     pub fn every(name: &str, period: Duration, job: RawJob, options: Enqueue) -> Result<Self> {
         Self::new(name, options.raw(job)?.1).with_period(period)
     }
 
-    /// As [`Self::cron`], for a job with a Rust type.
+    /// Like [`Self::cron`], but for a job with a Rust type.
     pub fn typed_cron<J: Job>(name: &str, pattern: &str, job: &J, options: Enqueue) -> Result<Self> {
         Ok(Self::new(name, options.typed(job)?.1).with_cron(pattern))
     }
 
-    /// As [`Self::every`], for a job with a Rust type.
+    /// Like [`Self::every`], but for a job with a Rust type.
     pub fn typed_every<J: Job>(name: &str, period: Duration, job: &J, options: Enqueue) -> Result<Self> {
         Self::new(name, options.typed(job)?.1).with_period(period)
     }
 
-    /// The IANA zone whose clocks the pattern means, e.g. `Europe/Berlin`. Default: UTC.
+    /// Sets the IANA time zone in which the cron expression is evaluated, such as `Europe/Berlin`. Defaults to UTC.
     pub fn zone(mut self, zone: impl Into<String>) -> Self {
         self.spec.zone = zone.into();
         self
     }
 
-    /// No tick before this instant. Intervals count from it.
+    /// Sets the time before which the schedule does not tick. Intervals are aligned to this time.
     pub fn starts_at(mut self, at: SystemTime) -> Self {
         self.spec.starts_at = Some(at.into());
         self
     }
 
-    /// No tick at this instant or later.
+    /// Sets the time at and after which the schedule does not tick.
     pub fn ends_at(mut self, at: SystemTime) -> Self {
         self.spec.ends_at = Some(at.into());
         self
     }
 
-    /// Each tick runs later by a time below this, up to a day; for a tick it is always the same.
+    /// Delays each tick by less than `jitter`, which can be up to 1 day. The delay for a given tick is deterministic.
     pub fn jitter(mut self, jitter: Duration) -> Result<Self> {
         self.spec.jitter = Some(length("jitter", jitter)?);
         Ok(self)
     }
 
-    /// No tick on the days of this calendar; at most 8 calendars.
+    /// Skips ticks on the days in a calendar. A schedule can use at most 8 calendars.
     pub fn except(mut self, calendar: impl Into<String>) -> Self {
         self.spec.except.push(calendar.into());
         self
     }
 
-    /// What becomes of a tick while an earlier run has not ended.
+    /// Sets what happens to a tick when an earlier run has not finished.
     pub fn overlap(mut self, overlap: Overlap) -> Self {
         self.spec.overlap = overlap.to_proto().into();
         self
     }
 
-    /// Which missed ticks run late.
+    /// Sets which missed ticks run late.
     pub fn catch_up(mut self, catch_up: CatchUp) -> Result<Self> {
         use v1::catch_up::Policy;
         let (policy, within, max) = match catch_up {
@@ -208,7 +210,7 @@ impl Client {
         schedule.into()
     }
 
-    /// Makes a schedule. Refused with `SCHEDULE_EXISTS` if the tenant has one of that name.
+    /// Creates a schedule. Fails with `SCHEDULE_EXISTS` if the tenant already has a schedule with this name.
     pub async fn create_schedule(&self, schedule: Schedule) -> Result<ScheduleInfo> {
         let message = v1::CreateScheduleRequest {
             schedule: Some(self.sealed(schedule)?),
@@ -219,7 +221,8 @@ impl Client {
         Ok(self.opened(response.schedule))
     }
 
-    /// Makes a schedule, or describes the one of that name anew, and says what changed. `dry_run`: nothing changes.
+    /// Creates a schedule, or replaces the definition of the schedule with the same name, and reports what changed.
+    /// With `dry_run`, the changes are reported but not applied.
     pub async fn put_schedule(&self, schedule: Schedule, dry_run: bool) -> Result<ScheduleChange> {
         let message = v1::UpdateScheduleRequest {
             schedule: Some(self.sealed(schedule)?),
@@ -236,7 +239,8 @@ impl Client {
         })
     }
 
-    /// Removes a schedule; its jobs go on. A success also when there is none.
+    /// Deletes a schedule. Jobs that it has already created are not affected. Succeeds even if the schedule does not
+    /// exist.
     pub async fn delete_schedule(&self, name: &str) -> Result<()> {
         let message = v1::DeleteScheduleRequest { name: name.to_owned() };
         self.change(rpc!(ScheduleServiceClient::delete_schedule), message)
@@ -244,14 +248,14 @@ impl Client {
             .map(drop)
     }
 
-    /// One schedule, with what became of its last ticks.
+    /// Returns one schedule and the outcomes of its recent ticks.
     pub async fn schedule(&self, name: &str) -> Result<ScheduleInfo> {
         let message = v1::GetScheduleRequest { name: name.to_owned() };
         let response = self.ask(rpc!(ScheduleServiceClient::get_schedule), message).await?;
         Ok(self.opened(response.schedule))
     }
 
-    /// All schedules of the tenant by name, without payloads and ticks.
+    /// Lists all of the tenant's schedules, sorted by name, without their payloads and ticks.
     pub async fn schedules(&self) -> Result<Vec<ScheduleInfo>> {
         let mut schedules: Vec<ScheduleInfo> = Vec::new();
         loop {
@@ -267,7 +271,9 @@ impl Client {
         }
     }
 
-    /// Lets a schedule rest; its jobs go on. `note` (at most 1 KiB) tells the next operator why.
+    /// Pauses a schedule. Jobs that it has already created are not affected.
+    ///
+    /// `note` records the reason for other operators and is limited to 1 KiB.
     pub async fn pause_schedule(&self, name: &str, note: &str) -> Result<()> {
         let message = v1::PauseScheduleRequest {
             name: name.to_owned(),
@@ -278,7 +284,7 @@ impl Client {
             .map(drop)
     }
 
-    /// Ends a pause. What would have ticked meanwhile does not run.
+    /// Resumes a paused schedule. Ticks that were due during the pause do not run.
     pub async fn resume_schedule(&self, name: &str) -> Result<()> {
         let message = v1::ResumeScheduleRequest { name: name.to_owned() };
         self.change(rpc!(ScheduleServiceClient::resume_schedule), message)
@@ -286,7 +292,7 @@ impl Client {
             .map(drop)
     }
 
-    /// Enqueues the job of a schedule now, whatever else runs.
+    /// Enqueues a schedule's job immediately, even if another run is in progress.
     pub async fn trigger_schedule(&self, name: &str) -> Result<Enqueued> {
         let message = v1::TriggerScheduleRequest { name: name.to_owned() };
         let response = self
@@ -300,8 +306,10 @@ impl Client {
         })
     }
 
-    /// Runs the ticks from one instant on and before another (`None`: now), oldest first, at most 1,000; what had run runs again. Returns how
-    /// many there are.
+    /// Runs the ticks in a past time range, oldest first, and returns their number.
+    ///
+    /// The range includes `from` and excludes `until`, which defaults to the current time. It can contain at most 1,000
+    /// ticks. Ticks that have already run are run again.
     pub async fn backfill_schedule(&self, name: &str, from: SystemTime, until: Option<SystemTime>) -> Result<u32> {
         let message = v1::BackfillScheduleRequest {
             name: name.to_owned(),
@@ -314,7 +322,9 @@ impl Client {
         Ok(response.runs)
     }
 
-    /// The next instants of a schedule, 1–1,000, after one (`None`: now).
+    /// Returns the next `count` tick times of an existing schedule.
+    ///
+    /// `count` must be from 1 to 1,000. The times follow `after`, which defaults to the current time.
     pub async fn preview_schedule(
         &self,
         name: &str,
@@ -330,7 +340,7 @@ impl Client {
         .await
     }
 
-    /// The same of a schedule that need not be there.
+    /// Like [`Self::preview_schedule`], but for a schedule that does not have to exist.
     pub async fn preview_new_schedule(
         &self,
         schedule: Schedule,
@@ -354,7 +364,8 @@ impl Client {
         Ok(response.instants.into_iter().map(PreviewedInstant::from).collect())
     }
 
-    /// Makes a calendar of days like `2026-12-25`, or replaces its days. Schedules leave them out ([`Schedule::except`]).
+    /// Creates a calendar or replaces its days, which have the format `2026-12-25`. Schedules skip these days with
+    /// [`Schedule::except`].
     pub async fn set_calendar(&self, name: &str, days: &[String]) -> Result<()> {
         let message = v1::SetCalendarRequest {
             calendar: Some(v1::Calendar {
@@ -367,7 +378,7 @@ impl Client {
             .map(drop)
     }
 
-    /// Removes a calendar that no schedule names.
+    /// Deletes a calendar. Fails if a schedule uses it.
     pub async fn delete_calendar(&self, name: &str) -> Result<()> {
         let message = v1::DeleteCalendarRequest { name: name.to_owned() };
         self.change(rpc!(ScheduleServiceClient::delete_calendar), message)
@@ -375,7 +386,7 @@ impl Client {
             .map(drop)
     }
 
-    /// Names and days of the tenant's calendars.
+    /// Returns the name and days of each of the tenant's calendars.
     pub async fn calendars(&self) -> Result<Vec<(String, Vec<String>)>> {
         let response = self
             .ask(rpc!(ScheduleServiceClient::list_calendars), v1::ListCalendarsRequest {})
@@ -384,7 +395,7 @@ impl Client {
         Ok(calendars.map(|calendar| (calendar.name, calendar.days)).collect())
     }
 
-    /// How many schedules a tenant may have, up to 1,000,000; 0: 10,000, as at first.
+    /// Sets the maximum number of schedules for a tenant, up to 1,000,000. 0 restores the default of 10,000.
     pub async fn set_tenant_schedules_max(&self, tenant: &str, schedules: u32) -> Result<()> {
         let message = v1::UpdateTenantRequest {
             name: tenant.to_owned(),

@@ -1,4 +1,4 @@
-//! What the cluster tells of schedules.
+//! Serialisable data types that describe schedules.
 
 use std::time::{Duration, SystemTime};
 
@@ -10,110 +10,112 @@ use crate::jobs::states::JobState;
 use crate::jobs::views::{NextJob, rfc3339, time};
 use crate::schedules::payload;
 
-/// A schedule, and where it stands. Times serialise as RFC 3339 text and lengths in milliseconds; the payload is left out.
+/// The definition and status of a schedule.
+///
+/// Timestamps are serialised as RFC 3339 strings and durations as milliseconds. The payload is not serialised.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct ScheduleInfo {
-    /// Name.
+    /// Name of the schedule.
     pub name: String,
-    /// Its pattern, or `None` if it has an interval.
+    /// The cron expression, or `None` for an interval schedule.
     pub cron: Option<String>,
-    /// Its interval.
+    /// The interval between ticks, or `None` for a cron schedule.
     #[serde(rename = "every_ms", serialize_with = "millis")]
     pub every: Option<Duration>,
-    /// The zone whose clocks the pattern means.
+    /// The time zone in which the cron expression is evaluated.
     pub zone: String,
-    /// No tick before.
+    /// The schedule has no ticks before this time.
     #[serde(serialize_with = "rfc3339")]
     pub starts_at: Option<SystemTime>,
-    /// No tick then or later.
+    /// The schedule has no ticks at or after this time.
     #[serde(serialize_with = "rfc3339")]
     pub ends_at: Option<SystemTime>,
-    /// Each tick runs later by a time below this.
+    /// Each tick is delayed by less than this duration.
     #[serde(rename = "jitter_ms", serialize_with = "millis")]
     pub jitter: Option<Duration>,
-    /// Calendars on whose days it does not tick.
+    /// Names of the calendars on whose days the schedule does not tick.
     pub except: Vec<String>,
-    /// What becomes of a tick while an earlier run has not ended: `skip`, `buffer-one`, `buffer-all`, `cancel-running` or `allow`.
+    /// The overlap policy: `skip`, `buffer-one`, `buffer-all`, `cancel-running` or `allow`.
     pub overlap: String,
-    /// Which missed ticks run late: `none`, `last:1h` or `all:10`.
+    /// The catch-up policy for missed ticks, such as `none`, `last:1h` or `all:10`.
     pub catch_up: String,
-    /// Handler of its jobs.
+    /// Kind of the schedule's jobs.
     pub kind: String,
-    /// Their queue.
+    /// Queue of the schedule's jobs.
     pub queue: String,
-    /// Their payload; empty in lists.
+    /// Payload of the schedule's jobs. Empty in lists.
     #[serde(skip)]
     pub payload: Bytes,
-    /// Its media type.
+    /// Media type of the payload.
     pub content_type: String,
-    /// Its jobs, with all their options.
+    /// Full specification of the job that each tick enqueues.
     pub job: NextJob,
-    /// It does not tick.
+    /// True if the schedule is paused.
     pub paused: bool,
-    /// Why.
+    /// The reason given when the schedule was paused.
     pub note: String,
-    /// When it was made.
+    /// Time at which the schedule was created.
     #[serde(serialize_with = "rfc3339")]
     pub created_at: Option<SystemTime>,
-    /// When it runs next.
+    /// Time of the next run.
     #[serde(serialize_with = "rfc3339")]
     pub next: Option<SystemTime>,
-    /// Jobs that have not ended; none if runs may overlap.
+    /// IDs of the schedule's unfinished jobs. Always empty if the overlap policy allows concurrent runs.
     pub live: Vec<String>,
-    /// Runs that wait for those.
+    /// Number of runs that are waiting for the jobs in `live` to finish.
     pub waiting: u32,
-    /// What became of its last ticks, the latest first; empty in lists.
+    /// Outcomes of recent ticks, newest first. Empty in lists.
     pub ticks: Vec<TickInfo>,
 }
 
-/// A tick, or several in a row that came to the same without a job.
+/// The outcome of one tick, or of several consecutive ticks that had the same outcome and created no job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct TickInfo {
-    /// Its instant; of several the first.
+    /// Scheduled time of the tick, or of the first tick if there are several.
     #[serde(serialize_with = "rfc3339")]
     pub instant: Option<SystemTime>,
-    /// Of several the last.
+    /// Scheduled time of the last tick, if there are several.
     #[serde(serialize_with = "rfc3339")]
     pub last: Option<SystemTime>,
-    /// How many; 0: nobody counted.
+    /// Number of ticks, or 0 if they were not counted.
     pub count: u32,
-    /// When it was decided.
+    /// Time at which the outcome was decided.
     #[serde(serialize_with = "rfc3339")]
     pub decided_at: Option<SystemTime>,
-    /// `fired`, `missed`, `overlapped`, `replaced`, `paused` or `refused`.
+    /// The outcome: `fired`, `missed`, `overlapped`, `replaced`, `paused` or `refused`.
     pub outcome: &'static str,
-    /// `tick`, `trigger` or `backfill`.
+    /// What caused the run: `tick`, `trigger` or `backfill`.
     pub cause: &'static str,
-    /// Why its job was refused.
+    /// The reason why the tick's job was rejected, if it was.
     pub reason: String,
-    /// Its job.
+    /// ID of the tick's job.
     pub job: Option<String>,
-    /// The state of that, as long as it is known.
+    /// State of the tick's job. `None` if the job is no longer retained.
     pub job_state: Option<JobState>,
 }
 
-/// What came of [`crate::Client::put_schedule`].
+/// The result of [`crate::Client::put_schedule`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct ScheduleChange {
-    /// As it is from now on, or would be.
+    /// The schedule after the change. In a dry run, the schedule as it would be.
     pub schedule: ScheduleInfo,
-    /// It was not there before.
+    /// True if the schedule did not exist before.
     pub created: bool,
-    /// What is another now, e.g. `cron`.
+    /// Names of the fields that changed, such as `cron`.
     pub changed: Vec<String>,
 }
 
-/// An instant of a schedule.
+/// A time at which a schedule ticks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct PreviewedInstant {
-    /// When.
+    /// Time of the tick.
     #[serde(serialize_with = "rfc3339")]
     pub at: Option<SystemTime>,
-    /// As the clocks of the schedule's zone show it.
+    /// The same time, formatted in the schedule's time zone.
     pub local: String,
 }
 

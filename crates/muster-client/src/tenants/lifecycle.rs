@@ -1,4 +1,4 @@
-//! Calls that stop and end tenants.
+//! Suspending, resuming and purging tenants.
 
 use std::time::SystemTime;
 
@@ -13,27 +13,30 @@ use crate::error::Result;
 use crate::jobs::views::{rfc3339, time};
 use crate::tenants::TenantInfo;
 
-/// What a purge removed.
+/// A summary of the data that a tenant purge deleted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct PurgeReceipt {
-    /// Live jobs.
+    /// Number of live jobs.
     pub live_jobs: u64,
-    /// Ended jobs, as far as there was time to count them.
+    /// Number of finished jobs. It may be too low if there was not enough time to count them all.
     pub ended_jobs: u64,
-    /// Keys that were for this tenant alone.
+    /// Number of API keys that applied only to this tenant.
     pub keys: u64,
-    /// Limits that were for this tenant alone.
+    /// Number of limit rules that applied only to this tenant.
     pub limits: u64,
-    /// When.
+    /// Time at which the purge was completed.
     #[serde(serialize_with = "rfc3339")]
     pub at: Option<SystemTime>,
-    /// The record in the audit log, in which the same numbers stand.
+    /// The audit record of the purge, which contains the same numbers.
     pub record: AuditRecord,
 }
 
 impl Client {
-    /// Nothing is accepted or started for a tenant from now on. What runs goes on, or is asked to stop. `note`: what its callers are told.
+    /// Suspends a tenant, so that its new jobs are rejected and its waiting jobs do not start.
+    ///
+    /// Running jobs continue unless `cancel_running` is true. `note` is included in the errors that the tenant's
+    /// callers receive.
     pub async fn suspend_tenant(&self, name: &str, note: &str, cancel_running: bool) -> Result<TenantInfo> {
         let message = v1::SuspendTenantRequest {
             name: name.to_owned(),
@@ -44,15 +47,17 @@ impl Client {
         Ok(response.tenant.unwrap_or_default().into())
     }
 
-    /// A suspended tenant goes on.
+    /// Resumes a suspended tenant.
     pub async fn resume_tenant(&self, name: &str) -> Result<TenantInfo> {
         let message = v1::ResumeTenantRequest { name: name.to_owned() };
         let response = self.change(rpc!(TenantServiceClient::resume_tenant), message).await?;
         Ok(response.tenant.unwrap_or_default().into())
     }
 
-    /// Removes a suspended tenant with all that it has; its name is free then. `progress` hears how many live jobs are left. Who stops in the
-    /// middle can call it again.
+    /// Deletes a suspended tenant and all of its data, after which its name can be reused.
+    ///
+    /// `progress` is called with the number of live jobs that remain. If the purge is interrupted, call this method
+    /// again to continue.
     pub async fn purge_tenant(&self, name: &str, mut progress: impl FnMut(u64)) -> Result<PurgeReceipt> {
         let message = v1::PurgeTenantRequest { name: name.to_owned() };
         loop {

@@ -1,4 +1,4 @@
-//! Tenants: their settings and counts.
+//! Creating, configuring and listing tenants.
 
 pub(crate) mod lifecycle;
 
@@ -16,25 +16,26 @@ use crate::jobs::priority::PriorityOrder;
 use crate::jobs::stale_reads::{Answer, Consistency};
 use crate::limits::RateLimit;
 
-/// A tenant to be created. What is not set has the cluster's default.
+/// The settings for a new tenant. Unset fields use the cluster's defaults.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewTenant {
-    /// `[A-Za-z0-9._-]{1,128}`.
+    /// Name of the tenant. Must match `[A-Za-z0-9._-]{1,128}`.
     pub name: String,
-    /// Share relative to others, 1–10,000; 0 means 100.
+    /// The tenant's share of worker time relative to other tenants, from 1 to 10,000. 0 means 100.
     pub weight: u32,
-    /// Largest payload in bytes, up to 8 MiB; 0 means 1 MiB.
+    /// Maximum payload size in bytes, up to 8 MiB. 0 means 1 MiB.
     pub payload_bytes_max: u32,
-    /// Bounds on the jobs that it brings in.
+    /// Limits on the jobs that the tenant can enqueue.
     pub quota: Quota,
-    /// How its jobs are ordered; `None` means aging by 30 s.
+    /// How priorities order the tenant's jobs. `None` selects aging with an interval of 30 seconds.
     pub priority_order: Option<PriorityOrder>,
-    /// Slots that it has for sure while it has jobs for them, over all workers, up to 1,000,000; others use what it does not.
+    /// Number of slots, across all workers, that are guaranteed to the tenant while it has jobs to fill them, up to
+    /// 1,000,000. Other tenants can use guaranteed slots that are idle.
     pub guaranteed_slots: u32,
 }
 
 impl NewTenant {
-    /// A tenant of this name with the defaults.
+    /// Creates the settings for a tenant with the given name and default values.
     pub fn new(name: impl Into<String>) -> Self {
         Self {
             name: name.into(),
@@ -43,107 +44,112 @@ impl NewTenant {
     }
 }
 
-/// Bounds on the jobs that a tenant brings in. A job over one of them is refused (`QUOTA_EXCEEDED`); producers try again after
-/// the time that the cluster names, until their deadline.
+/// Limits on the jobs that a tenant can enqueue.
+///
+/// A job that would exceed the quota is rejected with `QUOTA_EXCEEDED`. The client retries it after the delay that the
+/// cluster suggests, until the call's deadline.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Quota {
-    /// Live jobs, in whatever state; 0: not bounded.
+    /// Maximum number of live jobs in all states. 0 means unlimited.
     pub jobs_max: u64,
-    /// Bytes of live jobs: payloads, metadata, idempotency and ordering keys; 0: not bounded.
+    /// Maximum total size in bytes of live jobs, counting payloads, metadata, idempotency keys and ordering keys. 0
+    /// means unlimited.
     pub bytes_max: u64,
-    /// Jobs accepted over time.
+    /// Maximum rate at which jobs can be enqueued. `None` means unlimited.
     pub enqueue_rate: Option<RateLimit>,
 }
 
-/// Changes to a tenant. What is `None` stays as it is.
+/// Changes to a tenant's settings. Fields that are `None` are left unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TenantChange {
-    /// Share relative to others, 1–10,000.
+    /// The tenant's share of worker time relative to other tenants, from 1 to 10,000.
     pub weight: Option<u32>,
-    /// Largest payload in bytes.
+    /// Maximum payload size in bytes.
     pub payload_bytes_max: Option<u32>,
-    /// Bound on live jobs; 0: none any more.
+    /// Maximum number of live jobs. 0 removes the limit.
     pub jobs_max: Option<u64>,
-    /// Bound on the bytes of live jobs; 0: none any more.
+    /// Maximum total size of live jobs in bytes. 0 removes the limit.
     pub bytes_max: Option<u64>,
-    /// Bound on jobs accepted over time; a `count` of 0: none any more.
+    /// Maximum rate at which jobs can be enqueued. A `count` of 0 removes the limit.
     pub enqueue_rate: Option<RateLimit>,
-    /// How its jobs are ordered.
+    /// How priorities order the tenant's jobs.
     pub priority_order: Option<PriorityOrder>,
-    /// Slots that it has for sure; 0: none any more.
+    /// Number of slots that are guaranteed to the tenant. 0 removes the guarantee.
     pub guaranteed_slots: Option<u32>,
 }
 
-/// An owner of queues and jobs.
+/// The settings and status of a tenant, which owns queues and jobs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct TenantInfo {
-    /// Name.
+    /// Name of the tenant.
     pub name: String,
-    /// Share relative to others.
+    /// The tenant's share of worker time relative to other tenants.
     pub weight: u32,
-    /// Largest payload in bytes.
+    /// Maximum payload size in bytes.
     pub payload_bytes_max: u32,
-    /// How its jobs are ordered.
+    /// How priorities order the tenant's jobs.
     pub priority_order: PriorityOrder,
-    /// Counts since creation.
+    /// Cumulative counts since the tenant was created.
     pub totals: TenantTotals,
-    /// Jobs that wait for their time.
+    /// Number of jobs that are waiting for their scheduled time.
     pub scheduled: u64,
-    /// Jobs that wait for an earlier one of their ordering key.
+    /// Number of jobs in the [`Blocked`](crate::JobState::Blocked) state.
     pub blocked: u64,
-    /// Jobs that may start.
+    /// Number of jobs that are ready to start.
     pub available: u64,
-    /// Jobs under lease.
+    /// Number of running jobs.
     pub running: u64,
-    /// Jobs that wait for their backoff.
+    /// Number of jobs that are waiting for a retry backoff.
     pub retrying: u64,
-    /// Bounds on the jobs that it brings in.
+    /// Limits on the jobs that the tenant can enqueue.
     pub quota: Quota,
-    /// Bytes of its live jobs that count for the quota.
+    /// Size in bytes of the tenant's live jobs, as counted towards the quota.
     pub bytes: u64,
-    /// Jobs that the enqueue rate of the quota would let in at once now; `None`: it has none.
+    /// Number of jobs that the quota's enqueue rate would currently admit in one burst. `None` if there is no enqueue
+    /// rate.
     pub enqueue_tokens: Option<u32>,
-    /// Jobs that may run at once, by the limit of the level tenant; 0: not limited.
+    /// Maximum number of concurrently running jobs under the tenant-level limit. 0 means unlimited.
     pub concurrency: u32,
-    /// Slots that it has for sure while it has jobs for them; 0: none.
+    /// Number of slots that are guaranteed to the tenant while it has jobs to fill them. 0 means no guarantee.
     pub guaranteed_slots: u32,
-    /// Slots that its running jobs take.
+    /// Number of slots that the tenant's running jobs occupy.
     pub running_slots: u64,
-    /// How long its ended jobs are kept; those that no rule fits, as [`crate::HistoryInfo`] says.
+    /// Retention rules for the tenant's finished jobs. Jobs that match no rule use the cluster's rules in
+    /// [`crate::HistoryInfo`].
     pub retention: Vec<Retention>,
-    /// Schedules that it may have.
+    /// Maximum number of schedules.
     pub schedules_max: u32,
-    /// Why nothing is accepted or started for it; `None`: it goes on.
+    /// The reason why the tenant is suspended. `None` if the tenant is active.
     pub suspended: Option<String>,
 }
 
 impl TenantInfo {
-    /// Live jobs, in whatever state.
+    /// Returns the number of live jobs in all states.
     pub fn live(&self) -> u64 {
         self.scheduled + self.blocked + self.available + self.running + self.retrying
     }
 }
 
-/// Counts since a tenant's creation.
+/// Cumulative counts since a tenant was created.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct TenantTotals {
-    /// Jobs accepted.
+    /// Number of jobs that were enqueued.
     pub enqueued: u64,
-    /// Attempts begun.
+    /// Number of attempts that started.
     pub started: u64,
-    /// Jobs ended well.
+    /// Number of jobs that succeeded.
     pub succeeded: u64,
-    /// Jobs ended dead.
+    /// Number of jobs that became dead.
     pub dead: u64,
-    /// Jobs cancelled.
+    /// Number of jobs that were cancelled.
     pub cancelled: u64,
-    /// Jobs never started in time.
+    /// Number of jobs that expired.
     pub expired: u64,
-    /// Attempts that failed.
+    /// Number of attempts that failed.
     pub failures: u64,
-    /// Attempts whose worker vanished.
+    /// Number of attempts whose worker was lost.
     pub crashes: u64,
-    /// Worker time used.
+    /// Total worker time that the tenant's jobs have used.
     pub run_time: Duration,
 }
 
@@ -194,7 +200,7 @@ impl From<v1::Tenant> for TenantInfo {
 }
 
 impl Client {
-    /// Creates a tenant. Refused with `ALREADY_EXISTS` when there is one of that name.
+    /// Creates a tenant. Fails with `ALREADY_EXISTS` if the name is taken.
     pub async fn create_tenant(&self, tenant: NewTenant) -> Result<TenantInfo> {
         let message = v1::CreateTenantRequest {
             tenant: Some(v1::Tenant {
@@ -217,7 +223,7 @@ impl Client {
         Ok(response.tenant.unwrap_or_default().into())
     }
 
-    /// Changes the settings of a tenant.
+    /// Changes a tenant's settings.
     pub async fn update_tenant(&self, name: &str, change: TenantChange) -> Result<TenantInfo> {
         let message = v1::UpdateTenantRequest {
             name: name.to_owned(),
@@ -236,7 +242,7 @@ impl Client {
         Ok(response.tenant.unwrap_or_default().into())
     }
 
-    /// One tenant with its settings and counts.
+    /// Returns one tenant with its settings and job counts.
     pub async fn get_tenant(&self, name: &str) -> Result<TenantInfo> {
         Ok(self.read_tenant(name, Consistency::Linearizable).await?.0)
     }
@@ -252,7 +258,7 @@ impl Client {
         Ok((response.tenant.unwrap_or_default().into(), response.freshness))
     }
 
-    /// All tenants with their settings and counts.
+    /// Lists all tenants with their settings and job counts.
     pub async fn tenants(&self) -> Result<Vec<TenantInfo>> {
         Ok(self.read_tenants(Consistency::Linearizable).await?.0)
     }

@@ -1,4 +1,4 @@
-//! One attempt in a task of its own.
+//! Runs one attempt in its own task.
 
 use std::future::Future;
 use std::panic::AssertUnwindSafe;

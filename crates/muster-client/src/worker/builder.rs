@@ -1,4 +1,4 @@
-//! How a worker is put together.
+//! The [`Worker`] type, and the builder that configures and validates it.
 
 use std::any::Any;
 use std::collections::HashMap;
@@ -38,7 +38,7 @@ pub(super) const EVERY: &str = "*";
 /// By kind.
 pub(super) type Handlers = HashMap<String, Arc<Registered>>;
 
-/// Runs jobs of the kinds it has handlers for. Made by [`Worker::builder`].
+/// A worker that runs the job kinds for which it has handlers. Create one with [`Worker::builder`].
 pub struct Worker {
     pub(super) client: Client,
     pub(super) hello: v1::WorkerHello,
@@ -64,7 +64,7 @@ impl std::fmt::Debug for Worker {
 }
 
 impl Worker {
-    /// A worker for the client's tenant, on the client's connections.
+    /// Returns a builder for a worker that serves the client's tenant and shares its connections.
     pub fn builder(client: &Client) -> WorkerBuilder {
         WorkerBuilder {
             client: client.clone(),
@@ -84,25 +84,27 @@ impl Worker {
         }
     }
 
-    /// Done when an operator drains this worker (`muster worker drain`): it gets no more jobs then, and ends those that it has. It stays
-    /// connected; with [`WorkerBuilder::end_when_drained`] its run ends.
+    /// Returns a future that completes when an operator drains this worker with `muster worker drain`.
+    ///
+    /// A drained worker receives no more jobs and finishes those that it holds. It stays connected unless
+    /// [`WorkerBuilder::end_when_drained`] is set.
     pub fn drained(&self) -> impl Future<Output = ()> + Send + 'static + use<> {
         self.drained.clone().cancelled_owned()
     }
 
-    /// Counts so far. Take a [`Self::stats_handle`] to read them while the worker runs.
+    /// Returns the worker's statistics so far. To read them while the worker is running, use [`Self::stats_handle`].
     pub fn stats(&self) -> WorkerStats {
         self.counters.snapshot()
     }
 
-    /// Reads the counts, also while the worker runs and after.
+    /// Returns a function that reads the worker's statistics, even while the worker is running or after it has stopped.
     pub fn stats_handle(&self) -> impl Fn() -> WorkerStats + Send + Sync + Clone + 'static {
         let counters = Arc::clone(&self.counters);
         move || counters.snapshot()
     }
 }
 
-/// Settings of a [`Worker`].
+/// A builder for [`Worker`].
 #[derive(Clone)]
 #[must_use]
 pub struct WorkerBuilder {
@@ -124,68 +126,78 @@ pub struct WorkerBuilder {
 }
 
 impl WorkerBuilder {
-    /// For people, e.g. host and process id; at most 128 bytes. Default: `worker-` and the process id.
+    /// Sets a human-readable name of up to 128 bytes, such as the host name and process ID. Defaults to `worker-`
+    /// followed by the process ID.
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.name = name.into();
         self
     }
 
-    /// A tenant to serve besides those named before; `*`: all. Default: the client's.
+    /// Adds a tenant to serve, or `*` for all tenants. By default, the worker serves the client's tenant.
     pub fn tenant(mut self, tenant: impl Into<String>) -> Self {
         self.tenants.push(tenant.into());
         self
     }
 
-    /// A queue to serve besides those named before, by name or with a trailing `*`. Default: all.
+    /// Adds a queue to serve, given as a name or as a prefix followed by `*`. By default, the worker serves all queues.
     pub fn queue(mut self, queue: impl Into<String>) -> Self {
         self.queues.push(queue.into());
         self
     }
 
-    /// What the worker is; jobs may require labels. At most 16.
+    /// Adds a label that describes the worker and that jobs can require. At most 16 are allowed.
     pub fn label(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.labels.insert(key.into(), value.into());
         self
     }
 
-    /// Jobs at once, 1–10,000. Default 16.
+    /// Sets the maximum number of jobs that run concurrently, from 1 to 10,000. Defaults to 16.
     pub fn concurrency(mut self, jobs: u32) -> Self {
         self.concurrency = jobs;
         self
     }
 
-    /// Jobs that are fetched ahead, beyond those that run; both together at most 10,000. Default 0.
+    /// Sets the number of jobs to fetch ahead of the running jobs. Defaults to 0. The sum of this number and the
+    /// concurrency must not exceed 10,000.
     ///
-    /// A slot that becomes free then has its next job at once instead of after a round trip through the cluster, which pays for jobs
-    /// that take a few milliseconds. A job that was fetched counts as running: its timeout runs, its limits are taken, and nobody else
-    /// starts it while this worker is busy. A rate counts when a job is fetched, so fetched ones may start closer together than it says;
-    /// and they start although their key is throttled or their kind paused meanwhile.
+    /// With prefetching, a slot that becomes free starts its next job immediately instead of after a round trip to the
+    /// cluster. This improves throughput for jobs that take only a few milliseconds.
+    ///
+    /// A prefetched job counts as running: its timeout is elapsing, it counts towards its limits, and no other worker
+    /// can start it while this worker is busy. Rate limits apply when a job is fetched, so prefetched jobs may start
+    /// closer together than the rate allows. They also start even if their key is throttled or their kind is paused in
+    /// the meantime.
     pub fn prefetch(mut self, jobs: u32) -> Self {
         self.prefetch = jobs;
         self
     }
 
-    /// Silence after which the cluster runs this worker's jobs elsewhere, 1 s–10 min. Default 10 s.
+    /// Sets how long the cluster waits without hearing from this worker before it reassigns the worker's jobs, from 1
+    /// second to 10 minutes. Defaults to 10 seconds.
     pub fn session_ttl(mut self, ttl: Duration) -> Self {
         self.ttl = ttl;
         self
     }
 
-    /// Time that running jobs get after a shutdown was asked for. Default 25 s, so that the worker has said goodbye within the 30 s
-    /// that Kubernetes and others give a process. Give those as much more as you give here.
+    /// Sets how long running jobs have to finish after shutdown is requested.
+    ///
+    /// The default of 25 seconds lets the worker close its session within the 30 seconds that Kubernetes and similar
+    /// systems allow a process. If you increase it, increase that grace period by the same amount.
     pub fn drain(mut self, drain: Duration) -> Self {
         self.drain = drain;
         self
     }
 
-    /// Ends the run when an operator has drained the worker and all its jobs have ended. Default: it stays connected and gets no more jobs, so
-    /// that whoever restarts it when it ends does not undo the drain.
+    /// Makes [`Worker::run_until`] return once an operator has drained the worker and all of its jobs have finished.
+    ///
+    /// By default, a drained worker stays connected without receiving jobs, so that a supervisor does not undo the
+    /// drain by restarting it.
     pub fn end_when_drained(mut self) -> Self {
         self.end_when_drained = true;
         self
     }
 
-    /// A handler for jobs of type `J`.
+    /// Registers an asynchronous handler for jobs of type `J`.
     pub fn handler<J, F, Fut>(mut self, handler: F) -> Self
     where
         J: Job,
@@ -196,13 +208,15 @@ impl WorkerBuilder {
         self
     }
 
-    /// A handler that blocks its thread. A runtime runs at most 512 such at once by default.
+    /// Registers a handler that blocks its thread. By default, a Tokio runtime runs at most 512 blocking tasks at once.
     ///
-    /// It cannot be dropped midway, so it should look at [`Context::stop_reason`] now and then and return an error when there is one.
-    /// Otherwise it goes on after its lease is lost, without effect on the job; the same worker does not begin the next attempt
-    /// before it has returned. And it holds up the end of the process: a runtime waits for such threads when `main` returns. A program
-    /// that must end in time calls [`std::process::exit`] after [`Worker::run_until`], or makes its runtime itself and ends it with
-    /// `shutdown_timeout`.
+    /// A blocking handler cannot be interrupted, so it should check [`Context::stop_reason`] periodically and return an
+    /// error if a reason is set. Otherwise, it keeps running after its lease is lost, although its result is ignored,
+    /// and this worker does not start the job's next attempt until the handler returns.
+    ///
+    /// A blocking handler also delays process exit, because the runtime waits for blocking threads when `main` returns.
+    /// To guarantee a timely exit, call [`std::process::exit`] after [`Worker::run_until`], or create the runtime
+    /// yourself and shut it down with `shutdown_timeout`.
     pub fn blocking_handler<J, F>(mut self, handler: F) -> Self
     where
         J: Job,
@@ -212,15 +226,20 @@ impl WorkerBuilder {
         self
     }
 
-    /// A handler that takes several jobs of type `J` at once: up to `max_batch`, of one tenant. Together they are faster than one by one, e.g. as
-    /// rows of one insert. The first job waits at most `linger` (up to a minute) for others; its timeout runs meanwhile.
+    /// Registers a handler that processes up to `max_batch` jobs of type `J` in one call.
     ///
-    /// The handler says how each job [ends](GroupedJob::end). What it returns counts for those of which it said nothing: an error is theirs, and
-    /// after `Ok` they have failed, too. Each job takes its slot, so [`Self::concurrency`] must be at least `max_batch`; with twice as much a group
-    /// forms while another one runs.
+    /// Use it when jobs are faster to process together, for example as the rows of one insert. All jobs in a group
+    /// belong to the same tenant. The first job waits up to `linger` (at most 1 minute) for others, and this time
+    /// counts towards its timeout.
     ///
-    /// A job that is cancelled, or loses its lease, does not touch the others: its own [`Context`] tells it. The handler is dropped when all jobs
-    /// without an outcome have lost their leases.
+    /// The handler reports each job's outcome with [`GroupedJob::end`]. Any job for which it does not report an outcome
+    /// fails: with the handler's error if it returned one, and with a generic error if it returned `Ok`.
+    ///
+    /// Each job occupies its own slot, so [`Self::concurrency`] must be at least `max_batch`. With twice that
+    /// concurrency, one group can form while another is running.
+    ///
+    /// A job that is cancelled or loses its lease does not affect the others; its own [`Context`] reports the stop
+    /// request. The handler's future is dropped once all jobs without an outcome have lost their leases.
     ///
     /// ```no_run
     /// # use std::time::Duration;
@@ -253,7 +272,7 @@ impl WorkerBuilder {
         self
     }
 
-    /// A handler for jobs of this kind without a Rust type, of any schema version.
+    /// Registers a handler for a job kind without a Rust type. It accepts every schema version.
     pub fn raw_handler<F, Fut>(mut self, kind: impl Into<String>, handler: F) -> Self
     where
         F: Fn(RawPayload, Context) -> Fut + Send + Sync + 'static,
@@ -268,9 +287,11 @@ impl WorkerBuilder {
         self
     }
 
-    /// A handler for all jobs that no other handler of this worker takes, whatever their kinds and schema versions: [`Context::kind`] and
-    /// [`Context::schema_version`] say what it got. With it the worker takes the jobs of every kind, so nobody sees a mistyped kind as
-    /// unroutable.
+    /// Registers a handler for all jobs that no other handler on this worker accepts, regardless of kind and schema
+    /// version.
+    ///
+    /// Use [`Context::kind`] and [`Context::schema_version`] to identify each job. Because the worker then accepts
+    /// every kind, jobs with a mistyped kind are no longer reported as unroutable.
     pub fn fallback_handler<F, Fut>(self, handler: F) -> Self
     where
         F: Fn(RawPayload, Context) -> Fut + Send + Sync + 'static,
@@ -279,7 +300,8 @@ impl WorkerBuilder {
         self.raw_handler(EVERY, handler)
     }
 
-    /// Something that all handlers can use, by its type: [`Context::state`]. One of each type.
+    /// Adds a shared value that handlers retrieve by type with [`Context::state`]. Only one value of each type is
+    /// allowed.
     pub fn state<T: Any + Send + Sync>(mut self, value: T) -> Self {
         if !self.state.insert(value) {
             self.twice = Some(std::any::type_name::<T>());
@@ -287,17 +309,19 @@ impl WorkerBuilder {
         self
     }
 
-    /// Runs `hook` round each run of a handler, for measures, spans and the like. The hook awaits the run and returns its result, or
-    /// another one. Hooks given earlier are further out. When the lease is lost, the hook is dropped with the handler.
+    /// Adds middleware that wraps every handler invocation, for example to record metrics or spans.
+    ///
+    /// The hook awaits the [`Run`] and returns its result or a replacement. Hooks that are added earlier wrap those
+    /// that are added later. If the lease is lost, the hook is dropped along with the handler.
     ///
     /// ```no_run
     /// # fn example(client: &muster_client::Client) {
     /// use muster_client::{Context, Run, Worker};
     ///
     /// let worker = Worker::builder(client).around(|context: Context, run: Run| async move {
-    ///     let begun = std::time::Instant::now();
+    ///     let started = std::time::Instant::now();
     ///     let result = run.await;
-    ///     println!("{} took {:?}, ok: {}", context.kind(), begun.elapsed(), result.is_ok());
+    ///     println!("{} took {:?}, ok: {}", context.kind(), started.elapsed(), result.is_ok());
     ///     result
     /// });
     /// # }
@@ -312,7 +336,7 @@ impl WorkerBuilder {
         self
     }
 
-    /// Checks the settings.
+    /// Validates the settings and creates the worker.
     pub fn build(self) -> Result<Worker> {
         if !(1..=NAME_BYTES_MAX).contains(&self.name.len()) {
             return invalid(

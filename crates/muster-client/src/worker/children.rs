@@ -1,4 +1,4 @@
-//! Jobs that a handler makes.
+//! Enqueueing jobs from within a handler.
 
 use muster_proto::v1;
 use muster_proto::v1::batch_service_client::BatchServiceClient;
@@ -52,13 +52,17 @@ fn refused(error: Error) -> JobError {
 }
 
 impl Context {
-    /// Has a job enqueued in the very log entry in which this attempt succeeds, and not at all if it does not. So the child comes exactly once,
-    /// however often the handler runs. It has the tenant and the batch of this job. At most 10,000, with 16 MiB together.
+    /// Enqueues a child job atomically with the success of this attempt.
+    ///
+    /// If the attempt does not succeed, the child is not enqueued, so it is created exactly once however many times the
+    /// handler runs. The child belongs to this job's tenant and batch. An attempt can have at most 10,000 children,
+    /// with a total size of 16 MiB.
     pub fn enqueue_on_success<J: Job>(&self, job: &J) -> Result<(), JobError> {
         self.enqueue_on_success_with(NewJob::typed(job, Enqueue::new()).map_err(refused)?)
     }
 
-    /// The same with options, or without a Rust type. It has no id or idempotency key of its own.
+    /// Like [`Self::enqueue_on_success`], but for a job with options or without a Rust type. The child cannot have its
+    /// own ID or idempotency key.
     pub fn enqueue_on_success_with(&self, job: NewJob) -> Result<(), JobError> {
         self.children()
             .lock()
@@ -66,8 +70,10 @@ impl Context {
             .map_err(refused)
     }
 
-    /// Adds up to 10,000 jobs to the batch of this one at once, all or none, also if it is sealed. They stay if this attempt fails later, so
-    /// give them ids or idempotency keys that the next attempt gives again.
+    /// Atomically adds up to 10,000 jobs to this job's batch, even if the batch is sealed.
+    ///
+    /// The jobs are enqueued immediately and remain if this attempt later fails, so give them IDs or idempotency keys
+    /// that the next attempt will reuse.
     pub async fn extend_batch(&self, jobs: impl IntoIterator<Item = NewJob>) -> Result<()> {
         let client = self.steps().client().with_tenant(self.tenant())?;
         let mut jobs: Vec<_> = jobs.into_iter().map(|job| job.spec).collect();

@@ -1,4 +1,4 @@
-//! What a handler knows about its attempt.
+//! The [`Context`] through which a handler inspects and reports on its attempt.
 
 use std::any::Any;
 use std::collections::HashMap;
@@ -25,20 +25,21 @@ use crate::jobs::id::JobId;
 use crate::jobs::views::time;
 use crate::workflows::ParentResult;
 
-/// Why an attempt should stop.
+/// The reason why an attempt should stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StopReason {
-    /// A client asked for it. Return [`crate::JobError::cancelled`]; any error counts as that now, a success stays one.
+    /// A client requested cancellation. The handler should return [`crate::JobError::cancelled`]. Any error is now
+    /// treated as a cancellation, but a successful result still counts as a success.
     Cancel,
-    /// The lease is gone: the job may be running elsewhere, or the attempt timed out. Asynchronous handlers are dropped at their next
-    /// `await`; what a blocking one returns is of no effect.
+    /// The lease was lost or the attempt timed out, so the job may be running elsewhere. An asynchronous handler is
+    /// dropped at its next `await`, and the result of a blocking handler is ignored.
     LeaseLost,
-    /// The worker shuts down and its drain time is over: the job is handed back in a moment.
+    /// The worker is shutting down and its drain period has elapsed. The job is about to be handed back.
     Shutdown,
 }
 
-/// An attempt, as its handler sees it. Cheap to clone.
+/// A handler's view of the current attempt. It is cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Context {
     inner: Arc<Inner>,
@@ -132,112 +133,122 @@ impl Context {
         &self.inner.steps
     }
 
-    /// The job.
+    /// Returns the job's ID.
     pub fn job_id(&self) -> JobId {
         self.inner.id
     }
 
-    /// Its owner.
+    /// Returns the tenant that owns the job.
     pub fn tenant(&self) -> &str {
         &self.inner.tenant
     }
 
-    /// Its queue.
+    /// Returns the name of the job's queue.
     pub fn queue(&self) -> &str {
         &self.inner.queue
     }
 
-    /// Its kind.
+    /// Returns the job's kind.
     pub fn kind(&self) -> &str {
         &self.inner.kind
     }
 
-    /// Version of its payload's schema.
+    /// Returns the version of the payload's schema.
     pub fn schema_version(&self) -> u32 {
         self.inner.schema_version
     }
 
-    /// Number of this attempt, from 1.
+    /// Returns the number of this attempt, starting at 1.
     pub fn attempt(&self) -> u32 {
         self.inner.attempt
     }
 
-    /// Failures and timeouts allowed. On the last attempt a failure makes the job dead.
+    /// Returns the maximum number of attempts that may fail or time out. If the last attempt fails, the job becomes
+    /// dead.
     pub fn max_attempts(&self) -> u32 {
         self.inner.max_attempts
     }
 
-    /// Fencing token: greater than that of every earlier attempt of any job. Give it to the services the job writes to,
-    /// and let them refuse lower ones than they have seen.
+    /// Returns the fencing token, which is greater than that of every earlier attempt of any job.
+    ///
+    /// Pass it to the services that the job writes to, and have them reject tokens lower than the highest they have
+    /// seen.
     pub fn fence(&self) -> u64 {
         self.inner.fence
     }
 
-    /// When the attempt times out, by this machine's clock as it was when the job came; `None`: never.
+    /// Returns the time at which the attempt times out, or `None` if it has no timeout. The time is computed from this
+    /// machine's clock when the job arrives.
     pub fn deadline(&self) -> Option<SystemTime> {
         self.inner.deadline
     }
 
-    /// Time until the attempt times out, whatever becomes of the clock; `None`: it never does.
+    /// Returns the time until the attempt times out, or `None` if it has no timeout. It is not affected by changes to
+    /// the system clock.
     pub fn time_left(&self) -> Option<Duration> {
         let times_out_at = self.inner.times_out_at?;
         Some(times_out_at.saturating_duration_since(Instant::now()))
     }
 
-    /// When the job became available: its wait counts from here.
+    /// Returns the time at which the job became available, from which its start latency is measured.
     pub fn available_at(&self) -> Option<SystemTime> {
         self.inner.available_at
     }
 
-    /// The pairs given at the enqueue.
+    /// Returns the metadata with which the job was enqueued.
     pub fn metadata(&self) -> &HashMap<String, String> {
         &self.inner.metadata
     }
 
-    /// The instant for which a schedule made the job: the night of a nightly report, however late it runs.
+    /// Returns the time of the schedule tick that created the job, regardless of how late the job runs. A nightly
+    /// report can use it to determine which night to cover.
     pub fn scheduled_for(&self) -> Option<SystemTime> {
         let text = self.inner.metadata.get("muster-scheduled-for")?;
         text.parse::<prost_types::Timestamp>().ok()?.try_into().ok()
     }
 
-    /// Its limit keys; one of them can be reported with [`crate::JobError::throttled`].
+    /// Returns the job's limit keys. The handler can report one of them with [`crate::JobError::throttled`].
     pub fn limit_keys(&self) -> &[String] {
         &self.inner.limit_keys
     }
 
-    /// Its ordering key, if it has one.
+    /// Returns the job's ordering key, if it has one.
     pub fn ordering_key(&self) -> Option<&str> {
         Some(self.inner.ordering_key.as_str()).filter(|key| !key.is_empty())
     }
 
-    /// Its place among the jobs of its ordering key, growing from job to job; 0 without a key. Services that keep the
-    /// highest one they have seen of a key can refuse what comes late.
+    /// Returns the job's position among the jobs with its ordering key, or 0 if it has no ordering key.
+    ///
+    /// The position increases with each job, so a service that stores the highest position for each key can reject late
+    /// writes.
     pub fn sequence(&self) -> u64 {
         self.inner.sequence
     }
 
-    /// Of a job of a workflow: how the jobs ended that it waited for, with up to 1 MiB of their results.
+    /// Returns the outcomes of the job's parents in its workflow, with up to 1 MiB of their results in total.
     pub fn parents(&self) -> &[ParentResult] {
         &self.inner.parents
     }
 
-    /// The same of one of them, by its name in the workflow.
+    /// Returns the outcome of the parent that has the given name in the workflow.
     pub fn parent(&self, name: &str) -> Option<&ParentResult> {
         self.inner.parents.iter().find(|parent| parent.name == name)
     }
 
-    /// The innermost batch that the job is of.
+    /// Returns the ID of the innermost batch that contains the job, if any.
     pub fn batch(&self) -> Option<JobId> {
         self.inner.batch
     }
 
-    /// The event that the job waited for; `None`: it did not wait, or in vain.
+    /// Returns the event that the job waited for, or `None` if the job did not wait for an event or the wait timed out.
     pub fn event(&self) -> Option<&ReceivedEvent> {
         self.inner.event.as_deref()
     }
 
-    /// What was given to [`crate::WorkerBuilder::state`]: a pool of connections, a client, settings. An error if nothing of this type
-    /// was, so that `?` fails the attempt.
+    /// Returns the value of type `T` that was passed to [`crate::WorkerBuilder::state`], such as a connection pool, a
+    /// client or settings.
+    ///
+    /// If there is no such value, returns an error that fails the attempt when propagated with `?`.
     pub fn state<T: Any + Send + Sync>(&self) -> Result<&T, JobError> {
         self.inner.state.get().ok_or_else(|| {
             let message = format!("WorkerBuilder::state was given no {}", std::any::type_name::<T>());
@@ -245,19 +256,26 @@ impl Context {
         })
     }
 
-    /// Says that the attempt lives. Jobs with a heartbeat timeout must say something that often, or they run elsewhere; progress and checkpoints
-    /// count as well. Costs little: what an attempt says goes out about once a second.
+    /// Sends a heartbeat for this attempt.
+    ///
+    /// A job with a heartbeat timeout must send one within each timeout period, or it loses its lease and is
+    /// reassigned. Progress reports and checkpoints also count as heartbeats. This call is cheap, because updates are
+    /// coalesced and sent about once per second.
     pub fn heartbeat(&self) {
         self.inner.notes.say(self.fence(), |_| {});
     }
 
-    /// How often the attempt must say something, or lose its lease; `None`: it need not.
+    /// Returns the maximum time between heartbeats before the attempt loses its lease, or `None` if the job does not
+    /// require heartbeats.
     pub fn heartbeat_timeout(&self) -> Option<Duration> {
         self.inner.heartbeat_timeout
     }
 
-    /// Keeps `state` for the next attempt, should this one not end well: it receives the last one as [`Context::last_checkpoint`]. At most 64
-    /// KiB. It is on its way when this returns, and in the log within about a second; what an attempt says before it ends is heard before its end.
+    /// Saves up to 64 KiB of state for the next attempt, in case this attempt does not succeed.
+    ///
+    /// The next attempt receives the most recent checkpoint from [`Context::last_checkpoint`]. The checkpoint is queued
+    /// when this method returns and is written to the log within about a second. A queued checkpoint is always recorded
+    /// before the outcome that the attempt reports.
     pub fn checkpoint(&self, state: impl Into<Bytes>) -> Result<(), JobError> {
         let state = state.into();
         notes::check_checkpoint(state.len())?;
@@ -265,13 +283,16 @@ impl Context {
         Ok(())
     }
 
-    /// What an earlier attempt kept for this one.
+    /// Returns the checkpoint that an earlier attempt saved, if any.
     pub fn last_checkpoint(&self) -> Option<&Bytes> {
         Some(&self.inner.checkpoint).filter(|state| !state.is_empty())
     }
 
-    /// Says how far the attempt is, for everybody who looks at the job or watches it: `done` parts of `total` (0: nobody knows) in some `unit`,
-    /// and a line for people. `done` never goes back: less than before is passed over.
+    /// Reports the attempt's progress to clients that read or watch the job.
+    ///
+    /// `done` of `total` units are complete, where a `total` of 0 means unknown. `unit` names what is being counted,
+    /// and `message` is a human-readable status line. Progress never decreases: a report with a lower `done` value than
+    /// before is ignored.
     pub fn progress(&self, done: u64, total: u64, unit: impl Into<String>, message: impl Into<String>) {
         let progress = v1::Progress {
             done,
@@ -285,10 +306,14 @@ impl Context {
             .say(self.fence(), |note| note.progress = Some(progress));
     }
 
-    /// Adds a line to the log that the cluster keeps with the attempt: `muster job logs` shows it, also while the job runs. Of an attempt the
-    /// latest 16 KiB are kept. A line has at most 4 KiB, and a text of several lines becomes several. Encrypted if the client has a keyring.
+    /// Appends a line to the attempt's log, which is stored in the cluster.
     ///
-    /// Costs little: lines go out about once a second, and the last ones before the end of the attempt.
+    /// `muster job logs` shows the log, even while the job is running. The most recent 16 KiB are retained per attempt.
+    /// Multi-line text is split into separate lines, and each line is truncated to 4 KiB. Lines are encrypted if the
+    /// client has a keyring.
+    ///
+    /// This call is cheap. Lines are sent about once per second, and any remaining lines are sent before the attempt's
+    /// outcome.
     ///
     /// ```
     /// # fn handler(ctx: muster_client::Context, rows: usize) {
@@ -331,17 +356,17 @@ impl Context {
         self.inner.in_call.load(Ordering::Relaxed)
     }
 
-    /// Cancelled when the attempt should stop. To be handed to what the handler calls.
+    /// Returns a token that is cancelled when the attempt should stop. Pass it to the code that the handler calls.
     pub fn cancellation(&self) -> &CancellationToken {
         &self.inner.token
     }
 
-    /// Why the attempt should stop; `None`: it should not.
+    /// Returns the reason why the attempt should stop, or `None` if it should continue.
     pub fn stop_reason(&self) -> Option<StopReason> {
         self.inner.stop.get().copied()
     }
 
-    /// Ends when the attempt should stop.
+    /// Waits until the attempt should stop, and returns the reason.
     pub async fn cancelled(&self) -> StopReason {
         self.inner.token.cancelled().await;
         self.stop_reason().unwrap_or(StopReason::Cancel)

@@ -1,4 +1,4 @@
-//! How a handler says that a job did not succeed.
+//! The error type that handlers return.
 
 use std::error::Error;
 use std::fmt;
@@ -13,10 +13,10 @@ const CLASS_MAX: usize = 128;
 const MESSAGE_MAX: usize = 4 << 10;
 const WAIT_MAX: Duration = Duration::from_hours(31 * 24);
 
-/// Why an attempt did not succeed, and what is to become of the job.
+/// An error from a handler, which also determines what happens to the job next.
 ///
-/// Any [`std::error::Error`], a boxed one, one of the crate `anyhow` and a text convert into a retryable one, so `?` works in
-/// handlers. Its class is the error's type, of a [`std::io::Error`] its kind.
+/// Any [`std::error::Error`], boxed error, `anyhow` error or string converts into a retryable `JobError`, so handlers
+/// can use `?`. The error class is then the name of the error's type or, for a [`std::io::Error`], its kind.
 #[derive(Clone, PartialEq, Eq)]
 #[must_use]
 pub struct JobError {
@@ -43,55 +43,57 @@ impl JobError {
         }
     }
 
-    /// Failed; tried again after the job's backoff until its attempts are used up.
+    /// Fails the attempt. The job is retried after its backoff until it has no attempts left.
     pub fn retry(message: impl Into<String>) -> Self {
         Self::new(Fate::Retry(None), "Retry", message)
     }
 
-    /// Failed; tried again after this long, at most 31 days.
+    /// Fails the attempt and retries the job after the given delay, which is capped at 31 days.
     pub fn retry_after(after: Duration, message: impl Into<String>) -> Self {
         Self::new(Fate::Retry(Some(after)), "Retry", message)
     }
 
-    /// Failed for good: the job is dead at once.
+    /// Fails the job permanently. It becomes dead immediately and is not retried.
     pub fn permanent(message: impl Into<String>) -> Self {
         Self::new(Fate::Permanent, "Permanent", message)
     }
 
-    /// Not now: the job is available again after `delay`, at most 31 days; the attempt does not count.
+    /// Postpones the job by `delay`, which is capped at 31 days. The attempt does not count towards the job's maximum.
     pub fn snooze(delay: Duration) -> Self {
         Self::new(Fate::Snooze(delay), "Snooze", "")
     }
 
-    /// A service behind the handler throttles (an HTTP 429): no job with this limit key starts for `retry_after` (1 ms to 31 days),
-    /// and the attempt does not count. With a key that the job does not carry, the job alone waits.
+    /// Reports that a downstream service is throttling requests, for example with HTTP 429.
+    ///
+    /// No job with the limit key `key` starts until `retry_after` (1 millisecond to 31 days) has elapsed, and the
+    /// attempt does not count towards the job's maximum. If the job does not have this key, only this job is delayed.
     pub fn throttled(key: impl Into<String>, retry_after: Duration) -> Self {
         Self::new(Fate::Throttled(key.into(), retry_after), "Throttled", "")
     }
 
-    /// Stopped because a cancel was asked for ([`crate::Context::cancelled`]).
+    /// Reports that the handler stopped in response to a cancellation request. See [`crate::Context::cancelled`].
     pub fn cancelled() -> Self {
         Self::new(Fate::Cancelled, "Cancelled", "")
     }
 
-    /// Names the kind of failure, by which dead jobs are grouped. At most 128 bytes.
+    /// Sets the error class, which is used to group dead jobs. It is truncated to 128 bytes.
     pub fn with_class(mut self, class: impl Into<String>) -> Self {
         self.class = class.into();
         self
     }
 
-    /// Says why, for people: shown with the job. At most 4 KiB.
+    /// Sets the human-readable message that is shown with the job. It is truncated to 4 KiB.
     pub fn with_message(mut self, message: impl Into<String>) -> Self {
         self.message = message.into();
         self
     }
 
-    /// The kind of failure.
+    /// Returns the error class.
     pub fn class(&self) -> &str {
         &self.class
     }
 
-    /// For people.
+    /// Returns the human-readable message.
     pub fn message(&self) -> &str {
         &self.message
     }

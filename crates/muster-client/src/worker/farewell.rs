@@ -1,4 +1,5 @@
-//! A session whose node is drained: the worker goes on at another node, and what this session started goes on as well.
+//! Keeps a session on a drained node alive until its jobs have finished, while the worker takes new jobs from another
+//! node.
 
 use std::time::Duration;
 

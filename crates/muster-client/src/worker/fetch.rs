@@ -1,4 +1,5 @@
-//! Jobs for programs that run a few and end: scripts, functions, tools. A program that stays runs a [`Worker`](crate::Worker).
+//! Fetching jobs with unary calls, for short-lived processes such as scripts and serverless functions. A long-running
+//! process should use a [`Worker`](crate::Worker).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,66 +25,69 @@ use crate::workflows::ParentResult;
 /// Wait of the cluster when not said.
 const WAIT: Duration = Duration::from_secs(20);
 
-/// Which jobs to fetch.
+/// Selects the jobs to lease with [`Client::fetch_jobs`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use]
 pub struct FetchJobs {
-    /// What the program can run; at least one.
+    /// Job kinds that the caller handles. At least one is required.
     pub kinds: Vec<String>,
-    /// Of these queues, by name or with a trailing `*`; empty: of all.
+    /// Queues to fetch from. Each entry is a name, or a prefix followed by `*`. If empty, all queues are used.
     pub queues: Vec<String>,
-    /// Slots that it has free, up to 100; 0 means 1. Most jobs take one.
+    /// Number of free slots, up to 100. 0 means 1. Most jobs occupy one slot.
     pub slots: u32,
-    /// Longest wait for the first job, up to 60 s. Default: 20 s.
+    /// Maximum time to wait for the first job, up to 60 seconds. Defaults to 20 seconds.
     pub wait: Option<Duration>,
-    /// How long a job is the program's without a [`Client::heartbeat`], 1 s–31 days. Default: until its attempt times out.
+    /// How long each lease lasts without a [`Client::heartbeat`], from 1 second to 31 days. By default, the lease lasts
+    /// until the attempt times out.
     pub lease_for: Option<Duration>,
-    /// For people, e.g. host and process id.
+    /// Human-readable name of the worker, such as its host name and process ID.
     pub name: String,
 }
 
-/// A job with the right to run it once.
+/// A job that has been leased for one attempt.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FetchedJob {
-    /// Its id.
+    /// ID of the job.
     pub id: String,
-    /// Owner.
+    /// The tenant that owns the job.
     pub tenant: String,
-    /// Queue.
+    /// Name of the job's queue.
     pub queue: String,
-    /// What it is.
+    /// Kind of the job.
     pub kind: String,
     /// Version of the payload's schema.
     pub schema_version: u32,
-    /// The payload, decrypted if the client has the key.
+    /// The payload, which has been decrypted if the client has the key.
     pub payload: Bytes,
-    /// Its media type.
+    /// Media type of the payload.
     pub content_type: String,
-    /// Its limit keys, one of which can be reported with [`JobError::throttled`].
+    /// The job's limit keys. One of them can be reported with [`JobError::throttled`].
     pub limit_keys: Vec<String>,
-    /// Pairs given at the enqueue.
+    /// The metadata with which the job was enqueued.
     pub metadata: BTreeMap<String, String>,
-    /// Fencing token: greater than that of every earlier attempt of any job.
+    /// The fencing token, which is greater than that of every earlier attempt of any job.
     pub fence: u64,
-    /// From 1.
+    /// Attempt number, starting at 1.
     pub attempt: u32,
-    /// What an earlier attempt left; empty: nothing.
+    /// The checkpoint that an earlier attempt saved. Empty if there is none.
     pub checkpoint: Bytes,
-    /// After so long without a heartbeat it is given to another worker; `None`: it needs none.
+    /// Maximum time between heartbeats before the job is reassigned. `None` if the job does not require heartbeats.
     pub heartbeat_timeout: Option<Duration>,
-    /// Until the attempt times out; `None`: never.
+    /// Time until the attempt times out. `None` if it has no timeout.
     pub time_left: Option<Duration>,
-    /// Of a job of a workflow: how the jobs ended that it waited for.
+    /// For a job in a workflow, the outcomes of its parents.
     pub parents: Vec<ParentResult>,
-    /// The innermost batch that it is of.
+    /// ID of the innermost batch that contains the job, if any.
     pub batch: Option<String>,
-    /// The event that it waited for, if that came.
+    /// The event that the job waited for, if it was published in time.
     pub event: Option<ReceivedEvent>,
 }
 
 impl Client {
-    /// Fetches jobs to run, and waits for the first one. None: nothing came in time. If the answer is lost, its jobs run elsewhere once their
-    /// leases have ended, and the call is repeated for others.
+    /// Leases jobs to run, waiting until at least one is available. Returns an empty list if the wait times out.
+    ///
+    /// If a response is lost, the call is retried and leases other jobs. The jobs in the lost response are reassigned
+    /// when their leases expire.
     pub async fn fetch_jobs(&self, wanted: &FetchJobs) -> Result<Vec<FetchedJob>> {
         let kind = |kind: &String| v1::WorkerKind {
             kind: kind.clone(),
@@ -147,7 +151,8 @@ impl Client {
         }
     }
 
-    /// Says how a fetched job ended. Refused with `LEASE_LOST` if it is not the program's any more. A repeat is safe.
+    /// Reports the outcome of a fetched job. Fails with `LEASE_LOST` if the caller no longer holds the lease. Safe to
+    /// retry.
     pub async fn report(&self, job: &FetchedJob, ended: Result<impl Into<Bytes>, JobError>) -> Result<()> {
         let outcome = match ended {
             Ok(result) => Outcome::Succeeded(v1::Succeeded {
@@ -159,8 +164,10 @@ impl Client {
         self.report_outcome(job, outcome).await.map(drop)
     }
 
-    /// Says that a fetched job succeeded, and enqueues its children in the same log entry. Returns the job's state, which is another than
-    /// succeeded if a child was refused; `None` if the report had been taken before.
+    /// Reports that a fetched job succeeded, and atomically enqueues its children.
+    ///
+    /// Returns the job's new state, which is not [`JobState::Succeeded`] if a child was rejected. Returns `None` if the
+    /// report had already been accepted.
     pub async fn report_with_children(
         &self,
         job: &FetchedJob,
@@ -199,8 +206,10 @@ impl Client {
         sent.await
     }
 
-    /// Says that a fetched job still runs. True: somebody wants it cancelled, so stop and report [`JobError::cancelled`]. Refused with
-    /// `LEASE_LOST` if it is not the program's any more.
+    /// Sends a heartbeat for a fetched job.
+    ///
+    /// Returns true if cancellation has been requested, in which case the caller should stop and report
+    /// [`JobError::cancelled`]. Fails with `LEASE_LOST` if the caller no longer holds the lease.
     pub async fn heartbeat(&self, job: &FetchedJob) -> Result<bool> {
         let message = v1::HeartbeatRequest {
             note: Some(v1::JobNote {

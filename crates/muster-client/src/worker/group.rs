@@ -1,7 +1,7 @@
-//! Handlers that take several jobs at once.
+//! Handlers that process several jobs in one call.
 //!
-//! Each job stays an attempt of its own, with its lease, its cancel and its timeout. Its task waits here until a group has formed and the handler
-//! has said how the job ended.
+//! Each job remains a separate attempt with its own lease, cancellation and timeout. Its task waits in this module
+//! until a group has formed and the handler has reported the job's outcome.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::future::Future;
@@ -22,18 +22,18 @@ use super::handler::encode;
 use crate::jobs::definition::Job;
 use crate::jobs::id::JobId;
 
-/// A job in a group.
+/// One job in the group that is passed to a [group handler](crate::WorkerBuilder::group_handler).
 #[derive(Debug)]
 pub struct GroupedJob<J> {
-    /// The job.
+    /// The job's arguments.
     pub job: J,
-    /// Its attempt: each job can be cancelled or time out by itself.
+    /// The context of this job's attempt. Each job can be cancelled or time out independently.
     pub context: Context,
     call: Arc<Call>,
 }
 
 impl<J: Job> GroupedJob<J> {
-    /// Says how this job ended. It is reported at once, whatever becomes of the others.
+    /// Reports this job's outcome immediately, independently of the other jobs in the group.
     pub fn end(self, result: Result<J::Output, JobError>) {
         let result = result.and_then(|output| encode(&output));
         self.call.end(&self.context, Verdict::Ended(result));

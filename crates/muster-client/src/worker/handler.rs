@@ -1,4 +1,4 @@
-//! Handlers of any type behind one signature.
+//! Adapts typed, blocking, grouped and raw handlers to one signature.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -21,17 +21,18 @@ use crate::jobs::definition::{Job, encode_output};
 /// Results are kept with the job in the cluster.
 const RESULT_BYTES_MAX: usize = 64 << 10;
 
-/// What a raw handler gets.
+/// The input of a raw handler.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RawPayload {
-    /// The bytes as enqueued.
+    /// The payload bytes, as they were enqueued.
     pub data: Bytes,
-    /// Media type; may be empty.
+    /// Media type of the payload. May be empty.
     pub content_type: String,
 }
 
-/// The run of a handler as a hook round it sees it ([`crate::WorkerBuilder::around`]): a future of the handler's result in bytes. A
-/// panic of the handler is an error here.
+/// A handler invocation, as passed to a [`crate::WorkerBuilder::around`] hook.
+///
+/// This future resolves to the handler's serialised result. A panic in the handler is returned as an error.
 #[must_use = "the handler runs when this is awaited"]
 pub struct Run(BoxFuture<'static, Result<Bytes, JobError>>);
 

@@ -1,5 +1,5 @@
-//! What the log of the process says of attempts. Every event names job, kind and attempt itself: the span of the attempt may be
-//! filtered out.
+//! Writes attempt events to the process log. Each event includes the job, kind and attempt as fields, because the
+//! attempt's span may be filtered out.
 
 use std::time::Duration;
 

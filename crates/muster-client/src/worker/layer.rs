@@ -1,4 +1,4 @@
-//! Takes the `tracing` events of handlers into the logs of their attempts.
+//! A `tracing` layer that copies a handler's events into the log of its attempt.
 
 use std::fmt::{self, Write as _};
 
@@ -9,7 +9,7 @@ use tracing_subscriber::registry::{LookupSpan, Registry};
 
 use super::context::Context;
 
-/// Keeps the `tracing` events of each handler in the log of its attempt, as [`Context::log`] does.
+/// A `tracing` layer that stores each handler's events in the log of its attempt, as [`Context::log`] does.
 ///
 /// ```
 /// use muster_client::LogLayer;
@@ -22,14 +22,15 @@ use super::context::Context;
 /// # drop(subscriber);
 /// ```
 ///
-/// An event belongs to the attempt in whose span it is, so tasks that a handler spawns need `.in_current_span()`. The span has the level info: with a
-/// filter that leaves it out nothing is kept. Needs a subscriber on the [`Registry`]. Calls with a group of jobs belong to no single attempt.
+/// An event belongs to the attempt in whose span it occurs, so tasks that a handler spawns need `.in_current_span()`.
+/// That span has the level `INFO`, and no events are stored if a filter disables it. The subscriber must be built on a
+/// [`Registry`]. Events from a group handler are not stored, because they do not belong to a single attempt.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct LogLayer;
 
 impl LogLayer {
-    /// To be added to the program's subscriber.
+    /// Creates the layer. Add it to the application's subscriber.
     pub fn new() -> Self {
         Self
     }

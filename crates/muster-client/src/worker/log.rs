@@ -1,4 +1,4 @@
-//! The lines that a handler logs, until the cluster has them.
+//! Buffers the lines that a handler logs, for delivery to the cluster.
 
 use std::collections::VecDeque;
 use std::time::SystemTime;

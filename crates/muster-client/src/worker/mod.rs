@@ -1,15 +1,18 @@
-//! Runs jobs.
+//! The worker runtime.
 //!
-//! A worker holds one stream to one node. The node hands it jobs as far as it has room; the worker reports how they ended.
-//! What ended while a frame was being sent goes out with the next one. When the stream breaks, the worker connects to
-//! another node. What it runs goes on, since the leases may stand until the session's silence has lasted its TTL; then it is
-//! ended, connected or not. Reports without an answer are sent again on the new stream, where the cluster judges each by its
-//! lease: a late one changes nothing.
+//! A worker holds one stream to one node. The node sends jobs while the worker has free slots, and the worker reports
+//! their outcomes. Attempts that finish while a frame is being sent are reported in the next frame.
 //!
-//! A worker never runs a job twice at once: a new lease ends the attempt of the one before, and waits until it has ended.
+//! If the stream breaks, the worker connects to another node. Running attempts continue, because their leases may
+//! remain valid until the session's TTL has elapsed. At that point, they are stopped whether or not the worker has
+//! reconnected. Unacknowledged reports are resent on the new stream. The cluster checks each report against its lease,
+//! so a late report has no effect.
 //!
-//! A node that is drained asks the worker to go elsewhere. The worker then takes new jobs through a session at another node,
-//! while what it got through the old one runs to its end; only then it says goodbye there.
+//! A worker never runs two attempts of a job at once: a new lease stops the previous attempt and waits for it to
+//! finish.
+//!
+//! A node that is being drained asks its workers to move. The worker then takes new jobs through a session on another
+//! node, and closes the old session only after that session's jobs have finished.
 
 mod attempt;
 mod builder;

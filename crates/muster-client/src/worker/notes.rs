@@ -1,4 +1,4 @@
-//! What handlers say while they run, until it is sent.
+//! Buffers the heartbeats, progress reports and checkpoints of running attempts until they are sent.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

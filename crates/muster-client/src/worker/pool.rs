@@ -1,4 +1,4 @@
-//! The attempts a worker runs and what it has to say about them. Knows nothing of streams.
+//! Tracks a worker's attempts, leases and pending reports, independently of any stream.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;

@@ -1,8 +1,8 @@
-//! Until when the leases of a session stand.
+//! Tracks how long a session's leases remain valid.
 //!
-//! The cluster gives the jobs of a session to others once it has not heard of the session for its TTL. The worker must not go on
-//! with them for longer, also when its connection only seems to live. So it counts from the last sign of life of the node, and asks
-//! for one when the node has been quiet for a while.
+//! The cluster reassigns a session's jobs once it has not heard from the session for its TTL. The worker must stop
+//! those jobs by then, even if its connection appears to be open. It therefore measures the TTL from the node's last
+//! message, and probes the node when the stream has been idle for a while.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A worker's life: sessions one after another, then the drain.
+//! The worker's main loop: it opens and serves sessions until shutdown, and then drains.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -56,16 +56,20 @@ enum End {
 }
 
 impl Worker {
-    /// Runs jobs until `shutdown` ends, e.g. [`crate::shutdown_signal`]. Then it takes no new jobs, lets the running ones
-    /// end (at most [`super::WorkerBuilder::drain`]), asks the rest to stop, hands them back uncounted and says goodbye. At a second
-    /// signal it hands them back at once, if `shutdown` was [`crate::shutdown_signal`].
+    /// Runs jobs until `shutdown` completes, and then shuts down gracefully.
     ///
-    /// Reconnects for ever, at another node if need be. Fails only when the cluster refuses such a worker, e.g. because
-    /// its tenant does not exist, or when none of the client's addresses ever was a node. Dropping the future ends the connection and
-    /// the attempts: the node gives the session up, and its jobs run elsewhere at once.
+    /// `shutdown` is typically [`crate::shutdown_signal`]. During shutdown, the worker takes no new jobs and lets
+    /// running jobs finish for up to the [drain period](super::WorkerBuilder::drain). It then asks the remaining
+    /// handlers to stop, hands their jobs back without counting the attempts, and closes its session. With
+    /// [`crate::shutdown_signal`], a second signal hands the jobs back immediately.
     ///
-    /// A [blocking handler](super::WorkerBuilder::blocking_handler) cannot be dropped. Its job is handed back in time, but the
-    /// runtime waits for its thread when `main` ends.
+    /// The worker reconnects indefinitely, to another node if necessary. It fails only if the cluster rejects it, for
+    /// example because its tenant does not exist, or if none of the client's addresses is a Muster node. Dropping the
+    /// future closes the connection and aborts the attempts; the node then closes the session and reassigns its jobs
+    /// immediately.
+    ///
+    /// A [blocking handler](super::WorkerBuilder::blocking_handler) cannot be interrupted. Its job is handed back on
+    /// time, but the runtime waits for its thread when `main` returns.
     pub async fn run_until(self, shutdown: impl Future<Output = ()> + Send + 'static) -> Result<WorkerStats> {
         let stop = CancellationToken::new();
         let asked = stop.clone();

@@ -1,4 +1,4 @@
-//! Encrypts what a worker reports.
+//! Encrypts the results, errors, progress messages and checkpoints that a worker reports.
 
 use bytes::Bytes;
 use muster_proto::v1;

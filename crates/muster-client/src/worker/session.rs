@@ -1,4 +1,4 @@
-//! One stream to one node, from Hello to its end.
+//! One worker stream to one node, from the handshake until it closes.
 
 use std::time::Duration;
 

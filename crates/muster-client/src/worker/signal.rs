@@ -1,4 +1,4 @@
-//! When to stop, and when to hurry.
+//! Signal handling for graceful and immediate shutdown.
 
 use std::sync::LazyLock;
 
@@ -7,9 +7,9 @@ use tokio::sync::watch;
 /// Told of each signal that comes after the one that a [`shutdown_signal`] ended with.
 static AGAIN: LazyLock<watch::Sender<()>> = LazyLock::new(|| watch::Sender::new(()));
 
-/// Ends at SIGTERM or SIGINT (elsewhere than on Unix: at Ctrl-C).
+/// Waits for SIGTERM or SIGINT or, on platforms other than Unix, for Ctrl-C.
 ///
-/// Workers that drain at the next such signal hand their jobs back at once.
+/// A second signal makes workers that are shutting down hand their jobs back immediately.
 pub async fn shutdown_signal() {
     let mut signals = Signals::listen();
     signals.next().await;

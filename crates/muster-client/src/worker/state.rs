@@ -1,4 +1,4 @@
-//! What the handlers of a worker share.
+//! Values that a worker's handlers share, indexed by type.
 
 use std::any::{Any, TypeId};
 use std::collections::HashMap;

@@ -1,34 +1,34 @@
-//! What a worker has done.
+//! Counters for a worker's attempts and sessions.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde::Serialize;
 
-/// Counts since the worker was built.
+/// A worker's statistics since it was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct WorkerStats {
-    /// Attempts begun.
+    /// Number of attempts that started.
     pub started: u64,
-    /// Attempts whose success is durable.
+    /// Number of successful attempts that the cluster has acknowledged.
     pub succeeded: u64,
-    /// Attempts whose failure is durable, panics included.
+    /// Number of failed attempts that the cluster has acknowledged, including panics.
     pub failed: u64,
-    /// Attempts whose handler panicked.
+    /// Number of attempts whose handler panicked.
     pub panicked: u64,
-    /// Attempts put off by their handler.
+    /// Number of attempts that their handler snoozed.
     pub snoozed: u64,
-    /// Attempts put off because a service throttles.
+    /// Number of attempts that were postponed because a downstream service was throttling requests.
     pub throttled: u64,
-    /// Attempts stopped because a cancel was asked for.
+    /// Number of attempts that stopped in response to a cancellation request.
     pub cancelled: u64,
-    /// Attempts handed back by a shutdown.
+    /// Number of attempts that were handed back during shutdown.
     pub preempted: u64,
-    /// Attempts that lost their lease: stopped, or reported too late. They run again elsewhere.
+    /// Number of attempts that lost their lease and were stopped or reported too late. Their jobs are reassigned.
     pub leases_lost: u64,
-    /// Streams opened after the first.
+    /// Number of times that the worker has reconnected.
     pub reconnects: u64,
-    /// Attempts running now.
+    /// Number of attempts that are currently running.
     pub running: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Steps: what a handler has done is kept with the job, so that its next attempt does not do it again.
+//! Durable steps, whose results are stored with the job so that later attempts do not repeat them.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -43,11 +43,16 @@ impl Steps {
 }
 
 impl Context {
-    /// Does something once in the life of the job. Its result is synced to disk on a majority of nodes before this returns; later attempts, and
-    /// a job that revives this one, get the result and do not run it again. A failure is not kept.
+    /// Runs a named step and stores its result, so that later attempts skip the step.
     ///
-    /// The step itself runs at least once: if the worker dies between its end and the acknowledgement, the next attempt runs it again. Names are
-    /// unique in the job, up to 128 bytes; a job has up to 100 steps, with results of 64 KiB together as JSON. A step beyond that fails the job for good.
+    /// The result is synced to disk on a majority of nodes before this method returns. Later attempts, including those
+    /// of a redriven job, receive the stored result instead of running the step again. A failure is not stored.
+    ///
+    /// The step itself runs at least once: if the worker crashes after the step completes but before the result is
+    /// acknowledged, the next attempt runs it again.
+    ///
+    /// A step's name must be unique within the job and is limited to 128 bytes. A job can have up to 100 steps, whose
+    /// JSON results total at most 64 KiB. A step that exceeds these limits fails the job permanently.
     ///
     /// ```
     /// # use muster_client::{Context, JobError};
