@@ -31,6 +31,6 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     println!("running job: {}", running.cancel().await?);
     let end = client.wait(running.id(), Duration::from_secs(30)).await?;
-    println!("its end: {}", end.state);
+    println!("final state: {}", end.state);
     Ok(())
 }

@@ -29,7 +29,7 @@ async fn sleep(job: Sleep, context: Context) -> Result<(), JobError> {
     tokio::select! {
         () = tokio::time::sleep(Duration::from_secs(job.seconds)) => Ok(()),
         reason = context.cancelled() => {
-            println!("attempt {} of {} stops: {reason:?}", context.attempt(), context.job_id());
+            println!("stopping attempt {} of job {}: {reason:?}", context.attempt(), context.job_id());
             Err(JobError::cancelled())
         }
     }

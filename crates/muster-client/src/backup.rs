@@ -147,7 +147,7 @@ fn cut() -> crate::Error {
     let reason = crate::error::local(
         crate::Code::Unavailable,
         "CONNECTION_LOST",
-        "the node went away while it made the backup",
+        "the connection to the node was lost during the backup",
     );
     settle(reason, true)
 }

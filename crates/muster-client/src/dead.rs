@@ -152,7 +152,7 @@ impl Client {
         if job.payload.is_some() && self.codec().encrypts() && job.kind.is_empty() {
             return Err(Error::Invalid {
                 field: "jobs.kind",
-                message: "a payload is encrypted for one kind of jobs".to_owned(),
+                message: "must be set to encrypt the replacement payload".to_owned(),
             });
         }
         self.codec().seal_job(self.tenant(), &mut job)?;

@@ -22,7 +22,7 @@ pub(crate) fn length(field: &'static str, value: Duration) -> Result<prost_types
         Ok(length) if value.as_secs() <= LONGEST_SECONDS => Ok(length),
         _ => Err(Error::Invalid {
             field,
-            message: format!("{} s given, allowed are at most {LONGEST_SECONDS} s", value.as_secs()),
+            message: format!("must be at most {LONGEST_SECONDS} s, got {} s", value.as_secs()),
         }),
     }
 }
@@ -43,7 +43,7 @@ mod tests {
         let refused = length("delay", Duration::MAX).unwrap_err().to_string();
         assert_eq!(
             refused,
-            "delay: 18446744073709551615 s given, allowed are at most 315576000000 s"
+            "delay: must be at most 315576000000 s, got 18446744073709551615 s"
         );
     }
 

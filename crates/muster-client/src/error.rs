@@ -46,7 +46,7 @@ pub enum Error {
         message: String,
     },
     /// The job could not be serialised. The request was not sent.
-    #[error("encoding a job of kind {kind:?}: {source}")]
+    #[error("cannot encode a job of kind {kind:?}: {source}")]
     Encode {
         /// Kind of the job.
         kind: &'static str,
@@ -54,7 +54,7 @@ pub enum Error {
         source: serde_json::Error,
     },
     /// A job's result could not be deserialised as its output type.
-    #[error("decoding the result of a job of kind {kind:?}: {source}")]
+    #[error("cannot decode the result of a job of kind {kind:?}: {source}")]
     Decode {
         /// Kind of the job.
         kind: &'static str,
@@ -68,7 +68,7 @@ pub enum Error {
         key: String,
     },
     /// The awaited job finished without succeeding.
-    #[error("job {id} ended as {state}{}", failure.as_ref().map(|f| format!(": {f}")).unwrap_or_default())]
+    #[error("job {id} finished as {state}{}", failure.as_ref().map(|f| format!(": {f}")).unwrap_or_default())]
     JobEnded {
         /// ID of the job.
         id: String,
@@ -196,7 +196,7 @@ impl Attempt {
             return Self::Unanswered(local(
                 Code::DeadlineExceeded,
                 "NO_ANSWER",
-                "the node did not answer in time",
+                "the node did not respond in time",
             ));
         }
         match status.code() {
@@ -210,7 +210,7 @@ impl Attempt {
             | Code::ResourceExhausted => Self::Unanswered(local(status.code(), "CONNECTION_BROKEN", message)),
             code => {
                 let words = [code_name(code), &message].join(" ");
-                let message = format!("the answer is not the cluster's own: {}", words.trim_end());
+                let message = format!("the response did not come from the cluster: {}", words.trim_end());
                 Self::Strange(local(code, "NO_ANSWER", message))
             }
         }
@@ -254,7 +254,7 @@ impl Attempt {
 
 /// The facts of a node that was asked and said nothing.
 pub(crate) fn silent(time: Duration, address: &str) -> Reason {
-    let message = format!("{address} did not answer within {time:?}");
+    let message = format!("{address} did not respond within {time:?}");
     local(Code::DeadlineExceeded, "NO_ANSWER", message)
 }
 
@@ -319,7 +319,7 @@ pub(crate) fn settle(reason: Reason, maybe_done: bool) -> Error {
 fn in_doubt(last: &Reason) -> String {
     let turned_away = matches!(last.code, Code::Unavailable | Code::ResourceExhausted);
     if turned_away && !last.reason.starts_with("CONNECTION_") {
-        format!("an attempt was not answered, and the last one was turned away: {last}")
+        format!("an earlier attempt received no response, and the last attempt was rejected: {last}")
     } else {
         last.to_string()
     }
@@ -424,7 +424,7 @@ mod tests {
             let error = settle(local(code, reason, "words"), true);
             assert_eq!(error.to_string(), format!("outcome unknown: {expected}{reason}: words"));
         };
-        let turned_away = "an attempt was not answered, and the last one was turned away: ";
+        let turned_away = "an earlier attempt received no response, and the last attempt was rejected: ";
         check(Code::Unavailable, "NOT_DONE", turned_away);
         check(Code::ResourceExhausted, "DISK_FULL", turned_away);
         check(Code::Unavailable, "CONNECTION_BROKEN", "");

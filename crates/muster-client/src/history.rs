@@ -221,7 +221,7 @@ fn not_given(field: &'static str, given: bool) -> Result<()> {
     }
     Err(Error::Invalid {
         field,
-        message: "given, but this call cannot choose jobs by it; search for them, and name their ids".to_owned(),
+        message: "this call does not support the filter; search for the jobs and pass their IDs instead".to_owned(),
     })
 }
 

@@ -124,7 +124,7 @@ impl FromStr for LimitLevel {
             .find(|level| level.as_str() == text)
             .ok_or_else(|| Error::Invalid {
                 field: "level",
-                message: format!("{text:?} is none of {}", Self::ALL.map(Self::as_str).join(", ")),
+                message: format!("{text:?} is not one of {}", Self::ALL.map(Self::as_str).join(", ")),
             })
     }
 }

@@ -257,7 +257,7 @@ impl ParentResult {
         if self.left_out {
             return Err(Error::Invalid {
                 field: "result",
-                message: format!("left out; ask for job {}", self.job),
+                message: format!("omitted because of its size; fetch job {} to read it", self.job),
             });
         }
         decode_output::<J>(&self.result)

@@ -1,5 +1,5 @@
-//! Code generated from `proto/`: the public interface `muster.v1` and, with the feature `server`, the one between nodes,
-//! `muster.peer.v2`.
+//! Code generated from `proto/`: the public API `muster.v1` and, with the `server` feature, the internal node-to-node
+//! protocol `muster.peer.v2`.
 
 #[cfg(feature = "server")]
 mod rights;
@@ -7,7 +7,7 @@ mod rights;
 #[cfg(feature = "server")]
 pub use crate::rights::rights;
 
-/// The public interface.
+/// Messages and gRPC stubs for the public API.
 #[allow(missing_docs, clippy::all, clippy::pedantic, unused_qualifications)]
 pub mod v1 {
     #[cfg(feature = "server")]
@@ -16,18 +16,18 @@ pub mod v1 {
     include!("public.rs");
 }
 
-/// Between nodes; changes with the version.
+/// Messages and gRPC stubs for the internal node-to-node protocol, which can change between releases.
 #[cfg(feature = "server")]
 #[allow(missing_docs, clippy::all, clippy::pedantic, unused_qualifications)]
 pub mod peer {
     tonic::include_proto!("muster.peer.v2");
 }
 
-/// Descriptors of both, encoded as a `FileDescriptorSet`, for gRPC reflection.
+/// The descriptors of both packages, encoded as a `FileDescriptorSet` for gRPC reflection.
 #[cfg(feature = "server")]
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 
-/// Bytes that a message takes on its way.
+/// Returns the size of an encoded message in bytes.
 pub fn encoded_len(message: &impl prost::Message) -> usize {
     message.encoded_len()
 }

@@ -319,7 +319,7 @@ impl Client {
                 Some(0) => {
                     return Err(Error::Invalid {
                         field: "replaces",
-                        message: "0 given, the least is 1; None for no node".to_owned(),
+                        message: "must be at least 1, got 0; use None if no node is replaced".to_owned(),
                     });
                 }
                 replaces => replaces.unwrap_or_default(),

@@ -10,20 +10,20 @@ pub(crate) fn parse(address: &str) -> Result<String, &'static str> {
     let (scheme, bare) = address.split_once("://").unwrap_or(("http", address));
     let (scheme, bare) = (scheme.to_ascii_lowercase(), bare.trim_end_matches('/'));
     if !matches!(scheme.as_str(), "http" | "https") {
-        return Err("its scheme is not http");
+        return Err("the scheme must be http or https");
     }
     if bare.starts_with("0.0.0.0:") || bare.starts_with("[::]:") {
-        return Err("that is where a node listens; name one of the machine's own addresses");
+        return Err("cannot connect to a wildcard address; use one of the node's own addresses");
     }
     if bare.ends_with(":0") {
-        return Err("port 0 stands for any port");
+        return Err("cannot connect to port 0");
     }
     let full = format!("{scheme}://{bare}");
     let uri: Uri = full
         .parse()
-        .map_err(|_| "allowed is an address like http://127.0.0.1:7001")?;
+        .map_err(|_| "expected an address like http://127.0.0.1:7001")?;
     if uri.authority().is_none_or(|authority| authority.host().is_empty()) {
-        return Err("it names no host; allowed is an address like http://127.0.0.1:7001");
+        return Err("the host is missing; expected an address like http://127.0.0.1:7001");
     }
     Ok(full)
 }

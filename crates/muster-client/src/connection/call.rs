@@ -85,7 +85,7 @@ where
         let now = Instant::now();
         if now + pick.wait >= deadline {
             let reason =
-                last.unwrap_or_else(|| local(Code::Unavailable, "NO_NODE_REACHABLE", "no time left to try a node"));
+                last.unwrap_or_else(|| local(Code::Unavailable, "NO_NODE_REACHABLE", "timed out before trying a node"));
             return Err(settle(reason, maybe_done));
         }
         tokio::time::sleep(pick.wait).await;

@@ -122,7 +122,7 @@ async fn network(address: &str, way: Way, tls: Tls) -> Result<Channel, tonic::tr
         };
         let time = way.time;
         async move {
-            let late = |_| io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {time:?}"));
+            let late = |_| io::Error::new(io::ErrorKind::TimedOut, format!("no response within {time:?}"));
             tokio::time::timeout(time, connecting).await.map_err(late)?
         }
     });

@@ -47,7 +47,7 @@ impl Key {
             None
         };
         let mut value: MetadataValue<Ascii> =
-            value.ok_or("this is no key; allowed is a text like mst_…, as muster shows it once")?;
+            value.ok_or("not a valid key; expected the mst_… value that was shown when the key was created")?;
         value.set_sensitive(true);
         Ok(value)
     }
@@ -78,7 +78,7 @@ impl Key {
                     match Self::read(path) {
                         Ok(value) => known.1 = value,
                         Err(error) => {
-                            tracing::warn!(error, "the key cannot be read again; the last one goes on to count");
+                            tracing::warn!(error, "cannot reload the key file; still using the previous key");
                         }
                     }
                 }
@@ -114,7 +114,7 @@ impl Caller {
         let value = if is_name(tenant) { tenant.parse().ok() } else { None };
         let tenant = value.ok_or_else(|| Error::Invalid {
             field: "tenant",
-            message: format!("{tenant:?} given, {NAME_RULE}"),
+            message: format!("{NAME_RULE}, got {tenant:?}"),
         })?;
         Ok(Self {
             tenant,
@@ -159,7 +159,7 @@ impl Caller {
 }
 
 /// What names of tenants, queues and kinds are made of.
-pub(crate) const NAME_RULE: &str = "allowed are 1 to 128 of A-Z a-z 0-9 . _ -";
+pub(crate) const NAME_RULE: &str = "must be 1 to 128 letters, digits, '.', '_' or '-'";
 
 pub(crate) fn is_name(text: &str) -> bool {
     let is_part = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');

@@ -33,11 +33,11 @@ pub(crate) enum What {
 /// Why something cannot be decrypted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Encrypted {
-    #[error("this is encrypted with key {key}, and this program has no keyring")]
+    #[error("the data is encrypted with key {key}, but this client has no keyring")]
     NoKeyring { key: String },
-    #[error("this is encrypted with key {key}, which this program's keyring does not have")]
+    #[error("the data is encrypted with key {key}, which is not in this client's keyring")]
     NoKey { key: String },
-    #[error("this was encrypted with key {key}, and altered since or taken from a job of another tenant or kind")]
+    #[error("cannot decrypt with key {key}: the data was modified or belongs to another tenant or kind")]
     Altered { key: String },
 }
 
@@ -77,12 +77,12 @@ impl Codec {
         };
         let length = u8::try_from(payload.content_type.len()).map_err(|_| Error::Invalid {
             field: "content_type",
-            message: format!("{} bytes given, allowed are at most 128", payload.content_type.len()),
+            message: format!("must be at most 128 bytes, got {}", payload.content_type.len()),
         })?;
         let plain = [&[length][..], payload.content_type.as_bytes(), &payload.data].concat();
         let sealed = keyring.seal(owner, call, plain).ok_or_else(|| Error::Invalid {
             field: "payload",
-            message: "it cannot be encrypted".to_owned(),
+            message: "encryption failed".to_owned(),
         })?;
         payload.data = sealed.bytes.into();
         payload.content_type = format!("{}{}", marker::PAYLOAD, keyring.current());

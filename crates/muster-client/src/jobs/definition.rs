@@ -156,7 +156,7 @@ pub(crate) fn number(field: &'static str, value: Option<u32>) -> Result<u32> {
         None => Ok(0),
         Some(0) => Err(Error::Invalid {
             field,
-            message: "0 given, the least is 1".to_owned(),
+            message: "must be at least 1, got 0".to_owned(),
         }),
         Some(value) => Ok(value),
     }
@@ -168,7 +168,7 @@ pub(crate) fn text(field: &'static str, value: Option<String>) -> Result<String>
         None => Ok(String::new()),
         Some(value) if value.is_empty() => Err(Error::Invalid {
             field,
-            message: "an empty text given, the shortest has 1 byte; leave it out for none".to_owned(),
+            message: "must not be empty; omit it to leave it unset".to_owned(),
         }),
         Some(value) => Ok(value),
     }
@@ -645,7 +645,7 @@ fn with_tags(mut metadata: HashMap<String, String>, tags: &[String]) -> Result<H
     let all = metadata.entry(TAGS.to_owned()).or_default();
     for tag in tags {
         if tag.is_empty() || tag.contains(',') {
-            return Err(invalid(format!("{tag:?} given, allowed are texts without commas")));
+            return Err(invalid(format!("must be non-empty and contain no commas, got {tag:?}")));
         }
         if !all.split(',').any(|known| known.trim() == tag) {
             let comma = if all.is_empty() { "" } else { "," };
@@ -655,7 +655,7 @@ fn with_tags(mut metadata: HashMap<String, String>, tags: &[String]) -> Result<H
     }
     match all.split(',').count() {
         0..=TAGS_MAX => Ok(metadata),
-        count => Err(invalid(format!("{count} given, at most {TAGS_MAX} are allowed"))),
+        count => Err(invalid(format!("at most {TAGS_MAX} tags are allowed, got {count}"))),
     }
 }
 
@@ -672,7 +672,7 @@ fn on_cancel(next: Box<(RawJob, Enqueue)>) -> Result<Box<v1::JobSpec>> {
     if id_given {
         return Err(Error::Invalid {
             field: "on_cancel.id",
-            message: "given; the cluster gives it one".to_owned(),
+            message: "must not be set, because the cluster assigns the ID".to_owned(),
         });
     }
     spec.id.clear();

@@ -260,7 +260,7 @@ impl Client {
         if specs.is_empty() || specs.len() > MANY_MAX {
             return Err(Error::Invalid {
                 field: "jobs",
-                message: format!("{} given, allowed are 1 to {MANY_MAX}", specs.len()),
+                message: format!("must contain 1 to {MANY_MAX} jobs, got {}", specs.len()),
             });
         }
         let request = v1::EnqueueManyRequest {
@@ -297,7 +297,7 @@ impl Client {
             Some(Attempt::Unanswered(reason) | Attempt::Strange(reason)) => Err(settle(reason, true)),
             None if accepted.len() == ids.len() => Ok(accepted),
             None => Err(settle(
-                local(Code::Internal, "BAD_ANSWER", "fewer results than jobs"),
+                local(Code::Internal, "BAD_ANSWER", "the response has fewer results than jobs"),
                 true,
             )),
         }
@@ -342,8 +342,12 @@ impl Client {
     }
 
     pub(crate) fn found(&self, job: Option<v1::Job>) -> Result<JobInfo> {
-        job.map(|job| self.job_info(job))
-            .ok_or_else(|| settle(local(Code::Internal, "BAD_ANSWER", "the answer has no job"), false))
+        job.map(|job| self.job_info(job)).ok_or_else(|| {
+            settle(
+                local(Code::Internal, "BAD_ANSWER", "the response contains no job"),
+                false,
+            )
+        })
     }
 
     /// Waits for a job to finish and returns it. Fails with [`Error::StillLive`] if `timeout` elapses first.
@@ -418,10 +422,12 @@ impl Client {
         };
         let response = self.change(rpc!(JobServiceClient::redrive_job), message).await?;
         let job = response.job.unwrap_or_default();
-        let new_id = job
-            .id
-            .parse()
-            .map_err(|_| settle(local(Code::Internal, "BAD_ANSWER", "the answer has no job"), true))?;
+        let new_id = job.id.parse().map_err(|_| {
+            settle(
+                local(Code::Internal, "BAD_ANSWER", "the response contains no job"),
+                true,
+            )
+        })?;
         Ok(Enqueued::from_proto(&job, new_id))
     }
 }

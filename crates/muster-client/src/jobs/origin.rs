@@ -75,7 +75,7 @@ impl FromStr for Origin {
             .ok_or_else(|| Error::Invalid {
                 field: "origin",
                 message: format!(
-                    "{text:?} is none of {}",
+                    "{text:?} is not one of {}",
                     all().map(Self::as_str).collect::<Vec<_>>().join(", ")
                 ),
             })

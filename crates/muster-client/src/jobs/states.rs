@@ -119,7 +119,7 @@ impl FromStr for JobState {
             .find(|state| state.as_str() == text)
             .ok_or_else(|| Error::Invalid {
                 field: "state",
-                message: format!("{text:?} is none of {}", Self::ALL.map(Self::as_str).join(", ")),
+                message: format!("{text:?} is not one of {}", Self::ALL.map(Self::as_str).join(", ")),
             })
     }
 }
@@ -196,7 +196,7 @@ impl FromStr for Priority {
             .find(|priority| priority.as_str() == text)
             .ok_or_else(|| Error::Invalid {
                 field: "priority",
-                message: format!("{text:?} is none of {}", Self::ALL.map(Self::as_str).join(", ")),
+                message: format!("{text:?} is not one of {}", Self::ALL.map(Self::as_str).join(", ")),
             })
     }
 }

@@ -202,6 +202,6 @@ pub(super) fn stream_ended(address: &str) -> Attempt {
     Attempt::Unanswered(local(
         tonic::Code::Unavailable,
         "CONNECTION_BROKEN",
-        format!("{address} ended the stream"),
+        format!("{address} closed the stream"),
     ))
 }

@@ -242,7 +242,8 @@ impl Driver {
             connection.leaving = true;
         } else if self.turned_away >= TURNED_AWAY_MAX {
             let reason = self.delayed.last().and_then(|(_, ticket)| ticket.last().cloned());
-            let reason = reason.unwrap_or_else(|| local(tonic::Code::Internal, "BAD_ANSWER", "an answer to no frame"));
+            let reason =
+                reason.unwrap_or_else(|| local(tonic::Code::Internal, "BAD_ANSWER", "response to an unknown frame"));
             self.members.failed(&connection.address, false, Duration::ZERO, &reason);
             self.turned_away = 0;
             connection.leaving = true;

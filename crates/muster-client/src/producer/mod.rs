@@ -122,7 +122,7 @@ impl Producer {
         let room = Arc::clone(&self.room);
         let permit = tokio::time::timeout_at(deadline, room.acquire_many_owned(bytes as u32)).await;
         let Ok(Ok(permit)) = permit else {
-            let message = format!("{PENDING_BYTES_MAX} bytes of jobs wait for answers already");
+            let message = format!("the send buffer is full ({PENDING_BYTES_MAX} bytes of jobs are awaiting responses)");
             return Err(Error::NotDone(Box::new(local(
                 Code::ResourceExhausted,
                 "CLIENT_BUSY",
@@ -134,7 +134,7 @@ impl Producer {
             Error::NotDone(Box::new(local(
                 Code::Cancelled,
                 "CLIENT_STOPPED",
-                "the runtime that sends has ended",
+                "the runtime that sends jobs has shut down",
             )))
         })?;
         Ok(results)
@@ -145,7 +145,7 @@ fn stopped() -> Error {
     Error::Unknown(Box::new(local(
         Code::Cancelled,
         "CLIENT_STOPPED",
-        "the runtime that sends has ended",
+        "the runtime that sends jobs has shut down",
     )))
 }
 

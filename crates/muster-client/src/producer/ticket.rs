@@ -142,7 +142,11 @@ impl Ticket {
                     continue;
                 }
                 Some(v1::enqueue_result::Result::Error(error)) => Attempt::from_item(error),
-                None => Attempt::Unanswered(local(Code::Internal, "BAD_ANSWER", "fewer results than jobs")),
+                None => Attempt::Unanswered(local(
+                    Code::Internal,
+                    "BAD_ANSWER",
+                    "the response has fewer results than jobs",
+                )),
             };
             let reason = match attempt {
                 Attempt::Refused(reason) | Attempt::Strange(reason) => {
@@ -187,16 +191,12 @@ impl Ticket {
         for (slot, entry) in std::mem::take(&mut self.waiting) {
             let reason = reason.or(self.last.as_ref()).cloned().unwrap_or_else(|| {
                 if in_flight {
-                    local(
-                        Code::DeadlineExceeded,
-                        "NO_ANSWER",
-                        "the deadline came before the answer",
-                    )
+                    local(Code::DeadlineExceeded, "NO_ANSWER", "timed out waiting for a response")
                 } else {
                     local(
                         Code::Unavailable,
                         "NO_NODE_REACHABLE",
-                        "the deadline came before a node took it",
+                        "timed out before a node accepted the request",
                     )
                 }
             });

@@ -111,7 +111,7 @@ impl Client {
         if weight == Some(0) {
             return Err(Error::Invalid {
                 field: "weight",
-                message: "0 given, allowed are 1 to 10000, or None for no weight".to_owned(),
+                message: "must be 1 to 10000, got 0; use None to remove the weight".to_owned(),
             });
         }
         let message = v1::SetQueueWeightRequest {

@@ -341,7 +341,7 @@ impl WorkerBuilder {
         if !(1..=NAME_BYTES_MAX).contains(&self.name.len()) {
             return invalid(
                 "name",
-                format!("{} bytes given, allowed are 1 to {NAME_BYTES_MAX}", self.name.len()),
+                format!("must be 1 to {NAME_BYTES_MAX} bytes, got {}", self.name.len()),
             );
         }
         for tenant in self.tenants.iter().filter(|tenant| *tenant != "*") {
@@ -359,36 +359,30 @@ impl WorkerBuilder {
         if self.labels.len() > LABELS_MAX {
             return invalid(
                 "label",
-                format!("{} given, allowed are at most {LABELS_MAX}", self.labels.len()),
+                format!("at most {LABELS_MAX} labels are allowed, got {}", self.labels.len()),
             );
         }
         if let Some(name) = self.twice {
             return invalid(
                 "state",
-                format!("two values of type {name} given, allowed is one of each type"),
+                format!("only one value of each type is allowed, got two of type {name}"),
             );
         }
         if !(1..=10_000).contains(&self.concurrency) {
-            return invalid(
-                "concurrency",
-                format!("{} given, allowed are 1 to 10,000", self.concurrency),
-            );
+            return invalid("concurrency", format!("must be 1 to 10,000, got {}", self.concurrency));
         }
         if self.prefetch > 10_000 - self.concurrency {
             let most = 10_000 - self.concurrency;
             return invalid(
                 "prefetch",
                 format!(
-                    "{} given, allowed are 0 to {most} beside a concurrency of {}",
+                    "got {}, but must be 0 to {most} when the concurrency is {}",
                     self.prefetch, self.concurrency
                 ),
             );
         }
         if !(Duration::from_secs(1)..=Duration::from_mins(10)).contains(&self.ttl) {
-            return invalid(
-                "session_ttl",
-                format!("{:?} given, allowed are 1 s to 10 min", self.ttl),
-            );
+            return invalid("session_ttl", format!("must be 1 s to 10 min, got {:?}", self.ttl));
         }
         if self.handlers.is_empty() {
             return invalid("handler", "a worker needs at least one handler".to_owned());
@@ -405,7 +399,7 @@ impl WorkerBuilder {
                 } else {
                     format!("kind {kind:?}")
                 };
-                return invalid("handler", format!("two handlers for {of}"));
+                return invalid("handler", format!("two handlers are registered for {of}"));
             }
         }
         let hello = v1::WorkerHello {
@@ -439,11 +433,11 @@ fn invalid<T>(field: &'static str, message: String) -> Result<T> {
 
 fn check_group(max_batch: u32, linger: Duration, concurrency: u32) -> Result<()> {
     if !(1..=concurrency).contains(&max_batch) {
-        let message = format!("{max_batch} given, allowed are 1 to {concurrency}, the worker's concurrency");
+        let message = format!("must be 1 to {concurrency} (the worker's concurrency), got {max_batch}");
         return invalid("max_batch", message);
     }
     if linger > LINGER_MAX {
-        return invalid("linger", format!("{linger:?} given, allowed is at most 1 min"));
+        return invalid("linger", format!("must be at most 1 min, got {linger:?}"));
     }
     Ok(())
 }
@@ -452,6 +446,6 @@ fn check_name(field: &'static str, name: &str) -> Result<()> {
     if is_name(name) {
         Ok(())
     } else {
-        invalid(field, format!("{name:?} given, {NAME_RULE}"))
+        invalid(field, format!("{NAME_RULE}, got {name:?}"))
     }
 }

@@ -28,7 +28,8 @@ impl Children {
         let spec = job.sealed_in(codec, tenant, &call)?;
         let (count, bytes) = (self.jobs.len() + 1, self.bytes + spec_bytes(&spec));
         if count > CHILDREN_MAX || bytes > BYTES_MAX {
-            let message = format!("{count} with {bytes} bytes given, allowed are {CHILDREN_MAX} with {BYTES_MAX}");
+            let message =
+                format!("the limit is {CHILDREN_MAX} jobs and {BYTES_MAX} bytes, got {count} jobs and {bytes} bytes");
             return Err(Error::Invalid {
                 field: "children",
                 message,

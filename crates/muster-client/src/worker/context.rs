@@ -251,7 +251,10 @@ impl Context {
     /// If there is no such value, returns an error that fails the attempt when propagated with `?`.
     pub fn state<T: Any + Send + Sync>(&self) -> Result<&T, JobError> {
         self.inner.state.get().ok_or_else(|| {
-            let message = format!("WorkerBuilder::state was given no {}", std::any::type_name::<T>());
+            let message = format!(
+                "WorkerBuilder::state received no value of type {}",
+                std::any::type_name::<T>()
+            );
             JobError::retry(message).with_class("NoState")
         })
     }

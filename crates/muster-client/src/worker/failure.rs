@@ -112,8 +112,8 @@ impl JobError {
         let mut message = self.message;
         if message.is_empty() {
             message = match &self.fate {
-                Fate::Snooze(_) => "put off by its handler".to_owned(),
-                Fate::Throttled(key, _) => format!("a service throttles {key}"),
+                Fate::Snooze(_) => "snoozed by the handler".to_owned(),
+                Fate::Throttled(key, _) => format!("throttled on limit key {key}"),
                 Fate::Retry(_) | Fate::Permanent | Fate::Cancelled => message,
             };
         }
@@ -269,10 +269,10 @@ mod tests {
             assert_eq!([&*why.class, &*why.message], expected);
         };
         let wait = Duration::from_secs(1);
-        check(JobError::snooze(wait), ["Snooze", "put off by its handler"]);
+        check(JobError::snooze(wait), ["Snooze", "snoozed by the handler"]);
         check(
             JobError::throttled("stripe", wait),
-            ["Throttled", "a service throttles stripe"],
+            ["Throttled", "throttled on limit key stripe"],
         );
         check(
             JobError::snooze(wait).with_class("NoRoom").with_message("disk full"),

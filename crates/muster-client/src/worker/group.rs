@@ -297,7 +297,7 @@ impl<J: Job> Groups<J> {
         let result = tokio::select! {
             result = run => result,
             () = self.shared.until(|| call.is_in_vain()) => {
-                return Verdict::Ended(Err(JobError::retry("the lease is lost")));
+                return Verdict::Ended(Err(JobError::retry("the lease was lost")));
             }
         };
         match result {

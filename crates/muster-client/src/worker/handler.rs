@@ -201,8 +201,9 @@ impl Registered {
 
 fn decode<J: Job>(payload: &RawPayload) -> Result<J, JobError> {
     // Not permanent: a worker of another build may well understand it.
-    serde_json::from_slice(&payload.data)
-        .map_err(|error| JobError::retry(format!("the payload is not a {}: {error}", J::KIND)).with_class("Decode"))
+    serde_json::from_slice(&payload.data).map_err(|error| {
+        JobError::retry(format!("cannot decode the payload for kind {}: {error}", J::KIND)).with_class("Decode")
+    })
 }
 
 pub(super) fn encode<T: serde::Serialize>(output: &T) -> Result<Bytes, JobError> {
@@ -213,7 +214,10 @@ pub(super) fn encode<T: serde::Serialize>(output: &T) -> Result<Bytes, JobError>
 
 pub(super) fn check_size(result: Bytes) -> Result<Bytes, JobError> {
     if result.len() > RESULT_BYTES_MAX {
-        let message = format!("the result has {} bytes, allowed are {RESULT_BYTES_MAX}", result.len());
+        let message = format!(
+            "the result is {} bytes, but the limit is {RESULT_BYTES_MAX}",
+            result.len()
+        );
         return Err(JobError::permanent(message).with_class("ResultTooLarge"));
     }
     Ok(result)

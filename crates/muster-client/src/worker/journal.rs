@@ -35,7 +35,7 @@ pub(super) fn ended(context: &Context, outcome: &Outcome) {
 pub(super) fn dead(context: &Context) {
     let job = context.job_id();
     let (kind, attempt) = (context.kind(), context.attempt());
-    tracing::error!(%job, kind, attempt, "job is dead: it will not be tried again until it is redriven");
+    tracing::error!(%job, kind, attempt, "job is dead and will not be retried unless it is redriven");
 }
 
 /// The lease is over before the handler is done.
@@ -45,7 +45,7 @@ pub(super) fn lease_lost(context: &Context, blocking: bool) {
     if context.time_left().is_some_and(|left| left <= ABOUT) {
         tracing::warn!(%job, kind, attempt, max_attempts, blocking, "attempt timed out");
     } else {
-        tracing::warn!(%job, kind, attempt, blocking, "lease lost: the attempt ends, the job runs again");
+        tracing::warn!(%job, kind, attempt, blocking, "lease lost; stopping the attempt so the job can be retried");
     }
 }
 
@@ -53,12 +53,12 @@ pub(super) fn lease_lost(context: &Context, blocking: bool) {
 pub(super) fn too_late(context: &Context) {
     let job = context.job_id();
     let (kind, attempt) = (context.kind(), context.attempt());
-    tracing::warn!(%job, kind, attempt, "lease lost before the end of the attempt was reported: the job runs again");
+    tracing::warn!(%job, kind, attempt, "lease lost before the outcome was reported; the job will be retried");
 }
 
 /// The cluster did not take a success, since it did not take the children.
 pub(super) fn child_refused(context: &Context) {
     let job = context.job_id();
     let (kind, attempt) = (context.kind(), context.attempt());
-    tracing::warn!(%job, kind, attempt, "a child was refused, so the job has not succeeded: its error says why");
+    tracing::warn!(%job, kind, attempt, "attempt failed because a child job was rejected; see the job's error");
 }

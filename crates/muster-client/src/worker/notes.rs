@@ -49,7 +49,7 @@ pub(super) fn check_checkpoint(bytes: usize) -> Result<(), JobError> {
     if bytes <= CHECKPOINT_BYTES_MAX {
         return Ok(());
     }
-    let message = format!("the checkpoint has {bytes} bytes, allowed are {CHECKPOINT_BYTES_MAX}");
+    let message = format!("the checkpoint is {bytes} bytes, but the limit is {CHECKPOINT_BYTES_MAX}");
     Err(JobError::permanent(message).with_class("CheckpointTooLarge"))
 }
 

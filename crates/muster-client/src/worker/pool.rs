@@ -259,7 +259,7 @@ impl Pool {
         let (fence, slots) = (job.fence, job.slots.max(1));
         let Ok(id) = job.id.parse::<JobId>() else {
             // No server that keeps to the protocol sends one, and none would understand a report of it.
-            tracing::error!(id = job.id, "a job came whose id is no UUID");
+            tracing::error!(id = job.id, "received a job whose ID is not a UUID");
             self.credits += slots;
             return;
         };

@@ -125,13 +125,13 @@ impl Life {
                 add(&self.worker.counters.reconnects);
             }
             first = false;
-            tracing::info!(address = session.address, "worker session open");
+            tracing::info!(address = session.address, "worker session opened");
             let address = session.address.clone();
             match self.serve(session).await {
                 End::Done => return Ok(()),
                 End::Leaving(session) => {
                     let running = self.pool.running();
-                    tracing::info!(address, running, "the node is drained; going elsewhere");
+                    tracing::info!(address, running, "the node is being drained; moving to another node");
                     self.worker.client.members().avoid(&address, LEAVE_ALONE);
                     let farewell = Farewell::begin(self.pool.session(), *session, self.heard.clone());
                     self.farewells.push(farewell);
@@ -139,12 +139,7 @@ impl Life {
                 End::Over { leases_until } => {
                     let running = self.pool.running();
                     let leases_for = leases_until.saturating_duration_since(Instant::now());
-                    tracing::warn!(
-                        address,
-                        running,
-                        ?leases_for,
-                        "worker session over; opening another one"
-                    );
+                    tracing::warn!(address, running, ?leases_for, "worker session closed; reconnecting");
                     self.worker.client.members().disconnect(&address);
                     self.pool.session_over(self.pool.session(), leases_until);
                 }
@@ -239,7 +234,7 @@ impl Life {
                     Heard::Frame(frame) => {
                         let elsewhere = frame.go_elsewhere;
                         if frame.drained && !self.worker.drained.is_cancelled() {
-                            tracing::info!(running = self.pool.running(), "an operator drains this worker: it gets no more jobs");
+                            tracing::info!(running = self.pool.running(), "an operator is draining this worker; it will receive no more jobs");
                             self.worker.drained.cancel();
                         }
                         self.pool.on_frame(frame);
@@ -328,7 +323,7 @@ impl Life {
     fn hand_back(&mut self) {
         tracing::info!(
             running = self.pool.running(),
-            "a further signal: handing back at once what runs"
+            "received a second signal; handing back running jobs immediately"
         );
         self.pool.preempt_all();
         self.phase = Phase::Leaving(Instant::now() + BYE_TIME);

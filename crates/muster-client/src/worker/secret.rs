@@ -65,7 +65,7 @@ pub(super) fn open_checkpoint(codec: &Codec, job: &mut v1::LeasedJob) -> Bytes {
     codec
         .open_result(&job.tenant, &job.kind, state)
         .unwrap_or_else(|error| {
-            tracing::warn!(job = job.id, %error, "the checkpoint cannot be read; the job begins anew");
+            tracing::warn!(job = job.id, %error, "cannot read the checkpoint; the job starts from the beginning");
             Bytes::new()
         })
 }

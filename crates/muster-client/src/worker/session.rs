@@ -88,7 +88,7 @@ pub(super) async fn open(client: Client, hello: v1::WorkerHello) -> Result<Sessi
         Err(_) => return Err(failure(Attempt::Unanswered(silent(limit, &address)))),
     };
     let Some(Response::Welcome(welcome)) = welcome.and_then(|response| response.frame) else {
-        let reason = local(tonic::Code::Internal, "BAD_ANSWER", "the first frame is not a welcome");
+        let reason = local(tonic::Code::Internal, "BAD_ANSWER", "expected a welcome frame");
         return Err(failure(Attempt::Unanswered(reason)));
     };
     let ttl = welcome.session_ttl.and_then(|ttl| ttl.try_into().ok()).unwrap_or(ttl);

@@ -82,7 +82,7 @@ impl Context {
         }
         let result = run().await?;
         let plain = serde_json::to_vec(&result).map_err(|error| {
-            let message = format!("the result of step {name:?} cannot be kept: {error}");
+            let message = format!("the result of step {name:?} cannot be serialised: {error}");
             JobError::permanent(message).with_class("StepUnreadable")
         })?;
         let id = self.job_id().to_string();
@@ -96,7 +96,7 @@ impl Context {
             }),
         };
         let failed = |error: crate::Error| {
-            let message = format!("step {name:?} could not be kept: {error}");
+            let message = format!("step {name:?} could not be stored: {error}");
             // Its name or its size would be refused again, each time after the step has run.
             let refusal = error.reason().filter(|reason| reason.code == Code::InvalidArgument);
             let is_wrong = refusal.is_some_and(|reason| reason.field.as_deref() != Some("level"));

@@ -214,8 +214,8 @@ async fn groups_have_bounds() {
             other => panic!("{other:?}"),
         }
     };
-    let concurrency = "allowed are 1 to 4, the worker's concurrency";
-    refused(0, LONG, &format!("max_batch: 0 given, {concurrency}"));
-    refused(5, LONG, &format!("max_batch: 5 given, {concurrency}"));
-    refused(4, 2 * LONG, "linger: 120s given, allowed is at most 1 min");
+    let concurrency = "must be 1 to 4 (the worker's concurrency)";
+    refused(0, LONG, &format!("max_batch: {concurrency}, got 0"));
+    refused(5, LONG, &format!("max_batch: {concurrency}, got 5"));
+    refused(4, 2 * LONG, "linger: must be at most 1 min, got 120s");
 }

@@ -50,7 +50,7 @@ async fn the_cluster_sees_nothing_and_a_worker_with_the_keyring_everything() {
     let error = work(&mut node, &with, payload.clone()).await;
     assert!(error.message.starts_with("encrypted;key=1;"), "{error:?}");
     let error = work(&mut node, &without, payload).await;
-    let expected = "this is encrypted with key 1, and this program has no keyring";
+    let expected = "the data is encrypted with key 1, but this client has no keyring";
     assert_eq!((&*error.class, &*error.message), ("Encrypted", expected));
     // Jobs from before there was a keyring.
     let plain = v1::Payload {
