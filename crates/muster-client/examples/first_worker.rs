@@ -1,4 +1,4 @@
-//! A first worker: it runs jobs of one kind, and enqueues one to see that it works.
+//! A minimal worker that handles one kind of job, and enqueues one such job to show the result.
 
 use std::time::Duration;
 
