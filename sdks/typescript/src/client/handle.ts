@@ -1,0 +1,95 @@
+import type { StandardSchemaV1 } from "@standard-schema/spec";
+import * as check from "../core/check.js";
+import { MusterError } from "../core/errors.js";
+import { validate } from "../core/json.js";
+import { SECOND } from "../core/time.js";
+import { type EnqueuedJson, type JobJson, JobService } from "../gen/muster/v1/jobs_pb.js";
+import { isFinished } from "../net/cluster.js";
+import { type JobInfo, jobInfo, type JobState, jobState, resultOf } from "./info.js";
+import type { Scope } from "./scope.js";
+import { type CancelOptions, graceOf, waitFor, type WaitOptions } from "./wait.js";
+
+const LONG_POLL = 20 * SECOND;
+
+/** The job whose result was requested is dead, cancelled or expired. */
+export class JobFailedError extends MusterError {
+  override name = "JobFailedError";
+
+  constructor(readonly job: JobInfo) {
+    super(`Job ${job.id} is ${job.state}${job.error ? `: ${job.error.class}: ${job.error.message}` : ""}`);
+  }
+}
+
+/** A reference to a job. */
+export class JobHandle<Result = unknown> {
+  readonly #scope: Scope;
+  readonly #output: StandardSchemaV1<unknown, Result> | undefined;
+
+  /** @internal */
+  constructor(scope: Scope, id: string, output?: StandardSchemaV1<unknown, Result>) {
+    this.#scope = scope;
+    this.#output = output;
+    this.id = id;
+  }
+
+  readonly id: string;
+
+  /** The job's current state. */
+  async get(): Promise<JobInfo> {
+    const { job = {} } = await this.#scope.call(JobService.method.getJob, { id: this.id });
+    return jobInfo(this.#scope.codec, job);
+  }
+
+  /** Waits until the job has finished in any state. */
+  async wait(options: WaitOptions = {}): Promise<JobInfo> {
+    return jobInfo(this.#scope.codec, await this.#finished(options));
+  }
+
+  /** Waits for the handler's result. Throws a `JobFailedError` if the job does not succeed. */
+  async result(options: WaitOptions = {}): Promise<Result> {
+    const job = await this.#finished(options);
+    if (job.state !== "JOB_STATE_SUCCEEDED") throw new JobFailedError(jobInfo(this.#scope.codec, job));
+    if (job.dataWithheld)
+      throw new MusterError(`Job ${this.id} succeeded, but the cluster withheld its result from this caller`);
+    return (await validate("result", this.#output, resultOf(this.#scope.codec, job))) as Result;
+  }
+
+  /** Yields the job now and after each change, until it finishes. Rapid changes are merged. */
+  async *watch(options: { signal?: AbortSignal } = {}): AsyncGenerator<JobInfo, void> {
+    const { signal } = check.options("options", options, ["signal"]);
+    const { backend, codec, tenant } = this.#scope;
+    for await (const job of backend.watch(this.id, { tenant, signal })) yield jobInfo(codec, job);
+  }
+
+  /** Cancels the job and returns its state. `running` means that its handler is being signalled. */
+  async cancel(options: CancelOptions = {}): Promise<JobState> {
+    const { state } = await this.#scope.call(JobService.method.cancelJob, { id: this.id, grace: graceOf(options) });
+    return jobState(state) ?? "cancelled";
+  }
+
+  #finished(options: WaitOptions): Promise<JobJson> {
+    return waitFor(`Job ${this.id}`, options, async (signal) => {
+      const { job = {} } = await this.#scope.call(
+        JobService.method.waitJob,
+        { id: this.id },
+        { hold: LONG_POLL, signal },
+      );
+      return isFinished(job) ? job : undefined;
+    });
+  }
+}
+
+/** A job that the cluster has accepted. */
+export class EnqueuedJob<Result = unknown> extends JobHandle<Result> {
+  /** Whether an earlier call created the job, under the same id, idempotency key or unique key. */
+  readonly existed: boolean;
+  /** The state at the time of the enqueue. */
+  readonly state: JobState;
+
+  /** @internal */
+  constructor(scope: Scope, job: EnqueuedJson, output?: StandardSchemaV1<unknown, Result>) {
+    super(scope, job.id ?? "", output);
+    this.existed = job.existed ?? false;
+    this.state = jobState(job.state) ?? "available";
+  }
+}

@@ -1,0 +1,119 @@
+import type { DescMethod } from "@bufbuild/protobuf";
+import * as check from "../core/check.js";
+import { type Codec, fromPayload, toPayload } from "../core/codec.js";
+import { InvalidArgumentError } from "../core/errors.js";
+import { newId, newNonce } from "../core/id.js";
+import { validate } from "../core/json.js";
+import type { JobSpecJson } from "../gen/muster/v1/jobs_pb.js";
+import type { Backend, CallOptions, Request, Response } from "../net/backend.js";
+import { checkDefinition, type EnqueueOptions, type JobRequest } from "./job.js";
+import { encodeOptions } from "./options.js";
+
+/** Runs for every job that a client describes, and may return changed options, for example with tracing metadata. */
+export type EnqueueMiddleware = (job: {
+  kind: string;
+  input: unknown;
+  options: EnqueueOptions;
+}) => EnqueueOptions | void;
+
+/** Where a job is described. The cluster assigns the ids of such jobs, and some options do not apply to them. */
+const UNSUPPORTED = {
+  "a child job": ["id", "key", "tenant"],
+  "a workflow": ["id", "key", "unique", "tenant"],
+  "a schedule": ["id", "key", "runAt", "tenant"],
+  "a batch callback": ["id", "key", "runAt", "onCancel", "unique", "batch", "waitFor", "tenant"],
+  "an onCancel job": ["id", "key", "runAt", "onCancel", "tenant"],
+} satisfies Record<string, (keyof EnqueueOptions)[]>;
+
+type Place = keyof typeof UNSUPPORTED;
+
+/** A client's view of one tenant. */
+export class Scope {
+  constructor(
+    readonly backend: Backend,
+    readonly codec: Codec,
+    readonly middleware: readonly EnqueueMiddleware[],
+    /** If undefined, the cluster chooses the API key's only tenant or `default`. */
+    readonly tenant: string | undefined,
+  ) {}
+
+  withTenant(tenant: string | undefined): Scope {
+    return tenant === undefined || tenant === this.tenant
+      ? this
+      : new Scope(this.backend, this.codec, this.middleware, tenant);
+  }
+
+  call<M extends DescMethod>(
+    method: M,
+    request: Request<M>,
+    options?: Omit<CallOptions, "tenant">,
+  ): Promise<Response<M>> {
+    return this.backend.call(method, request, { ...options, tenant: this.tenant });
+  }
+}
+
+/** Validates, serialises and encrypts the jobs of one request. Await `validated` before sending them. */
+export class SpecBuilder {
+  readonly #validations: Promise<unknown>[] = [];
+
+  constructor(private readonly scope: Scope) {}
+
+  /** Pending checks of asynchronous schemas, if there are any. */
+  get validated(): Promise<unknown> | undefined {
+    return this.#validations.length > 0 ? Promise.all(this.#validations) : undefined;
+  }
+
+  /** A job with an id and a nonce, which stay the same in all retries. */
+  standalone(request: JobRequest): JobSpecJson {
+    return this.#build(request, this.scope.tenant);
+  }
+
+  /** A job inside another object. `call` must be the same when the caller repeats the request. */
+  nested(request: JobRequest, place: Place, call: string): JobSpecJson {
+    return this.#build(request, this.scope.tenant, place, call);
+  }
+
+  #options(request: JobRequest): EnqueueOptions {
+    if (!request?.job) check.invalid("job", request, "a job from definition.with(input)");
+    const { kind, options: defaults } = checkDefinition(request.job);
+    let options: EnqueueOptions = { ...defaults };
+    for (const [key, value] of Object.entries(check.object("options", request.options))) {
+      if (value !== undefined) Object.assign(options, { [key]: value });
+    }
+    for (const middleware of this.scope.middleware) {
+      options = middleware({ kind, input: request.input, options }) ?? options;
+      if (options instanceof Promise) throw new InvalidArgumentError("middleware", "must be synchronous");
+    }
+    return options;
+  }
+
+  #build(request: JobRequest, tenant: string | undefined, place?: Place, call?: string): JobSpecJson {
+    const all = this.#options(request);
+    const unsupported = place && UNSUPPORTED[place].find((key) => all[key] !== undefined);
+    if (unsupported) throw new InvalidArgumentError(unsupported, `is not supported in ${place}`);
+    const { onCancel, ...options } = all;
+    const { kind, version, input: schema } = request.job;
+    const spec = encodeOptions(options);
+    spec.kind = kind;
+    if (version !== 1) spec.schemaVersion = version;
+    if (!place) {
+      spec.id ??= newId();
+      spec.nonce = newNonce();
+      spec.tenant ??= tenant;
+    }
+
+    const payload = toPayload("input", request.input);
+    // The schema sees the value as the worker will, so a Date that became a string fails here and not in the worker.
+    const checked = schema && validate("input", schema, fromPayload("input", payload));
+    if (checked instanceof Promise) {
+      checked.catch(() => {});
+      this.#validations.push(checked);
+    }
+    const owner = { tenant: spec.tenant ?? tenant ?? "default", kind };
+    const distinction = call ?? spec.idempotencyKey ?? spec.id ?? "";
+    spec.payload = this.scope.codec.sealPayload(owner, distinction, payload);
+    if (onCancel !== undefined) spec.onCancel = this.#build(onCancel, owner.tenant, "an onCancel job", distinction);
+    this.scope.backend.described?.(spec, all);
+    return spec;
+  }
+}

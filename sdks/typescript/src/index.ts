@@ -1,0 +1,36 @@
+export type { BatchHandle, BatchInfo, BatchOptions } from "./client/batches.js";
+export { BulkEnqueueError, type BulkOptions } from "./client/enqueue.js";
+export type { EventRule, Events, PublishedEvent, PublishOptions } from "./client/events.js";
+export { type EnqueuedJob, JobFailedError, type JobHandle } from "./client/handle.js";
+export type { AttemptInfo, JobFailure, JobInfo, JobState, Progress } from "./client/info.js";
+export {
+  type AnyJob,
+  defineJob,
+  type DefinitionOptions,
+  type EnqueueOptions,
+  type JobDefinition,
+  type JobRequest,
+} from "./client/job.js";
+export type { Backoff, EventWait, JobOptions, Priority, Unique } from "./client/options.js";
+export type { CatchUp, ScheduleInfo, ScheduleOptions, Schedules } from "./client/schedules.js";
+export type { EnqueueMiddleware } from "./client/scope.js";
+export type { CancelOptions, WaitOptions } from "./client/wait.js";
+export type { Dependency, WorkflowHandle, WorkflowInfo, WorkflowJobs, WorkflowOptions } from "./client/workflows.js";
+export type { Duration } from "./core/check.js";
+export {
+  DecryptionError,
+  InvalidArgumentError,
+  MusterError,
+  NotDoneError,
+  OutcomeUnknownError,
+  RequestError,
+  WaitTimeoutError,
+} from "./core/errors.js";
+export { Keyring } from "./core/keyring.js";
+export { Muster, type MusterOptions } from "./muster.js";
+export type { TlsOptions } from "./net/settings.js";
+export type { Handler, JobContext, Middleware, ParentResult, ReceivedEvent } from "./worker/context.js";
+export type { StopReason, WorkerStats } from "./worker/messages.js";
+export type { HandleOptions, Logger, RunOptions, WorkerOptions } from "./worker/options.js";
+export { JobStopped, Permanent, Retry, Snooze, Throttled } from "./worker/outcome.js";
+export type { Worker } from "./worker/worker.js";

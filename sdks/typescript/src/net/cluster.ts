@@ -1,0 +1,60 @@
+import type { DescMethod } from "@bufbuild/protobuf";
+import {
+  type EnqueuedJson,
+  type JobJson,
+  JobService,
+  type JobSpecJson,
+  type WatchJobResponseJson,
+} from "../gen/muster/v1/jobs_pb.js";
+import type { Backend, CallOptions, Request, Response } from "./backend.js";
+import { Http } from "./http.js";
+import { Producer } from "./producer.js";
+import type { Settings } from "./settings.js";
+
+export function isFinished(job: JobJson): boolean {
+  return /_(SUCCEEDED|DEAD|CANCELLED|EXPIRED)$/.test(job.state ?? "");
+}
+
+/** The backend that talks to a real cluster. */
+export class Cluster implements Backend {
+  readonly #http: Http;
+  readonly #producer: Producer;
+
+  constructor(settings: Settings, tenant: string | undefined) {
+    this.#http = new Http(settings);
+    this.#producer = new Producer(this.#http, tenant);
+  }
+
+  async call<M extends DescMethod>(method: M, request: Request<M>, options: CallOptions): Promise<Response<M>> {
+    return (await this.#http.call(method, JSON.stringify(request), options)) as Response<M>;
+  }
+
+  enqueue(spec: JobSpecJson): Promise<EnqueuedJson> {
+    return this.#producer.enqueue(spec);
+  }
+
+  enqueueMany(specs: JobSpecJson[], atomic: boolean): Promise<PromiseSettledResult<EnqueuedJson>[]> {
+    return this.#producer.enqueueMany(specs, atomic);
+  }
+
+  async *watch(id: string, options: CallOptions): AsyncGenerator<JobJson> {
+    let seen = -1n;
+    for await (const message of this.#http.stream(JobService.method.watchJob, JSON.stringify({ id }), options)) {
+      const { job = {} } = message as WatchJobResponseJson;
+      const index = BigInt(job.changedIndex ?? 0);
+      // A reopened stream starts with the current state, which may have been yielded already.
+      if (index > seen || isFinished(job)) yield job;
+      if (isFinished(job)) return;
+      if (index > seen) seen = index;
+    }
+  }
+
+  addNode(address: string): void {
+    this.#http.nodes.add(address);
+  }
+
+  async close(): Promise<void> {
+    await this.#producer.settle();
+    await this.#http.close();
+  }
+}

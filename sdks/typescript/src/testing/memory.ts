@@ -1,0 +1,121 @@
+import type { DescMethod } from "@bufbuild/protobuf";
+import { inputOf } from "../client/info.js";
+import type { EnqueueOptions } from "../client/job.js";
+import { Codec } from "../core/codec.js";
+import { MusterError, NotDoneError } from "../core/errors.js";
+import { newId } from "../core/id.js";
+import type { EnqueuedJson, JobJson, JobSpecJson } from "../gen/muster/v1/jobs_pb.js";
+import type { KeepStepRequestJson } from "../gen/muster/v1/workers_pb.js";
+import type { Backend, Request, Response } from "../net/backend.js";
+import { isFinished } from "../net/cluster.js";
+
+export const PLAIN = new Codec(undefined);
+
+/** A job that the code under test enqueued. */
+export interface RecordedJob<Input = unknown> {
+  id: string;
+  kind: string;
+  /** The input after a round trip through JSON. */
+  input: Input;
+  /** The options, including the definition's defaults and changes by middleware. */
+  options: EnqueueOptions;
+}
+
+export interface StoredJob {
+  recorded: RecordedJob;
+  job: JobJson;
+  started: boolean;
+}
+
+/** Stores jobs in memory. It honours ids and idempotency keys, and ignores all scheduling options. */
+export class MemoryBackend implements Backend {
+  readonly jobs = new Map<string, StoredJob>();
+  /** Runs after jobs were enqueued and before the call returns. */
+  afterEnqueue: () => Promise<unknown> = async () => {};
+  /** Receives the steps of running jobs, by job id. */
+  readonly onStep = new Map<string, (name: string, base64: string | undefined) => unknown>();
+  readonly #options = new WeakMap<JobSpecJson, EnqueueOptions>();
+
+  described(spec: JobSpecJson, options: object): void {
+    this.#options.set(spec, options);
+  }
+
+  add(spec: JobSpecJson): StoredJob {
+    const { id = newId(), tenant = "default", queue = "default", idempotencyKey, kind = "" } = spec;
+    const sameKey = ({ job }: StoredJob): boolean => job.idempotencyKey === idempotencyKey && job.tenant === tenant;
+    const existing =
+      this.jobs.get(id) ?? (idempotencyKey === undefined ? undefined : [...this.jobs.values()].find(sameKey));
+    if (existing) return existing;
+    const job: JobJson = { ...spec, onCancel: undefined, id, tenant, queue, state: "JOB_STATE_AVAILABLE" };
+    const stored = {
+      job,
+      started: false,
+      recorded: { id, kind, input: inputOf(PLAIN, job), options: this.#options.get(spec) ?? {} },
+    };
+    this.jobs.set(id, stored);
+    return stored;
+  }
+
+  async enqueue(spec: JobSpecJson): Promise<EnqueuedJson> {
+    return (await this.#enqueue([spec]))[0] ?? {};
+  }
+
+  async enqueueMany(specs: JobSpecJson[]): Promise<PromiseSettledResult<EnqueuedJson>[]> {
+    return (await this.#enqueue(specs)).map((value) => ({ status: "fulfilled", value }));
+  }
+
+  async call<M extends DescMethod>(method: M, request: Request<M>): Promise<Response<M>> {
+    const {
+      id = "",
+      jobs = [],
+      jobId = "",
+      step,
+    } = request as { id?: string; jobs?: JobSpecJson[] } & KeepStepRequestJson;
+    const responses: Record<string, () => object> = {
+      GetJob: () => ({ job: this.#find(id).job }),
+      WaitJob: () => ({ job: this.#find(id).job }),
+      CancelJob: () => {
+        const stored = this.#find(id);
+        if (!stored.started) stored.job.state = "JOB_STATE_CANCELLED";
+        stored.started = true;
+        return { state: stored.job.state };
+      },
+      KeepStep: () => {
+        this.onStep.get(jobId)?.(step?.name ?? "", step?.result);
+        return {};
+      },
+      ExtendBatch: () => ({ jobs: jobs.map((spec) => this.add(spec).job) }),
+    };
+    const respond = responses[method.name];
+    if (!respond) throw new MusterError(`TestMuster does not support ${method.name}; test it against a real server`);
+    return respond() as Response<M>;
+  }
+
+  async *watch(id: string): AsyncGenerator<JobJson> {
+    const { job } = this.#find(id);
+    if (!isFinished(job))
+      throw new MusterError(`Job ${id} has not run; call drain() or runInline() before watching it`);
+    yield job;
+  }
+
+  addNode(): void {}
+
+  async close(): Promise<void> {}
+
+  async #enqueue(specs: JobSpecJson[]): Promise<EnqueuedJson[]> {
+    const results = specs.map((spec) => {
+      const before = this.jobs.size;
+      const stored = this.add(spec);
+      return { id: stored.job.id, state: stored.job.state, existed: this.jobs.size === before };
+    });
+    await this.afterEnqueue();
+    return results;
+  }
+
+  #find(id: string): StoredJob {
+    const stored = this.jobs.get(id);
+    if (!stored)
+      throw new NotDoneError({ code: "not_found", reason: "JOB_NOT_FOUND", message: `Job ${id} does not exist` });
+    return stored;
+  }
+}

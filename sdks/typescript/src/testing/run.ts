@@ -1,0 +1,141 @@
+// Runs one attempt with the worker's own code, against an in-memory backend.
+
+import { fromJson } from "@bufbuild/protobuf";
+import type { JobState, Progress } from "../client/info.js";
+import { Scope } from "../client/scope.js";
+import * as check from "../core/check.js";
+import { toPayload } from "../core/codec.js";
+import { newId } from "../core/id.js";
+import { decodeJson, encodeJson } from "../core/json.js";
+import { fromBase64, NO_BYTES, toBase64 } from "../core/text.js";
+import { now } from "../core/time.js";
+import type { JobJson } from "../gen/muster/v1/jobs_pb.js";
+import { type LeasedJob, LeasedJobSchema } from "../gen/muster/v1/workers_pb.js";
+import type { Host } from "../worker/attempt.js";
+import type { Worker } from "../worker/worker.js";
+import { type MemoryBackend, PLAIN, type RecordedJob, type StoredJob } from "./memory.js";
+
+/** What the handler finds in its context. */
+export interface AttemptOptions {
+  /** Default: 1. */
+  attempt?: number;
+  /** Results of steps that earlier attempts completed, by name. */
+  steps?: Record<string, unknown>;
+  /** The value that `resume` returns. */
+  checkpoint?: unknown;
+  /** The job's dependencies in a workflow, by name. The default state is `succeeded`. */
+  parents?: Record<string, { result?: unknown; state?: JobState }>;
+  event?: { name: string; payload?: unknown };
+  /** Cancels the job when it aborts. */
+  signal?: AbortSignal;
+}
+
+/** What one attempt did. */
+export interface JobRun<Output = unknown> {
+  id: string;
+  kind: string;
+  /** `failed` would be retried, and `permanent` would not. */
+  outcome: "succeeded" | "failed" | "permanent" | "snoozed" | "throttled" | "cancelled";
+  /** The handler's result after a round trip through JSON. */
+  result: Output | undefined;
+  /** The value that the handler threw. */
+  error: unknown;
+  progress: Progress[];
+  logs: string[];
+  /** Results of all completed steps, by name. Pass them to another run to test a retry. */
+  steps: Record<string, unknown>;
+  /** The last checkpoint. */
+  checkpoint: unknown;
+  /** Jobs from `onSuccess`. Empty unless the attempt succeeded. */
+  children: RecordedJob[];
+}
+
+function toLease(job: JobJson, options: AttemptOptions): LeasedJob {
+  const base64 = (field: string, value: unknown): string => toBase64(encodeJson(field, value));
+  const { event } = options;
+  const attempt = check.integer("attempt", options.attempt ?? 1, 1, 1000);
+  const lease = {
+    ...job,
+    attempt,
+    fence: String(attempt),
+    maxAttempts: job.maxAttempts ?? 20,
+    limitKeys: job.limitKeys?.map(({ key }) => key),
+    checkpoint: base64("checkpoint", options.checkpoint),
+    steps: Object.entries(options.steps ?? {}).map(([name, result]) => ({
+      name,
+      result: base64(`steps.${name}`, result),
+    })),
+    parents: Object.entries(options.parents ?? {}).map(([name, { result, state = "succeeded" }]) => ({
+      name,
+      jobId: newId(),
+      state: `JOB_STATE_${state.toUpperCase()}`,
+      result: base64(`parents.${name}`, result),
+    })),
+    event: event && {
+      name: event.name,
+      id: newId(),
+      payload: PLAIN.sealPayload({ tenant: "", kind: "" }, "", toPayload("event", event.payload)),
+    },
+  };
+  return fromJson(LeasedJobSchema, JSON.parse(JSON.stringify(lease)), { ignoreUnknownFields: true });
+}
+
+export async function runAttempt<State>(
+  worker: Worker<State>,
+  memory: MemoryBackend,
+  stored: StoredJob,
+  options: AttemptOptions = {},
+): Promise<JobRun> {
+  const { job, recorded } = stored;
+  const run: JobRun = {
+    id: recorded.id,
+    kind: recorded.kind,
+    outcome: "succeeded",
+    result: undefined,
+    error: undefined,
+    progress: [],
+    logs: [],
+    steps: { ...options.steps },
+    checkpoint: options.checkpoint,
+    children: [],
+  };
+  const host: Host = {
+    poll() {},
+    note(_, { progress, checkpoint, lines = [] }) {
+      if (progress) run.progress.push(progress);
+      if (checkpoint) run.checkpoint = decodeJson("checkpoint", checkpoint);
+      run.logs.push(...lines);
+    },
+  };
+  memory.onStep.set(recorded.id, (name, result) => (run.steps[name] = decodeJson("result", fromBase64(result))));
+  const runner = worker.runner(new Scope(memory, PLAIN, worker.scope.middleware, job.tenant));
+  const timeout = check.milliseconds("timeout", recorded.options.timeout ?? "10m");
+  const attempt = runner.create({ job: toLease(job, options), deadline: now() + timeout }, host);
+  const cancel = (): void => attempt.stop("cancel");
+  if (options.signal?.aborted) cancel();
+  options.signal?.addEventListener("abort", cancel);
+  stored.started = true;
+  job.state = "JOB_STATE_RUNNING";
+  const outcome = await runner.run(attempt);
+  options.signal?.removeEventListener("abort", cancel);
+  memory.onStep.delete(recorded.id);
+
+  job.attempts = attempt.attempt;
+  run.error = attempt.thrown;
+  if (outcome.type === "succeeded") {
+    run.result = decodeJson("result", outcome.result ?? NO_BYTES);
+    run.children = (outcome.children ?? []).map(
+      (child) => memory.add(Object.assign(child, { tenant: job.tenant })).recorded,
+    );
+    job.result = toBase64(outcome.result ?? NO_BYTES);
+    job.state = "JOB_STATE_SUCCEEDED";
+  } else if (attempt.stopped || outcome.type === "unstarted") {
+    run.outcome = "cancelled";
+    job.state = "JOB_STATE_CANCELLED";
+  } else {
+    run.outcome = outcome.type === "failed" && outcome.permanent ? "permanent" : outcome.type;
+    job.error = outcome.error;
+    job.state = "JOB_STATE_DEAD";
+  }
+  return run;
+}

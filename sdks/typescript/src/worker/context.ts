@@ -1,0 +1,83 @@
+import type { JobFailure, JobState } from "../client/info.js";
+import type { EnqueueOptions, JobDefinition, JobRequest } from "../client/job.js";
+
+/** How a dependency of a workflow job finished. */
+export interface ParentResult {
+  id: string;
+  kind: string;
+  state: JobState;
+  result: unknown;
+  error: JobFailure | undefined;
+  /** The result was omitted because the parents' results exceed 1 MiB. Read it with `muster.job(id).result()`. */
+  omitted: boolean;
+}
+
+export interface ReceivedEvent {
+  id: string;
+  name: string;
+  payload: unknown;
+}
+
+/** The running attempt of a job. Its members can be destructured. */
+export interface JobContext<State = undefined> {
+  readonly id: string;
+  readonly tenant: string;
+  readonly queue: string;
+  readonly kind: string;
+  /** The schema version of the payload. */
+  readonly version: number;
+  /** The number of this attempt, from 1. */
+  readonly attempt: number;
+  readonly maxAttempts: number;
+  /** The fencing token, which is greater than that of every earlier attempt. */
+  readonly fence: bigint;
+  readonly metadata: Readonly<Record<string, string>>;
+  readonly limitKeys: readonly string[];
+  readonly orderingKey: string | undefined;
+  /** The job's position among the jobs of its ordering key. */
+  readonly sequence: bigint;
+  readonly batch: string | undefined;
+  /** The dependencies of a workflow job, by name. */
+  readonly parents: Readonly<Record<string, ParentResult>>;
+  /** The event that the job waited for. */
+  readonly event: ReceivedEvent | undefined;
+  /** The worker's shared state. */
+  readonly state: State;
+  /** Aborts with a `JobStopped` when the job is cancelled, its lease is lost or the worker must stop. */
+  readonly signal: AbortSignal;
+
+  /** Throws if the job should stop. Unlike `signal`, it also works in code that blocks the event loop. */
+  readonly throwIfStopped: () => void;
+  /** Milliseconds until the attempt times out. */
+  readonly timeLeft: () => number;
+  /**
+   * Runs `run` unless an earlier attempt completed this step, and stores its result before returning.
+   * The result passes through JSON, also on the first run.
+   */
+  readonly step: <T>(name: string, run: () => T | Promise<T>) => Promise<T>;
+  /** Stores a JSON value of up to 64 KiB for the next attempt. It is sent within a second. */
+  readonly checkpoint: (value: unknown) => void;
+  /** The checkpoint that an earlier attempt stored. */
+  readonly resume: <T = unknown>() => T | undefined;
+  readonly progress: (done: number, total?: number, options?: { unit?: string; message?: string }) => void;
+  /** Renews the lease of a job that has a `heartbeatTimeout`. */
+  readonly heartbeat: () => void;
+  /** Adds to the attempt's log. It formats its arguments like `console.log`. */
+  readonly log: (...values: unknown[]) => void;
+  /** Enqueues a child job atomically with this job's success, and not at all if the attempt fails. */
+  readonly onSuccess: <Input>(
+    job: JobDefinition<Input, unknown, unknown, unknown>,
+    input: NoInfer<Input>,
+    options?: EnqueueOptions,
+  ) => void;
+  /** Adds jobs to this job's batch now. They remain if the attempt fails, so give them idempotency keys. */
+  readonly extendBatch: (jobs: readonly JobRequest[]) => Promise<void>;
+}
+
+export type Handler<Input = unknown, Output = unknown, State = undefined> = (
+  input: Input,
+  job: JobContext<State>,
+) => Output | Promise<Output>;
+
+/** Wraps every attempt. `next` validates the payload, runs the handler and returns its result. */
+export type Middleware<State = undefined> = (job: JobContext<State>, next: () => Promise<unknown>) => unknown;

@@ -1,0 +1,99 @@
+import { hostname } from "node:os";
+import * as check from "../core/check.js";
+import { SECOND } from "../core/time.js";
+import type { ThreadConfig } from "./messages.js";
+
+/** Receives the worker's own messages. `console`, pino and winston all fit. */
+export interface Logger {
+  info(message: string): void;
+  warn(message: string): void;
+}
+
+export interface WorkerOptions<State = undefined> {
+  /** The number of slots, 1 to 10,000. Most jobs take one. Default: 10. */
+  concurrency?: number;
+  /** Additional jobs to lease ahead of a free slot, which raises throughput for very short jobs. Default: 0. */
+  prefetch?: number;
+  /** Queues to serve, by name or with a trailing `*`. Default: all. */
+  queues?: readonly string[];
+  /** Tenants to serve, or `["*"]` for all. Default: the client's tenant. */
+  tenants?: readonly string[];
+  /** Labels that jobs can require or prefer. */
+  labels?: Record<string, string>;
+  /** The name that operators see. Default: the host name and process id. */
+  name?: string;
+  /** A value that all handlers receive as `state`, such as a database pool. */
+  state?: State;
+  /** The cluster reassigns this worker's jobs after this much silence, 1 s to 10 minutes. Default: 10 s. */
+  sessionTtl?: check.Duration;
+  /** How long running jobs may continue during a shutdown. Default: 25 s. */
+  drainTimeout?: check.Duration;
+  /** Stop once an operator has drained this worker and its jobs have finished. */
+  stopWhenDrained?: boolean;
+  /** Copy `console` output from handlers to their job's log. */
+  captureConsole?: boolean;
+  /** Default: standard error. */
+  logger?: Logger;
+}
+
+export interface HandleOptions {
+  /** The lowest and highest schema version that the handler accepts. Default: only the definition's version. */
+  versions?: readonly [min: number, max: number];
+}
+
+export interface RunOptions extends Pick<WorkerOptions, "concurrency" | "queues"> {
+  /** Whether SIGTERM and SIGINT start a shutdown. Default: true. */
+  handleSignals?: boolean;
+}
+
+const KNOWN = [
+  "concurrency",
+  "prefetch",
+  "queues",
+  "tenants",
+  "labels",
+  "name",
+  "state",
+  "sessionTtl",
+  "drainTimeout",
+  "stopWhenDrained",
+  "captureConsole",
+  "logger",
+];
+const SLOTS_MAX = 10_000;
+
+function writeLine(level: string, message: string): void {
+  process.stderr.write(`${new Date().toISOString()} ${level} muster: ${message}\n`);
+}
+
+export const STDERR_LOGGER: Logger = {
+  info: (message) => writeLine("INFO", message),
+  warn: (message) => writeLine("WARN", message),
+};
+
+export function resolveOptions(options: WorkerOptions<unknown>): Omit<ThreadConfig, "settings" | "tenant" | "kinds"> {
+  check.options("options", options, KNOWN);
+  check.optional(check.boolean, "captureConsole", options.captureConsole);
+  if (options.logger !== undefined) {
+    check.callable("logger.info", options.logger?.info);
+    check.callable("logger.warn", options.logger.warn);
+  }
+  const concurrency = check.integer("concurrency", options.concurrency ?? 10, 1, SLOTS_MAX);
+  return {
+    concurrency,
+    prefetch: check.integer("prefetch", options.prefetch ?? 0, 0, SLOTS_MAX - concurrency),
+    queues: check
+      .list("queues", options.queues ?? [], 1000)
+      .map((queue) =>
+        check.matching("queues", queue, /^(?=.)[\w.-]{0,128}\*?$/, "a queue name, optionally with a trailing *"),
+      ),
+    tenants: check
+      .list("tenants", options.tenants ?? [], 1000)
+      .map((tenant) => (tenant === "*" ? tenant : check.name("tenants", tenant))),
+    labels: check.pairs("labels", options.labels ?? {}),
+    name: check.text("name", options.name ?? `${hostname().slice(0, 100)}:${process.pid}`, 128),
+    sessionTtl: check.milliseconds("sessionTtl", options.sessionTtl ?? "10s", SECOND, 600 * SECOND),
+    drainTimeout: check.milliseconds("drainTimeout", options.drainTimeout ?? "25s"),
+    stopWhenDrained: check.boolean("stopWhenDrained", options.stopWhenDrained ?? false),
+  };
+}

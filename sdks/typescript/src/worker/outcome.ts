@@ -1,0 +1,111 @@
+// Errors that a handler throws to control what happens to its job, and their conversion to an outcome.
+
+import { inspect, types } from "node:util";
+import type { JobFailure } from "../client/info.js";
+import * as check from "../core/check.js";
+import type { Codec } from "../core/codec.js";
+import { messageOf } from "../core/errors.js";
+import type { Owner } from "../core/keyring.js";
+import { truncate } from "../core/text.js";
+import type { Outcome, StopReason } from "./messages.js";
+
+const CLASS_BYTES_MAX = 128;
+const MESSAGE_BYTES_MAX = 4 << 10;
+
+/** Longer waits are shortened to the cluster's limit, so that a service's `Retry-After` cannot make the report invalid. */
+function wait(field: string, value: check.Duration): number {
+  return Math.min(
+    check.milliseconds(field, typeof value === "number" ? Math.max(value, 0) : value, 0, Infinity),
+    check.MONTH,
+  );
+}
+
+/** Fails the job without further attempts. */
+export class Permanent extends Error {}
+
+/** Fails the attempt like any other error, optionally with a delay that replaces the job's backoff. */
+export class Retry extends Error {
+  /** Milliseconds. */
+  readonly after: number | undefined;
+
+  constructor(message: string, options: ErrorOptions & { after?: check.Duration } = {}) {
+    super(message, options);
+    this.after = check.optional(wait, "after", options.after);
+  }
+}
+
+/** Runs the job again later. The attempt does not count. */
+export class Snooze extends Error {
+  /** Milliseconds. */
+  readonly after: number;
+
+  constructor(delay: check.Duration, message = "Snoozed by the handler") {
+    super(message);
+    this.after = wait("delay", delay);
+  }
+}
+
+/** Reports that a service is rate limiting: no job with this limit key starts for a while. The attempt does not count. */
+export class Throttled extends Error {
+  /** Milliseconds. Default: 1 s. */
+  readonly after: number;
+
+  constructor(
+    readonly key: string,
+    options: ErrorOptions & { after?: check.Duration; message?: string } = {},
+  ) {
+    super(options.message ?? `Throttled by ${key}`, options);
+    this.after = Math.max(1, wait("after", options.after ?? "1s"));
+  }
+}
+
+const STOP_MESSAGES = {
+  cancel: "The job was cancelled",
+  leaseLost: "The job's lease was lost",
+  shutdown: "The worker is shutting down",
+};
+
+/** The reason of a job's abort signal. */
+export class JobStopped extends Error {
+  override name = "JobStopped";
+
+  constructor(readonly reason: StopReason) {
+    super(STOP_MESSAGES[reason]);
+  }
+}
+
+/** A failure that the worker itself detects, under the error class that all Muster clients use for it. */
+export function workerError(type: typeof Permanent | typeof Retry, name: string, cause: unknown): Error {
+  return Object.assign(new type(messageOf(cause)), { name });
+}
+
+export function describe(thrown: unknown): JobFailure {
+  try {
+    if (!(thrown instanceof Error) && !types.isNativeError(thrown)) {
+      return { class: "Error", message: typeof thrown === "string" ? thrown : inspect(thrown) };
+    }
+    // A subclass that does not set `name` inherits "Error".
+    const name = thrown.name === "Error" ? thrown.constructor.name : thrown.name;
+    return { class: String(name || "Error"), message: String(thrown.message) };
+  } catch {
+    return { class: "Error", message: "The handler threw a value that cannot be inspected" };
+  }
+}
+
+export function failureOutcome(thrown: unknown, codec: Codec, job: Owner & { limitKeys: string[] }): Outcome {
+  const described = describe(thrown);
+  const error = {
+    class: truncate(described.class, CLASS_BYTES_MAX),
+    message: codec.sealText(job, truncate(described.message, MESSAGE_BYTES_MAX)),
+  };
+  if (thrown instanceof Snooze) return { type: "snoozed", error, after: thrown.after };
+  if (thrown instanceof Throttled) {
+    return { type: "throttled", error, after: thrown.after, key: job.limitKeys.includes(thrown.key) ? thrown.key : "" };
+  }
+  return {
+    type: "failed",
+    error,
+    permanent: thrown instanceof Permanent,
+    after: thrown instanceof Retry ? thrown.after : undefined,
+  };
+}

@@ -1,0 +1,274 @@
+// The worker's leases, from their arrival until the cluster acknowledges their outcome.
+
+import { durationMs } from "@bufbuild/protobuf/wkt";
+import { NO_BYTES } from "../../core/text.js";
+import { now, SECOND } from "../../core/time.js";
+import { JobState } from "../../gen/muster/v1/jobs_pb.js";
+import {
+  type LeasedJob,
+  type NodeFrame,
+  type ReportAck,
+  ReportAck_Result,
+  StopAttempt_Reason,
+} from "../../gen/muster/v1/workers_pb.js";
+import type { FromThread, Note, Outcome, Start, StopReason, WorkerStats } from "../messages.js";
+import { Notes, type WireNote } from "./notes.js";
+import { type Report, toReport } from "./report.js";
+import type { Frame, Session } from "./session.js";
+
+/** A node accepts frames of up to 20 MiB. A larger one would end the session and then be sent again. */
+const REPORT_BYTES_MAX = 8 << 20;
+const REPORTS_MAX = 10_000;
+const NOTE_BYTES_MAX = 2 << 20;
+const NOTE_INTERVAL = SECOND;
+
+interface Lease extends Start {
+  readonly session: Session;
+  readonly slots: number;
+  stop?: StopReason;
+  notes?: Notes;
+  report?: Report;
+}
+
+/** Decoded bytes are views of their whole frame, which a message to the main thread would copy for each job. */
+function detachBytes(job: LeasedJob): void {
+  const copy = (bytes: Uint8Array): Uint8Array => (bytes.length === 0 ? NO_BYTES : new Uint8Array(bytes));
+  job.checkpoint = copy(job.checkpoint);
+  for (const payload of [job.payload, job.event?.payload]) if (payload) payload.data = copy(payload.data);
+  for (const item of [...job.steps, ...job.parents]) item.result = copy(item.result);
+}
+
+export class Pool {
+  readonly stats: WorkerStats = {
+    succeeded: 0,
+    failed: 0,
+    snoozed: 0,
+    throttled: 0,
+    cancelled: 0,
+    preempted: 0,
+    leasesLost: 0,
+    reconnects: 0,
+  };
+  /** Leases that are neither lost nor acknowledged, by fence. */
+  readonly #leases = new Map<bigint, Lease>();
+  /** The newest of those for each job id. */
+  readonly #newest = new Map<string, Lease>();
+  readonly #waiting = new Set<Lease>();
+  /** Attempts whose handler has not returned, by job id and by fence. Their lease may be lost or handed back already. */
+  readonly #runningJobs = new Set<string>();
+  readonly #running = new Map<bigint, Lease>();
+  readonly #unsentReports = new Set<Lease>();
+  readonly #unsentNotes = new Set<Lease>();
+  /** The leases whose notes go out in the current round. Later notes wait for the next round, so no job starves. */
+  #round: Lease[] = [];
+  #roundAt = -Infinity;
+  #unacknowledged = 0;
+  #runningSlots = 0;
+  #waitingSlots = 0;
+  #accepting = true;
+
+  constructor(
+    private readonly concurrency: number,
+    private readonly prefetch: number,
+    private readonly post: (message: FromThread) => void,
+  ) {}
+
+  get freeSlots(): number {
+    return this.concurrency + this.prefetch - this.#runningSlots - this.#waitingSlots;
+  }
+
+  /** Every lease has a report. */
+  get isIdle(): boolean {
+    return this.#leases.size === this.#unacknowledged;
+  }
+
+  /** Every report is acknowledged, and there are no other leases. */
+  get isEmpty(): boolean {
+    return this.#leases.size === 0;
+  }
+
+  receive(session: Session, frame: NodeFrame): void {
+    for (const ack of frame.acks) this.#acknowledge(ack);
+    for (const job of frame.jobs) this.#arrive(session, job);
+    for (const { fence, reason } of frame.stops) {
+      const lease = this.#leases.get(fence);
+      if (lease && reason === StopAttempt_Reason.CANCEL) this.#stop(lease, "cancel");
+      if (lease && reason === StopAttempt_Reason.LEASE_LOST) this.#lose(lease);
+    }
+    this.#startWaiting();
+  }
+
+  end(attempts: [bigint, Outcome][]): void {
+    for (const [fence, outcome] of attempts) {
+      const lease = this.#running.get(fence);
+      if (!lease) continue;
+      this.#running.delete(fence);
+      this.#runningJobs.delete(lease.job.id);
+      this.#runningSlots -= lease.slots;
+      if (this.#leases.has(fence)) this.#report(lease, outcome);
+    }
+    this.#startWaiting();
+  }
+
+  note(fence: bigint, note: Note): void {
+    const lease = this.#leases.get(fence);
+    if (!lease || lease.report) return;
+    (lease.notes ??= new Notes()).add(note);
+    this.#unsentNotes.add(lease);
+  }
+
+  /** Queues all unacknowledged reports and notes again, for a new stream. */
+  resend(): void {
+    for (const lease of this.#leases.values()) {
+      if (lease.report) this.#unsentReports.add(lease);
+      if (lease.notes) this.#unsentNotes.add(lease);
+      lease.notes?.markUnsent();
+    }
+  }
+
+  /** Stops the attempts of a session whose leases have expired. */
+  expire(session: Session): void {
+    for (const lease of this.#leases.values()) if (lease.session === session) this.#lose(lease);
+    this.#startWaiting();
+  }
+
+  /** Hands back unstarted jobs, including those that arrive from now on. */
+  stopAccepting(): void {
+    this.#accepting = false;
+    for (const lease of this.#waiting) this.#stop(lease, "shutdown");
+  }
+
+  signalAll(): void {
+    for (const lease of this.#leases.values()) this.#stop(lease, "shutdown");
+  }
+
+  /** Hands back all jobs without waiting for their handlers. */
+  preemptAll(): void {
+    this.signalAll();
+    for (const lease of this.#leases.values()) this.#report(lease, { type: "unstarted" });
+  }
+
+  /** The reports and notes for the next frame. */
+  take(): Required<Pick<Frame, "reports" | "notes">> {
+    const reports = [];
+    const notes: WireNote[] = [];
+    const takeNote = (lease: Lease): void => {
+      if (lease.notes && this.#unsentNotes.delete(lease)) notes.push(lease.notes.take(lease.job.id, lease.job.fence));
+    };
+    let bytes = 0;
+    for (const lease of this.#unsentReports) {
+      bytes += (lease.report?.bytes ?? 0) + (lease.notes?.bytes ?? 0);
+      if (reports.length > 0 && (bytes > REPORT_BYTES_MAX || reports.length === REPORTS_MAX)) break;
+      this.#unsentReports.delete(lease);
+      reports.push({ jobId: lease.job.id, fence: lease.job.fence, outcome: lease.report?.outcome });
+      takeNote(lease);
+    }
+    if (this.#round.length === 0 && this.#unsentNotes.size > 0 && now() - this.#roundAt >= NOTE_INTERVAL) {
+      this.#round = [...this.#unsentNotes].toReversed();
+      this.#roundAt = now();
+    }
+    for (let noteBytes = 0, lease; noteBytes < NOTE_BYTES_MAX && (lease = this.#round.pop());) {
+      if (this.#unsentNotes.has(lease)) noteBytes += lease.notes?.bytes ?? 0;
+      takeNote(lease);
+    }
+    return { reports, notes };
+  }
+
+  #arrive(session: Session, job: LeasedJob): void {
+    const slots = Math.max(1, job.slots);
+    session.credits -= slots;
+    const earlier = this.#newest.get(job.id);
+    if (this.#running.has(job.fence) || (earlier && earlier.job.fence >= job.fence)) return;
+    // A job has one lease at a time, so the new one proves that the earlier one is over.
+    if (earlier) this.#lose(earlier);
+    detachBytes(job);
+    const lease: Lease = { job, session, slots, deadline: job.timeLeft ? now() + durationMs(job.timeLeft) : Infinity };
+    this.#leases.set(job.fence, lease);
+    this.#newest.set(job.id, lease);
+    this.#waiting.add(lease);
+    this.#waitingSlots += slots;
+    session.leases++;
+    if (!this.#accepting) this.#stop(lease, "shutdown");
+  }
+
+  /** Starts jobs in order while slots are free. A job whose earlier attempt still runs here is passed over. */
+  #startWaiting(): void {
+    const jobs: Start[] = [];
+    for (const lease of this.#waiting) {
+      const { job, deadline, slots } = lease;
+      if (this.#runningJobs.has(job.id)) continue;
+      if (this.#runningSlots > 0 && this.#runningSlots + slots > this.concurrency) break;
+      this.#removeWaiting(lease);
+      this.#running.set(job.fence, lease);
+      this.#runningJobs.add(job.id);
+      this.#runningSlots += slots;
+      jobs.push({ job, deadline });
+    }
+    if (jobs.length > 0) this.post({ type: "start", jobs });
+  }
+
+  #removeWaiting(lease: Lease): boolean {
+    const removed = this.#waiting.delete(lease);
+    if (removed) this.#waitingSlots -= lease.slots;
+    return removed;
+  }
+
+  #stop(lease: Lease, reason: StopReason): void {
+    if (lease.report || lease.stop === reason || lease.stop === "cancel") return;
+    lease.stop = reason;
+    if (this.#removeWaiting(lease)) this.#report(lease, { type: "unstarted" });
+    else this.post({ type: "stop", fence: lease.job.fence, reason });
+  }
+
+  /** The attempt must stop and is not reported. A report that exists already waits for its acknowledgement. */
+  #lose(lease: Lease): void {
+    if (lease.report) return;
+    const { id, kind, fence } = lease.job;
+    if (!this.#removeWaiting(lease)) this.post({ type: "stop", fence, reason: "leaseLost" });
+    this.#forget(lease);
+    this.stats.leasesLost++;
+    this.#warn(`Job ${id} (${kind}) lost its lease; its handler is being stopped`);
+  }
+
+  #report(lease: Lease, outcome: Outcome): void {
+    if (lease.report) return;
+    lease.report = toReport(outcome, lease.stop);
+    this.#unsentReports.add(lease);
+    this.#unacknowledged++;
+  }
+
+  #acknowledge({ fence, result, state }: ReportAck): void {
+    const lease = this.#leases.get(fence);
+    if (!lease?.report) return;
+    this.#forget(lease);
+    this.#unacknowledged--;
+    const { outcome } = lease.report;
+    const { id, kind } = lease.job;
+    if (result === ReportAck_Result.LEASE_LOST) {
+      this.stats.leasesLost++;
+      this.#warn(`Job ${id} (${kind}) finished after its lease was lost; its outcome was discarded`);
+    } else if (
+      outcome.case === "succeeded" &&
+      outcome.value.children?.length &&
+      state !== JobState.SUCCEEDED &&
+      state !== JobState.UNSPECIFIED
+    ) {
+      this.stats.failed++;
+      this.#warn(`Job ${id} (${kind}) failed because the cluster rejected one of its children`);
+    } else if (outcome.case) {
+      this.stats[outcome.case]++;
+    }
+  }
+
+  #forget(lease: Lease): void {
+    this.#leases.delete(lease.job.fence);
+    if (this.#newest.get(lease.job.id) === lease) this.#newest.delete(lease.job.id);
+    this.#unsentReports.delete(lease);
+    this.#unsentNotes.delete(lease);
+    lease.session.leases--;
+  }
+
+  #warn(message: string): void {
+    this.post({ type: "log", level: "warn", message });
+  }
+}

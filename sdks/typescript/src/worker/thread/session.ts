@@ -1,0 +1,160 @@
+import type { MessageInitShape } from "@bufbuild/protobuf";
+import { durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
+import { createClient } from "@connectrpc/connect";
+import { now } from "../../core/time.js";
+import {
+  type NodeFrame,
+  type WorkerFrameSchema,
+  WorkerService,
+  type WorkRequestSchema,
+} from "../../gen/muster/v1/workers_pb.js";
+import { Failure } from "../../net/failure.js";
+import { headers } from "../../net/settings.js";
+import type { ThreadConfig } from "../messages.js";
+import { Connection, MESSAGE_BYTES_MAX, RESPONSE_TIME } from "./connection.js";
+
+export type Frame = MessageInitShape<typeof WorkerFrameSchema>;
+
+export interface SessionOwner {
+  opened(session: Session): void;
+  /** The next frame to send, if there is one. It is called only when the stream can take a frame. */
+  nextFrame(session: Session, heartbeatDue: boolean): Frame | undefined;
+  received(session: Session, frame: NodeFrame): void;
+  closed(session: Session, failure: Failure): void;
+  /** Whether a node other than this one knows a leader. */
+  hasLeaderWithout(address: string): Promise<boolean>;
+}
+
+/** One stream to one node, from the hello to its end. */
+export class Session {
+  state: "opening" | "open" | "closed" = "opening";
+  /** Slots that were announced to the node and that it has not filled. */
+  credits = 0;
+  /** Leases of this session whose outcome the cluster has not acknowledged. */
+  leases = 0;
+  saidQuiet = false;
+  saidBye = false;
+  readonly #connection: Connection;
+  readonly #abort = new AbortController();
+  #ttl: number;
+  /** When the node was last known to be alive and in contact with the cluster. */
+  #aliveAt = now();
+  #polledAt = 0;
+  #polling = false;
+  #sentAt = -Infinity;
+  #resume: (() => void) | undefined;
+
+  constructor(
+    readonly address: string,
+    private readonly config: ThreadConfig,
+    private readonly owner: SessionOwner,
+  ) {
+    this.#ttl = config.sessionTtl;
+    this.#connection = new Connection(address, config.settings);
+    void this.#read();
+  }
+
+  /** The cluster may reassign this session's jobs from this time on. */
+  get leasesUntil(): number {
+    return this.#aliveAt + this.#ttl;
+  }
+
+  /** Makes the stream ask its owner for a frame. */
+  wake(): void {
+    this.#resume?.();
+    this.#resume = undefined;
+  }
+
+  /** Enforces the session's timeouts. `time` may be slightly in the future, so that no deadline is missed between ticks. */
+  tick(time: number): void {
+    if (this.state === "opening") {
+      if (time - this.#aliveAt > RESPONSE_TIME) this.close(Failure.noAnswer(this.address, RESPONSE_TIME));
+    } else if (this.leases > 0) {
+      if (time >= this.leasesUntil) this.close(Failure.noAnswer(this.address, this.#ttl));
+      else if (!this.#polling && time - Math.max(this.#aliveAt, this.#polledAt) >= this.#ttl / 3) void this.#poll();
+    }
+  }
+
+  close(failure: Failure): void {
+    if (this.state === "closed") return;
+    this.state = "closed";
+    // A session that the cluster closed has no leases any more.
+    if (failure.fromCluster) this.#aliveAt = -Infinity;
+    this.wake();
+    this.#abort.abort();
+    this.#connection.close();
+    this.owner.closed(this, failure);
+  }
+
+  async #poll(): Promise<void> {
+    this.#polling = true;
+    const polledAt = (this.#polledAt = now());
+    try {
+      // A cluster without a leader revokes no leases, but this node may be the only one that has lost the leader.
+      const alive = (await this.#connection.status()).hasLeader || !(await this.owner.hasLeaderWithout(this.address));
+      if (alive && this.state === "open") this.#aliveAt = Math.max(this.#aliveAt, polledAt);
+    } catch {
+      // The leases expire unless a later poll or frame arrives in time.
+    } finally {
+      this.#polling = false;
+    }
+  }
+
+  async #read(): Promise<void> {
+    const { settings, tenant } = this.config;
+    const options = { headers: headers(settings, tenant), signal: this.#abort.signal };
+    const responses = createClient(WorkerService, this.#connection.transport)
+      .work(this.#requests(), options)
+      [Symbol.asyncIterator]();
+    for (;;) {
+      let next;
+      try {
+        next = await responses.next();
+        if (next.done) throw new Error("The node ended the stream");
+      } catch (error) {
+        return this.close(this.#connection.failure(error));
+      }
+      if (this.state === "closed") return;
+      const { frame } = next.value;
+      this.#aliveAt = now();
+      if (this.state === "open") {
+        if (frame.case === "work") this.owner.received(this, frame.value);
+      } else if (frame.case === "welcome") {
+        if (frame.value.sessionTtl) this.#ttl = durationMs(frame.value.sessionTtl);
+        this.state = "open";
+        this.owner.opened(this);
+      } else {
+        return this.close(Failure.ofNetwork(this.address, new Error("The first frame is not a welcome")));
+      }
+    }
+  }
+
+  async *#requests(): AsyncGenerator<MessageInitShape<typeof WorkRequestSchema>> {
+    const { name, tenants, queues, kinds, labels, concurrency, sessionTtl } = this.config;
+    const hello = {
+      name,
+      tenants,
+      queues,
+      kinds,
+      labels,
+      slots: concurrency,
+      sessionTtl: durationFromMs(sessionTtl),
+      messageBytesMax: MESSAGE_BYTES_MAX,
+    };
+    yield { frame: { case: "hello", value: hello } };
+    while (this.state !== "closed" && !this.saidBye) {
+      const frame =
+        this.state === "open" ? this.owner.nextFrame(this, now() - this.#sentAt >= this.#ttl / 4) : undefined;
+      if (frame) {
+        this.#sentAt = now();
+        this.saidQuiet = frame.quiet ?? false;
+        this.saidBye = frame.bye ?? false;
+        yield { frame: { case: "work", value: frame } };
+      } else {
+        await new Promise<void>((resolve) => {
+          this.#resume = resolve;
+        });
+      }
+    }
+  }
+}

@@ -1,0 +1,94 @@
+import assert from "node:assert/strict";
+import { chmodSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { defineJob, Keyring, Muster, Permanent } from "muster-jobs";
+import { Cluster, QUIET, run, until, WAIT } from "./support.js";
+
+const echo = defineJob("echo");
+
+test("TLS, client certificates and API keys", async (t) => {
+  const cluster = await Cluster.start({ secure: true });
+  t.after(() => cluster.stop());
+  await cluster.cli("tls", "issue", "--client", "app");
+  const key = await until("the node issues a key", () =>
+    cluster.cli("admin", "init", "--config", cluster.config).catch(() => false),
+  );
+  const [ca, cert, privateKey] = ["ca.pem", "client-app.pem", "client-app.key"].map((name) =>
+    readFileSync(join(cluster.directory, "tls", name)),
+  );
+  const options = { address: cluster.address, timeout: "90s", tls: { ca, cert, key: privateKey } };
+  const keyFile = join(cluster.directory, "key");
+  writeFileSync(keyFile, `\uFEFF${key}\r\n`, { encoding: "utf16le", mode: 0o600 });
+
+  const muster = new Muster({ ...options, keyFile });
+  const worker = muster.worker({ logger: QUIET }).handle(echo, (input, { step }) => step("echo", () => input));
+  void run(t, worker);
+  assert.equal(await (await muster.enqueue(echo, "secure")).result(WAIT), "secure");
+  await worker.stop();
+  await muster.close();
+
+  const stranger = new Muster({ ...options, key: "mst_wrong" });
+  await assert.rejects(stranger.enqueue(echo, 1), { name: "NotDoneError", code: "unauthenticated" });
+  await assert.rejects(
+    run(
+      t,
+      stranger.worker({ logger: QUIET }).handle(echo, () => {}),
+    ),
+    { code: "unauthenticated" },
+  );
+  await assert.rejects(new Muster({ ...options, key, tls: {} }).enqueue(echo, 1), {
+    name: "NotDoneError",
+    reason: "TLS_FAILED",
+  });
+  chmodSync(keyFile, 0o644);
+  assert.throws(() => new Muster({ ...options, keyFile }), /chmod o-rwx/);
+});
+
+test("encrypted jobs are opaque to the cluster and readable by the command line", async (t) => {
+  const cluster = await Cluster.start();
+  t.after(() => cluster.stop());
+  const file = join(cluster.directory, "keyring");
+  await cluster.cli("keyring", "create", file);
+  const muster = new Muster({ address: cluster.address, timeout: "90s", keyring: Keyring.read(file) });
+  const secret = defineJob("secret", { backoff: { type: "fixed", delay: 0 } });
+  const worker = muster
+    .worker({ logger: QUIET })
+    .handle(echo, (input, { event }) => event?.payload ?? input)
+    .handle(secret, async (card, job) => {
+      const step = await job.step("pay", () => `step ${card}`);
+      job.log(`log ${card}`);
+      job.progress(1, 1, { message: `progress ${card}` });
+      if (job.attempt > 1) throw new Permanent(`${step}, ${job.resume()}`);
+      job.checkpoint(`checkpoint ${card}`);
+      throw new Error(card);
+    });
+  void run(t, worker);
+
+  const info = await (await muster.enqueue(secret, "card-4711")).wait(WAIT);
+  assert.deepEqual(
+    [info.input, info.error.message, info.progress.message, info.history[1].log[0].text],
+    ["card-4711", "step card-4711, checkpoint card-4711", "progress card-4711", "log card-4711"],
+  );
+  const stored = await cluster.call("JobService/GetJob", { id: info.id });
+  assert.doesNotMatch(
+    JSON.stringify(stored) + atob(stored.job.payload.data) + atob(stored.job.steps[0].result),
+    /card-4711/,
+  );
+
+  const first = await muster.enqueue(echo, "repeated", { key: "k" });
+  assert.equal((await muster.enqueue(echo, "repeated", { key: "k" })).id, first.id);
+  await assert.rejects(new Muster({ address: cluster.address }).job(first.id).result(WAIT), {
+    name: "DecryptionError",
+  });
+
+  await muster.events.setRule("echo", { event: "paid", job: echo });
+  const waiting = await muster.enqueue(echo, "own", { waitFor: { name: "paid" } });
+  const { jobs } = await muster.events.publish("paid", "event");
+  assert.deepEqual([await jobs.echo.result(WAIT), await waiting.result(WAIT)], ["event", "event"]);
+
+  cluster.env = { MUSTER_KEYRING: file };
+  const id = await cluster.cli("job", "enqueue", "echo", "--payload", '"from the command line"', "--wait");
+  assert.match(await cluster.cli("job", "get", id), /from the command line[^]*from the command line/);
+  await worker.stop();
+});
