@@ -15,9 +15,11 @@ use muster_cli::exit;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
+const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("MUSTER_COMMIT"), ")");
+
 /// Run background jobs on a small cluster of equal nodes
 #[derive(Parser)]
-#[command(name = "muster", version, propagate_version = true)]
+#[command(name = "muster", version = VERSION, propagate_version = true)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
