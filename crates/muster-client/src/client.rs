@@ -156,6 +156,7 @@ pub struct ClientBuilder {
     tls: Tls,
     key: Option<std::result::Result<Key, String>>,
     keyring: Option<Keyring>,
+    discovery: bool,
 }
 
 impl Default for ClientBuilder {
@@ -170,6 +171,7 @@ impl Default for ClientBuilder {
             tls: Tls::default(),
             key: None,
             keyring: None,
+            discovery: true,
         }
     }
 }
@@ -181,6 +183,14 @@ impl ClientBuilder {
     /// scheme for the nodes that it discovers.
     pub fn addresses<A: Into<String>>(mut self, addresses: impl IntoIterator<Item = A>) -> Self {
         self.addresses.extend(addresses.into_iter().map(Into::into));
+        self
+    }
+
+    /// Sets whether the client also connects to the node addresses that the cluster reports. The default is `true`, and the
+    /// client falls back to the given addresses if it cannot reach the reported ones. Pass `false` to use only the given
+    /// addresses, for example behind a load balancer.
+    pub fn discovery(mut self, enabled: bool) -> Self {
+        self.discovery = enabled;
         self
     }
 
@@ -322,7 +332,7 @@ impl ClientBuilder {
             attempt: self.attempt.min(EVER),
         };
         let shared = Shared {
-            members: Arc::new(Members::new(seeds, timing, connector, key)),
+            members: Arc::new(Members::new(seeds, timing, connector, key).with_discovery(self.discovery)),
             caller,
             codec,
             deadline: self.deadline.unwrap_or(DEFAULT_DEADLINE),

@@ -24,6 +24,9 @@ pub(crate) struct Context {
     /// Its token, once it is known to be good.
     #[serde(skip)]
     pub(crate) token: Option<String>,
+    /// Set by `--no-discovery`.
+    #[serde(skip)]
+    pub(crate) no_discovery: bool,
 }
 
 impl Context {
@@ -32,6 +35,7 @@ impl Context {
         Self {
             login: self.login.or(other.login.filter(|_| self.key_file.is_none())),
             token: None,
+            no_discovery: self.no_discovery,
             address: if self.address.is_empty() {
                 other.address
             } else {

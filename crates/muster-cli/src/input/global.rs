@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::builder::{NonEmptyStringValueParser, ValueParser};
+use clap::builder::{FalseyValueParser, NonEmptyStringValueParser, ValueParser};
 use clap::{Arg, Args, ValueEnum};
 use muster_client::{Client, ClientBuilder, Keyring};
 
@@ -34,6 +34,9 @@ pub struct Global {
         value_name = "URL"
     )]
     pub address: Vec<String>,
+    /// Connect only to the given addresses, not to those that the cluster reports; useful behind a load balancer
+    #[arg(long, global = true, help_heading = HEADING, env = "MUSTER_NO_DISCOVERY", value_parser = FalseyValueParser::new())]
+    pub no_discovery: bool,
     /// The tenant to act for [default: default]
     #[arg(long, short = 't', global = true, help_heading = HEADING, env = "MUSTER_TENANT", value_name = "NAME")]
     pub tenant: Option<String>,
@@ -128,6 +131,7 @@ impl Global {
         let contexts = Contexts::read().map_err(|error| Failure::usage(READ, error))?;
         let chosen = contexts.choose(given, self.context());
         let mut chosen = chosen.map_err(|error| Failure::usage(READ, error))?;
+        chosen.no_discovery = self.no_discovery;
         if std::env::var_os(KEY).is_some_and(|key| !key.is_empty()) {
             // The client library takes that one.
             chosen.key_file.clone_from(&self.key_file);
@@ -207,7 +211,10 @@ impl Access {
     }
 
     fn builder(&self, addresses: Vec<String>, deadline: Duration) -> Result<ClientBuilder, Failure> {
-        let mut client = Client::builder().addresses(addresses).deadline(deadline);
+        let mut client = Client::builder()
+            .addresses(addresses)
+            .deadline(deadline)
+            .discovery(!self.0.no_discovery);
         if let Some(tenant) = &self.0.tenant {
             client = client.tenant(tenant);
         }

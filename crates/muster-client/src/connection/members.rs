@@ -33,6 +33,8 @@ const LEARN_EVERY: Duration = Duration::from_secs(15);
 const WAIT_MAX: Duration = Duration::from_millis(500);
 /// After so long without an answer, other nodes are asked whether the silent one still leads; and again after as long.
 pub(crate) const DOUBT: Duration = Duration::from_millis(500);
+/// An address that looks unreachable is tried only after all others have failed this many times in a row.
+const FAILURES_BEFORE_LAST_RESORT: u32 = 3;
 /// Connections to a node that are kept, each for another runtime of the program.
 const CHANNELS_MAX: usize = 16;
 /// A quiet connection is asked whether it lives.
@@ -61,6 +63,8 @@ pub(crate) struct Members {
     timing: Timing,
     connector: Connector,
     key: Option<Key>,
+    /// Whether to use addresses that the cluster reports, in addition to the seeds.
+    discovery: bool,
     state: Mutex<State>,
 }
 
@@ -82,6 +86,7 @@ struct Node {
     seed: bool,
     /// The newest membership does not have it: it is asked when all others fail.
     retired: bool,
+    reach: Reach,
     /// Something listens there that is no node.
     stranger: bool,
     /// A connection lives in the runtime that made it, and ends with it.
@@ -92,12 +97,31 @@ struct Node {
     avoid_until: Option<Instant>,
 }
 
+/// Whether this client can connect to an address. Addresses that the cluster reports are only hints: behind a load balancer
+/// or a NAT they may be unreachable, and a certificate may not cover them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Reach {
+    /// The address is a seed, or has responded at least once.
+    Trusted,
+    /// The address was learned and has not been tried yet.
+    Untried,
+    /// The address was learned, has never responded, and a connection to it or to another such address failed. Calls avoid it
+    /// until a background probe succeeds.
+    Suspect,
+}
+
 impl Node {
+    /// Whether the address belongs to a current member and is worth trying.
+    fn is_member(&self) -> bool {
+        !self.retired && self.reach != Reach::Suspect
+    }
+
     fn new(address: String, seed: bool) -> Self {
         Self {
             address,
             seed,
             retired: false,
+            reach: if seed { Reach::Trusted } else { Reach::Untried },
             stranger: false,
             channels: Vec::new(),
             link: Arc::new(Link::new(SILENCE)),
@@ -112,6 +136,27 @@ impl Node {
 }
 
 impl State {
+    /// Whether calls may use the node at all.
+    fn is_candidate(&self, node: &Node) -> bool {
+        let exhausted = |other: &Node| other.reach == Reach::Suspect || other.failures >= FAILURES_BEFORE_LAST_RESORT;
+        node.reach != Reach::Suspect || self.nodes.iter().all(exhausted)
+    }
+
+    /// Learned addresses usually fail for a common reason, so one failure makes all untried ones suspect. A call then waits for
+    /// at most one connect timeout.
+    fn suspect_untried(&mut self, failed: &str) {
+        let is_untried = |node: &Node| node.reach == Reach::Untried;
+        if !self.nodes.iter().any(|node| node.address == failed && is_untried(node)) {
+            return;
+        }
+        for node in self.nodes.iter_mut().filter(|node| is_untried(node)) {
+            node.reach = Reach::Suspect;
+            self.leader.take_if(|leader| *leader == node.address);
+        }
+        // Probe them with the next call.
+        self.learned_at = None;
+    }
+
     /// The node is not to be asked for a while, and is not taken for the leader.
     fn leave(&mut self, address: &str, at_least: Duration) {
         if self.leader.as_deref() == Some(address) {
@@ -141,6 +186,7 @@ impl Members {
             timing,
             connector,
             key,
+            discovery: true,
             state: Mutex::new(State {
                 nodes,
                 leader: None,
@@ -152,6 +198,11 @@ impl Members {
                 outage: Outage::default(),
             }),
         }
+    }
+
+    /// With `false`, the client connects only to its seeds.
+    pub(crate) fn with_discovery(self, discovery: bool) -> Self {
+        Self { discovery, ..self }
     }
 
     pub(crate) fn timing(&self) -> Timing {
@@ -178,12 +229,13 @@ impl Members {
             };
         }
         let count = state.nodes.len();
-        for retired in [false, true] {
+        for is_member in [true, false] {
             for step in 0..count {
                 let at = (state.turn + step) % count;
                 if let Some(node) = state.nodes.get(at)
-                    && node.retired == retired
+                    && node.is_member() == is_member
                     && node.is_free(now)
+                    && state.is_candidate(node)
                 {
                     if prefer == Prefer::Any {
                         state.turn = at + 1;
@@ -195,7 +247,11 @@ impl Members {
                 }
             }
         }
-        let soonest = state.nodes.iter().min_by_key(|node| node.avoid_until);
+        let soonest = state
+            .nodes
+            .iter()
+            .filter(|node| state.is_candidate(node))
+            .min_by_key(|node| node.avoid_until);
         match soonest {
             Some(node) => Pick {
                 address: node.address.clone(),
@@ -327,6 +383,7 @@ impl Members {
                 node.failures = 0;
                 node.avoid_until = None;
                 node.stranger = false;
+                node.reach = Reach::Trusted;
             }
             state.outage.ends(Instant::now())
         };
@@ -341,6 +398,7 @@ impl Members {
         let outage = {
             let mut state = self.state.lock();
             state.leave(address, at_least);
+            state.suspect_untried(address);
             let here = runtime();
             if let Some(node) = state.nodes.iter_mut().find(|node| node.address == address) {
                 node.failures = node.failures.saturating_add(1);
@@ -385,10 +443,10 @@ impl Members {
         let now = Instant::now();
         let mut state = self.state.lock();
         if let Some(node) = state.nodes.iter().find(|node| node.address == leader) {
-            if !node.is_free(now) {
+            if !node.is_free(now) || node.reach == Reach::Suspect {
                 return false;
             }
-        } else if state.nodes.len() < NODES_MAX {
+        } else if self.discovery && state.nodes.len() < NODES_MAX {
             state.nodes.push(Node::new(leader.clone(), false));
         } else {
             return false;
@@ -431,7 +489,10 @@ impl Members {
             node.retired = !listed.contains(&node.address);
         }
         for address in listed {
-            if state.nodes.len() < NODES_MAX && !state.nodes.iter().any(|node| node.address == address) {
+            if self.discovery
+                && state.nodes.len() < NODES_MAX
+                && !state.nodes.iter().any(|node| node.address == address)
+            {
                 state.nodes.push(Node::new(address, false));
             }
         }
@@ -494,7 +555,7 @@ impl Members {
         let others = state
             .nodes
             .iter()
-            .filter(|node| node.address != silent && !node.retired);
+            .filter(|node| node.address != silent && node.is_member());
         let others: Vec<_> = others.map(|node| node.address.clone()).collect();
         let turn = state.doubts % others.len().max(1);
         state.doubted_at = Some(now);
@@ -527,7 +588,7 @@ impl Members {
             let others = state
                 .nodes
                 .iter()
-                .filter(|node| node.address != address && !node.retired);
+                .filter(|node| node.address != address && node.is_member());
             let others: Vec<_> = others.map(|node| node.address.clone()).collect();
             others.choose(&mut rand::rng()).cloned()
         };
@@ -537,9 +598,9 @@ impl Members {
         }
     }
 
-    /// Asks in the background who the members are, now and then.
+    /// Periodically refreshes the membership and probes suspect addresses, in the background.
     pub(crate) fn refresh_if_due(self: &Arc<Self>) {
-        {
+        let suspects: Vec<String> = {
             let mut state = self.state.lock();
             let now = Instant::now();
             if state.learned_at.is_some_and(|at| now - at < LEARN_EVERY) {
@@ -547,13 +608,14 @@ impl Members {
             }
             // Nobody else need ask for the same.
             state.learned_at = Some(now);
+            let suspects = state.nodes.iter().filter(|node| node.reach == Reach::Suspect);
+            suspects.map(|node| node.address.clone()).collect()
+        };
+        for address in suspects.into_iter().chain([self.pick().address]) {
+            let members = Arc::clone(self);
+            // Failures are ignored here; the calls notice a node that is down.
+            tokio::spawn(async move { drop(members.refresh(&address).await) });
         }
-        let members = Arc::clone(self);
-        tokio::spawn(async move {
-            let pick = members.pick();
-            // A node that does not answer is noticed by the calls.
-            let _ = members.refresh(&pick.address).await;
-        });
     }
 
     /// Addresses in the order known.
@@ -613,6 +675,53 @@ mod tests {
             "an isolated leader must not be followed again at once"
         );
         assert_eq!(members.pick().address, "http://b:1");
+    }
+
+    fn status_of_three() -> v1::GetStatusResponse {
+        let member = |node_id| v1::Member {
+            node_id,
+            api_address: format!("10.0.0.{node_id}:1"),
+            ..v1::Member::default()
+        };
+        v1::GetStatusResponse {
+            leader_id: 2,
+            members: (1..=3).map(member).collect(),
+            ..v1::GetStatusResponse::default()
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn unreachable_learned_addresses_delay_only_one_attempt() {
+        let (members, balancer, leader) = (members(&["balancer:1"]), "http://balancer:1", "http://10.0.0.2:1");
+        members.learn(balancer, &status_of_three());
+        assert_eq!(members.pick().address, leader);
+        members.failed(leader, true, Duration::ZERO, &why());
+
+        tokio::time::advance(PENALTY_MAX).await;
+        members.learn(balancer, &status_of_three());
+        for _ in 0..FAILURES_BEFORE_LAST_RESORT {
+            assert_eq!(members.pick().address, balancer);
+            members.failed(balancer, true, Duration::ZERO, &why());
+        }
+        assert_ne!(
+            members.pick().address,
+            balancer,
+            "learned addresses are the last resort"
+        );
+
+        members.answered(leader);
+        assert!(
+            members.hint(balancer, leader),
+            "an address that responded is used again"
+        );
+    }
+
+    #[tokio::test]
+    async fn without_discovery_only_seeds_are_used() {
+        let members = members(&["balancer:1"]).with_discovery(false);
+        members.learn("http://balancer:1", &status_of_three());
+        assert_eq!(members.addresses(), ["http://balancer:1"]);
+        assert_eq!(members.pick().address, "http://balancer:1");
     }
 
     #[tokio::test]
