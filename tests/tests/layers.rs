@@ -40,6 +40,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "muster-net",
             "muster-store",
             "muster-proto",
+            "muster-text",
             "muster-tls",
         ],
     ),

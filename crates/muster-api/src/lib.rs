@@ -24,5 +24,6 @@ pub use crate::caller::tenant::TENANT_KEY;
 pub use crate::errors::reason::{DOMAIN, Reason};
 pub use crate::errors::{Error, Violation};
 pub use crate::options::ApiOptions;
+pub use crate::server::health::is_serving;
 pub use crate::server::rpc_table::CALLS;
 pub use crate::server::serve;

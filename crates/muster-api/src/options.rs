@@ -32,7 +32,10 @@ pub struct ApiOptions {
     /// Who shows no key is not let in. From the table `[identity]`.
     #[serde(skip)]
     pub key_required: bool,
-    /// That table.
+    /// Accepts requests without a key under any `Host` header, not only loopback names.
+    #[serde(skip)]
+    pub any_host: bool,
+    /// The `[identity]` table.
     #[serde(skip)]
     pub identity: IdentityOptions,
     /// A Unix socket for administrators on the machine, who need no key there. In the node's data directory.
@@ -54,6 +57,7 @@ impl Default for ApiOptions {
             dashboard_read_only: false,
             job_bytes_max: 128 << 20,
             key_required: false,
+            any_host: false,
             identity: IdentityOptions::default(),
             socket: None,
             payloads: None,

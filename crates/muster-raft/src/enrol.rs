@@ -1,12 +1,12 @@
 //! How a node gets its certificate from a member that has the authority's key: a new one with its token, a member with its last certificate.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use muster_core::{JoinTokenRow, NodeId, NodeState};
 use muster_proto::peer as wire;
+use muster_text::address::Address;
 use muster_tls::{Certificate, Signed, Subject, Tls, first_contact};
 use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::time::Instant;
@@ -190,8 +190,8 @@ fn hosts(running: &Running, request: &wire::EnrolRequest) -> Option<Vec<String>>
         }
     };
     let places = [said(&token.peer, &request.peer), said(&token.api, &request.api)];
-    let addresses = places.iter().filter_map(|place| place.parse::<SocketAddr>().ok());
-    let mut hosts: Vec<_> = addresses.map(|address| address.ip().to_string()).collect();
+    let addresses = places.iter().filter_map(|place| place.parse::<Address>().ok());
+    let mut hosts: Vec<_> = addresses.map(|address| address.host()).collect();
     hosts.dedup();
     Some(hosts)
 }

@@ -81,6 +81,10 @@ pub struct DevArgs {
     /// First of nine ports: three for clients, three for peers, three for metrics
     #[arg(long, default_value_t = 7001, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=65_000))]
     pub port: u16,
+    /// Accept clients on all network interfaces, without TLS or keys. Use it only inside a container: anyone who can reach the
+    /// ports has full access
+    #[arg(long)]
+    pub insecure_public: bool,
     /// Format of the log on standard error; RUST_LOG filters it (default here: warn)
     #[arg(long, value_enum, default_value = "text")]
     pub log_format: LogFormat,

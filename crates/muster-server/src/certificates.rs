@@ -22,13 +22,13 @@ impl ServerConfig {
             return Ok(None);
         };
         let read = if options.certificate.exists() {
-            Tls::load(options, node.id)
+            Tls::load(options.clone(), node.id).and_then(|tls| check_advertised_name(&options, node).map(|()| tls))
         } else {
             let reason = format!(
                 "is missing. Make it where the authority's key is (muster tls issue {} --host {}), and copy it and its key to this machine. A \
                  node that joins gets its own with the token of `muster cluster add`",
                 node.id,
-                node.api.ip()
+                node.api.host()
             );
             Err(muster_tls::Error::File {
                 file: options.certificate,
@@ -45,6 +45,24 @@ impl ServerConfig {
             .is_some_and(|options| !options.certificate.exists());
         missing && token.is_some_and(|token| token.authority.is_some())
     }
+}
+
+/// Clients that learn the node's name from the cluster verify its certificate against that name. An advertised IP address is
+/// not checked, because clusters with DNS-only certificates advertise IP addresses that their clients never use.
+fn check_advertised_name(options: &TlsOptions, node: &NodeConfig) -> Result<(), muster_tls::Error> {
+    let file = options.api_certificate.as_ref().unwrap_or(&options.certificate);
+    let host = node.api.host();
+    if node.api.ip().is_some() || muster_tls::covers_host(file, &host)? {
+        return Ok(());
+    }
+    Err(muster_tls::Error::File {
+        file: file.clone(),
+        reason: format!(
+            "is not valid for {host}, the host in api of node {id}. Issue a certificate that includes it (muster tls issue {id} --host \
+             {host}), or change api",
+            id = node.id
+        ),
+    })
 }
 
 /// Gets a new node the certificate with which it joins.

@@ -1,7 +1,7 @@
 //! `cluster.toml`: one file for all nodes of a cluster. `docs/reference/configuration.md` is its reference.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use muster_backup::{BackupOptions, PayloadOptions};
 use muster_node::NodeOptions;
 use muster_raft::{MemberConfig, RaftOptions};
 use muster_store::StoreOptions;
+use muster_text::address::Address;
 use muster_text::{duration, size};
 use muster_tls::{Tls, TlsOptions};
 use serde::Deserialize;
@@ -30,7 +31,7 @@ pub struct ServerConfig {
     /// Where this node reaches others that it does not reach at their `peer` address, by id: through a tunnel or proxy of
     /// its machine. Default: none.
     #[serde(default)]
-    pub dial: BTreeMap<u64, SocketAddr>,
+    pub dial: BTreeMap<u64, Address>,
     /// Certificates. Default: none, and all addresses are on loopback.
     pub tls: Option<TlsOptions>,
     /// The replicated log.
@@ -66,6 +67,9 @@ pub struct ServerConfig {
     /// What the files of `tls` said when the node started, and say since.
     #[serde(skip)]
     pub certificates: Option<Tls>,
+    /// Serves any caller without a key, under any host name. Only `muster dev --insecure-public` sets it.
+    #[serde(skip)]
+    pub insecure: bool,
 }
 
 /// One `[[node]]`.
@@ -74,21 +78,18 @@ pub struct ServerConfig {
 pub struct NodeConfig {
     /// Identity, from 1; never reused, also not after the node's disk was lost.
     pub id: u64,
-    /// Where clients and workers connect.
-    pub api: SocketAddr,
-    /// Where the other nodes connect.
-    pub peer: SocketAddr,
+    /// The address that is advertised to clients and workers.
+    pub api: Address,
+    /// The address that is advertised to the other nodes.
+    pub peer: Address,
+    /// The address to bind for clients. Default: `api`, or all IPv4 interfaces if `api` is a name.
+    pub api_listen: Option<SocketAddr>,
+    /// The address to bind for the other nodes. Default: `peer`, or all IPv4 interfaces if `peer` is a name.
+    pub peer_listen: Option<SocketAddr>,
     /// Where Prometheus scrapes; absent: nowhere.
     pub metrics: Option<SocketAddr>,
     /// Data directory; relative to the file.
     pub data: PathBuf,
-}
-
-impl NodeConfig {
-    /// Tells machines apart; `None`: this one.
-    fn machine(&self) -> Option<IpAddr> {
-        Some(self.peer.ip()).filter(|ip| !ip.is_loopback())
-    }
 }
 
 /// The `[raft]` table.
@@ -238,57 +239,7 @@ impl ServerConfig {
                 "there is no [[node]]; a cluster has at least one, three to survive the loss of one".to_owned(),
             );
         }
-        if let (Some(false), Some(node)) = (self.identity.required, self.open_to_others()) {
-            return Err(format!(
-                "[identity] required is false, but api of node {} is {}, where others could do everything: remove the line, and \
-                 make the first key with `muster admin init`",
-                node.id, node.api
-            ));
-        }
-        let mut seen: Vec<(String, &NodeConfig, &str)> = Vec::new();
-        for node in &self.nodes {
-            if node.id == 0 {
-                return Err("id of a [[node]] is 0, must be from 1".to_owned());
-            }
-            let metrics = node.metrics.map(|address| (address.to_string(), "metrics"));
-            let places = [
-                (node.api.to_string(), "api"),
-                (node.peer.to_string(), "peer"),
-                (node.data.display().to_string(), "data"),
-                (format!("id {}", node.id), "id"),
-            ];
-            for (place, key) in places.into_iter().chain(metrics) {
-                // Each machine has directories of its own, and its own 0.0.0.0.
-                let apart = |other: &NodeConfig| matches!(key, "data" | "metrics") && other.machine() != node.machine();
-                if let Some((_, other, other_key)) =
-                    seen.iter().find(|(known, other, _)| *known == place && !apart(other))
-                {
-                    return Err(format!(
-                        "{key} of node {} is {place}, already used as {other_key} of node {}",
-                        node.id, other.id
-                    ));
-                }
-                seen.push((place, node, key));
-            }
-            for (key, address) in [("api", node.api), ("peer", node.peer)] {
-                if address.port() == 0 {
-                    return Err(format!(
-                        "{key} of node {} is {address}, needs a port other than 0",
-                        node.id
-                    ));
-                }
-                if address.ip().is_unspecified() {
-                    return Err(format!(
-                        "{key} of node {} is {address}, must be the address at which others reach it",
-                        node.id
-                    ));
-                }
-                self.check_open(&format!("{key} of node {}", node.id), node.id, address)?;
-            }
-        }
-        for (node, address) in &self.dial {
-            self.check_open(&format!("[dial] {node}"), *node, *address)?;
-        }
+        self.validate_nodes()?;
         if let Some(tls) = &self.tls {
             tls.validate().map_err(|error| format!("[tls] {error}"))?;
         }
@@ -317,24 +268,6 @@ impl ServerConfig {
             );
         }
         self.api.validate().map_err(|error| format!("[api] {error}"))
-    }
-
-    /// A node that clients on other machines can reach.
-    fn open_to_others(&self) -> Option<&NodeConfig> {
-        self.nodes.iter().find(|node| !node.api.ip().is_loopback())
-    }
-
-    /// Other machines are spoken to with TLS or not at all.
-    fn check_open(&self, key: &str, node: u64, address: SocketAddr) -> Result<(), String> {
-        if self.tls.is_some() || address.ip().is_loopback() {
-            return Ok(());
-        }
-        let host = address.ip();
-        Err(format!(
-            "{key} is {address}, which other machines reach, and there is no [tls]: connections would be neither encrypted nor authenticated. \
-             Make an authority (muster tls init) and a certificate for each node (muster tls issue {node} --host {host}), copy them to the \
-             nodes, and add the line [tls] to this file: docs/security/tls.md"
-        ))
     }
 
     /// The table of one node.
@@ -402,7 +335,11 @@ impl ServerConfig {
         ApiOptions {
             job_bytes_max: self.memory().arriving as usize,
             connections_max: self.files().clients,
-            key_required: self.identity.required.unwrap_or(self.open_to_others().is_some()),
+            key_required: self
+                .identity
+                .required
+                .unwrap_or(!self.insecure && self.exposed_api().is_some()),
+            any_host: self.insecure,
             identity: self.identity.clone(),
             ..self.api.clone()
         }

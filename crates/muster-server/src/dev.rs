@@ -1,6 +1,7 @@
 //! `muster dev`: three nodes in one process, no configuration, a sample worker.
 
 use std::fmt::Write as _;
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -8,6 +9,7 @@ use bytes::Bytes;
 use muster_node::{EmbeddedWorker, HandlerError, HandlerRegistry, JobContext};
 use tokio::task::JoinSet;
 
+use crate::probes::Readiness;
 use crate::run::{Entry, Running, start_node, stop_signal};
 use crate::{DevArgs, Error, ServerConfig, logs};
 
@@ -49,10 +51,14 @@ async fn serve(args: DevArgs) -> Result<(), Error> {
     })?;
     let mut config = ServerConfig::load(&file)?;
     config.open_files = Some(muster_net::files::raise_limit() / config.nodes.len() as u64);
+    if args.insecure_public {
+        expose(&mut config);
+    }
 
+    let readiness = Readiness::default();
     // First, or figures of the nodes go nowhere.
     if let Some(address) = config.nodes[0].metrics {
-        crate::metrics::serve(config.nodes[0].id, address, None, None)?;
+        crate::metrics::serve(config.nodes[0].id, address, None, None, readiness.clone())?;
     }
     // Started at the same time: a new cluster waits for all of its nodes.
     let mut starting = JoinSet::new();
@@ -77,6 +83,9 @@ async fn serve(args: DevArgs) -> Result<(), Error> {
             _ = &mut stop => return Ok(()),
         }
     }
+    if let Some(first) = nodes.first() {
+        readiness.started(first.node().raft());
+    }
     muster_print::line(screen(
         &config,
         &dir.display().to_string(),
@@ -98,6 +107,7 @@ async fn serve(args: DevArgs) -> Result<(), Error> {
         error = failed => Err(error),
     };
     drop(failures);
+    readiness.stopping();
     logs.stopping();
     let mut stopping = JoinSet::new();
     for node in nodes {
@@ -109,6 +119,22 @@ async fn serve(args: DevArgs) -> Result<(), Error> {
     }
     stopping.join_all().await;
     outcome
+}
+
+/// Binds the client and metrics ports on all interfaces, so that a container's ports can be published.
+fn expose(config: &mut ServerConfig) {
+    config.insecure = true;
+    for node in &mut config.nodes {
+        node.api_listen = Some((Ipv4Addr::UNSPECIFIED, node.api.port()).into());
+        if let Some(metrics) = &mut node.metrics {
+            metrics.set_ip(Ipv4Addr::UNSPECIFIED.into());
+        }
+    }
+    // Not a log line, which RUST_LOG could hide.
+    muster_print::remark(
+        "WARNING: --insecure-public accepts clients on ALL network interfaces without TLS or keys. Anyone who can reach these ports, \
+         and any web page that you open, can read, change and delete all jobs. Never use it in production.",
+    );
 }
 
 fn config_text(port: u16, payloads: Option<&Path>) -> String {

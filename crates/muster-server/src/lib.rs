@@ -2,6 +2,7 @@
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
+mod addresses;
 mod args;
 mod certificates;
 mod config;
@@ -20,6 +21,7 @@ mod memory;
 mod metrics;
 mod open;
 mod payloads;
+mod probes;
 mod rebuild;
 mod recover;
 mod restore;

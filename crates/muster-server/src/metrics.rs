@@ -12,6 +12,8 @@ use muster_net::{Port, ServerTls, files, incoming};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::Error;
+use crate::addresses::Binding;
+use crate::probes::Readiness;
 use crate::run::listen;
 use crate::series::begin_at_zero;
 
@@ -22,15 +24,22 @@ const REQUEST_BYTES_MAX: usize = 16 << 10;
 /// Wrong tries are not slowed down, so a key must be too long to guess.
 const KEY_BYTES_MIN: usize = 16;
 
-/// Serves `/metrics` on `address` for this process. Call on the runtime that is to serve it, once a process.
+/// Serves `/metrics` and the probes on `address`. Call it once per process, on the runtime that should serve them.
 pub(crate) fn serve(
     node: u64,
     address: SocketAddr,
     tls: Option<ServerTls>,
     key_file: Option<PathBuf>,
+    readiness: Readiness,
 ) -> Result<(), Error> {
     let failed = |reason: String| Error::Node { node, reason };
-    let listener = listen(node, "metrics", address)?;
+    let listener = listen(
+        node,
+        Binding {
+            key: "metrics",
+            address,
+        },
+    )?;
     let listener = tokio::net::TcpListener::from_std(listener).map_err(|error| failed(error.to_string()))?;
     let recorder = PrometheusBuilder::new().install_recorder();
     let figures = recorder.map_err(|error| failed(error.to_string()))?;
@@ -54,10 +63,10 @@ pub(crate) fn serve(
     tokio::spawn(async move {
         let mut scrapes = pin!(incoming(listener, port));
         while let Some(Ok(scrape)) = scrapes.next().await {
-            let (figures, key_file) = (figures.clone(), key_file.clone());
+            let (figures, key_file, readiness) = (figures.clone(), key_file.clone(), readiness.clone());
             tokio::spawn(async move {
                 // Whoever goes away before the answer asks again.
-                let _gone = answer(scrape, &figures, key_file).await;
+                let _gone = answer(scrape, &figures, key_file, &readiness).await;
             });
         }
     });
@@ -69,6 +78,7 @@ async fn answer(
     mut scrape: impl AsyncRead + AsyncWrite + Unpin,
     figures: &PrometheusHandle,
     key_file: Option<PathBuf>,
+    readiness: &Readiness,
 ) -> io::Result<()> {
     let mut request = Vec::new();
     while !request.ends_with(b"\r\n\r\n") {
@@ -76,7 +86,12 @@ async fn answer(
             return Ok(());
         }
     }
-    let (status, body) = if request.starts_with(b"GET /health ") {
+    let is_head = request.starts_with(b"HEAD ");
+    let path = request.split(|byte| matches!(byte, b' ' | b'?')).nth(1);
+    let (status, body) = if path == Some(b"/ready") && !readiness.is_ready() {
+        let reason = "not ready: this node is starting, is stopping, or has no contact with a quorum\n";
+        ("503 Service Unavailable", reason.to_owned())
+    } else if matches!(path, Some(b"/live" | b"/ready")) || request.starts_with(b"GET /health ") {
         ("200 OK", "OK".to_owned())
     } else if let Some(file) = key_file
         && !tokio::task::spawn_blocking(move || shows_key(&request, &file)).await?
@@ -91,7 +106,9 @@ async fn answer(
         body.len()
     );
     scrape.write_all(head.as_bytes()).await?;
-    scrape.write_all(body.as_bytes()).await?;
+    if !is_head {
+        scrape.write_all(body.as_bytes()).await?;
+    }
     scrape.shutdown().await
 }
 
@@ -146,7 +163,9 @@ mod tests {
         let request = format!("GET {path} HTTP/1.1\r\n{header}\r\n\r\n");
         scraper.write_all(request.as_bytes()).await.unwrap();
         let figures = PrometheusBuilder::new().build_recorder().handle();
-        answer(port, &figures, key_file.map(Path::to_owned)).await.unwrap();
+        answer(port, &figures, key_file.map(Path::to_owned), &Readiness::default())
+            .await
+            .unwrap();
         let mut response = String::new();
         scraper.read_to_string(&mut response).await.unwrap();
         response.split(' ').nth(1).unwrap().to_owned()
@@ -161,6 +180,8 @@ mod tests {
         assert_eq!(status("/metrics", bare, None).await, "200");
         assert_eq!(status("/metrics", bare, Some(&file)).await, "401");
         assert_eq!(status("/health", bare, Some(&file)).await, "200");
+        assert_eq!(status("/live", bare, Some(&file)).await, "200");
+        assert_eq!(status("/ready?verbose", bare, Some(&file)).await, "503");
         assert_eq!(status("/metrics", shown, Some(&file)).await, "200");
         write(&file, "fedcba9876543210", Readers::Owner).unwrap();
         assert_eq!(status("/metrics", shown, Some(&file)).await, "401");

@@ -1,7 +1,7 @@
 //! `muster server`: start in order, serve until told to stop or something fails for good, stop in order.
 
 use std::io::ErrorKind;
-use std::net::{SocketAddr, TcpListener};
+use std::net::TcpListener;
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -16,6 +16,8 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
+use crate::addresses::Binding;
+use crate::probes::{Readiness, notify_started};
 use crate::witness::{RECORD_APPLIED, Witness};
 use crate::{Error, NodeConfig, ServerArgs, ServerConfig, certificates, logs, metrics, open, payloads};
 
@@ -60,6 +62,7 @@ async fn serve(args: ServerArgs) -> Result<(), Error> {
     }
     let payloads = open_payloads(&config, node.id)?;
     if args.check {
+        config.resolve_names(node.id).await.map_err(invalid)?;
         if let Some(payloads) = payloads {
             let unusable = |source| Error::Payloads { node: node.id, source };
             payloads.check().await.map_err(unusable)?;
@@ -76,7 +79,9 @@ async fn serve(args: ServerArgs) -> Result<(), Error> {
     }
     let logs = logs::start(args.log_format, "info,openraft=error");
     let mut stop = std::pin::pin!(stop_signal());
+    tokio::spawn(config.clone().report_unresolved_names(node.id));
     if let Some(token) = entry.token.as_ref().filter(|_| enrols) {
+        notify_started();
         tokio::select! {
             enrolled = certificates::enrol(&config, &node, token) => enrolled?,
             signal = &mut stop => {
@@ -86,10 +91,17 @@ async fn serve(args: ServerArgs) -> Result<(), Error> {
         }
         config.certificates = config.read_certificates(&node)?;
     }
+    let readiness = Readiness::default();
     if let Some(address) = node.metrics {
         let encrypted = config.tls.as_ref().is_some_and(|tls| tls.metrics);
         let tls = client_tls(&config).filter(|_| encrypted);
-        metrics::serve(node.id, address, tls, config.metrics.key_file.clone())?;
+        metrics::serve(
+            node.id,
+            address,
+            tls,
+            config.metrics.key_file.clone(),
+            readiness.clone(),
+        )?;
     }
     if let Some(tls) = config.certificates.clone() {
         tokio::spawn(tls.keep());
@@ -102,9 +114,11 @@ async fn serve(args: ServerArgs) -> Result<(), Error> {
             return Ok(());
         }
     };
+    readiness.started(running.node().raft());
     tokio::select! {
         signal = &mut stop => {
             info!(node = node.id, signal, "stopping");
+            readiness.stopping();
             logs.stopping();
             running.stop().await;
             Ok(())
@@ -148,8 +162,9 @@ pub async fn start_node(
     entry: Entry,
     handlers: HandlerRegistry,
 ) -> Result<RunningNode, Error> {
-    let api = listen(node.id, "api", node.api)?;
-    let peer = listen(node.id, "peer", node.peer)?;
+    let api = listen(node.id, node.api_binding())?;
+    let peer = listen(node.id, node.peer_binding())?;
+    notify_started();
     let (raft_options, files) = (config.raft_options(node.id), config.files());
     let store = open::open(node, config.store_options(node), &raft_options).await?;
     let is_founder = store.identity().is_none() && entry.token.is_none();
@@ -280,8 +295,8 @@ impl RunningNode {
     }
 }
 
-/// A listener at the address of this key.
-pub(crate) fn listen(node: u64, key: &'static str, address: SocketAddr) -> Result<TcpListener, Error> {
+/// Binds a listener. The error names the configuration key.
+pub(crate) fn listen(node: u64, Binding { key, address }: Binding) -> Result<TcpListener, Error> {
     let listener = TcpListener::bind(address).and_then(|listener| {
         listener.set_nonblocking(true)?;
         Ok(listener)
@@ -290,15 +305,21 @@ pub(crate) fn listen(node: u64, key: &'static str, address: SocketAddr) -> Resul
         node,
         key,
         address: address.to_string(),
-        reason: listen_reason(&error),
+        reason: listen_reason(&error, key),
     })
 }
 
-fn listen_reason(error: &std::io::Error) -> String {
+fn listen_reason(error: &std::io::Error, key: &str) -> String {
     match error.kind() {
         ErrorKind::AddrInUse => {
-            "the address is in use; is this node running already? Otherwise choose another port".to_owned()
+            format!(
+                "the address is in use; stop the process that uses it (is this node already running?), or change {key}"
+            )
         }
+        ErrorKind::AddrNotAvailable if matches!(key, "api" | "peer") => format!(
+            "this machine does not have that address; correct {key}, or set {key}_listen if the address belongs to a NAT, a load \
+             balancer or a container's host"
+        ),
         _ => error.to_string(),
     }
 }

@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::de::{Error, Visitor};
 
+pub mod address;
 pub mod duration;
 pub mod file;
 pub mod size;

@@ -56,10 +56,15 @@ pub(crate) async fn follow(node: Node, reporter: HealthReporter, stopping: Cance
     report(&reporter, ServingStatus::NotServing).await;
 }
 
-/// `age`: since when this node lacks what others may know.
-fn status(role: Role, age: Option<Duration>) -> ServingStatus {
+/// Whether a node can serve requests: it knows a leader that a quorum has confirmed recently, and it has caught up with that
+/// leader. `age` is the staleness of the node's state.
+pub fn is_serving(role: Role, age: Option<Duration>) -> bool {
     let leader = matches!(role, Role::Leader { .. } | Role::Follower { leader: Some(_), .. });
-    if leader && age.is_some_and(|age| age <= ANSWERED_WITHIN) {
+    leader && age.is_some_and(|age| age <= ANSWERED_WITHIN)
+}
+
+fn status(role: Role, age: Option<Duration>) -> ServingStatus {
+    if is_serving(role, age) {
         ServingStatus::Serving
     } else {
         ServingStatus::NotServing

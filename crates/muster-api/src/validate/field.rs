@@ -1,9 +1,9 @@
 //! Single fields.
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
 
 use muster_core::{JobId, Millis, Name, NodeId, Timestamp, is_name};
+use muster_text::address::Address;
 
 use crate::bounds::{LABEL_BYTES_MAX, LABELS_MAX};
 use crate::errors::Violation;
@@ -69,7 +69,9 @@ pub(crate) fn optional_address(field: &str, value: &str) -> Result<Name, Violati
     if value.is_empty() {
         return Ok("".into());
     }
-    let address: SocketAddr = value.parse().map_err(|_| bad("an address like 127.0.0.1:7104"))?;
+    let address: Address = value
+        .parse()
+        .map_err(|_| bad("a host and port such as node-4.example.com:7104"))?;
     if address.port() == 0 {
         return Err(bad("a port other than 0"));
     }

@@ -1,10 +1,10 @@
 //! Calls about the membership: a new node's join, the members' progress, another leader.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use muster_core::{ClusterCommand, ClusterRefusal, Command, NodeId, Refusal, Reply};
 use muster_proto::peer as wire;
+use muster_text::address::Address;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 use tonic::{Request, Status};
@@ -29,9 +29,9 @@ pub(super) async fn join(
     use wire::join_reply::{Accepted, Outcome};
     for (field, address) in [("peer", &request.peer), ("api", &request.api)] {
         // Not shown when it is none: it may be anything.
-        if address.parse::<SocketAddr>().is_err() {
+        if address.parse::<Address>().is_err() {
             return Err(Status::invalid_argument(format!(
-                "{field} is no address like 127.0.0.1:7104"
+                "{field} is not a valid host and port"
             )));
         }
     }

@@ -50,6 +50,8 @@ struct Door {
     patience: Duration,
     /// Browsers may change nothing.
     read_only: bool,
+    /// Skips the check of the `Host` header.
+    any_host: bool,
 }
 
 impl JsonLayer {
@@ -65,6 +67,7 @@ impl JsonLayer {
             ),
             patience: options.call_timeout_max,
             read_only: options.dashboard_read_only,
+            any_host: options.any_host,
         })))
     }
 
@@ -116,7 +119,10 @@ where
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         // A page of another site has no key.
         let is_known = request.extensions().get::<Access>().is_some_and(Access::is_known);
-        if !is_known && let Err(error) = host::check(&request) {
+        if !is_known
+            && !self.door.any_host
+            && let Err(error) = host::check(&request)
+        {
             return answered(refusal::answer(&self.door.calls, &error.into()));
         }
         let kind = request.headers().get(header::CONTENT_TYPE);

@@ -50,7 +50,7 @@ async fn join(run: &Run, new: NewNode, joining: Joining, action: String) -> Resu
         .addresses()
         .iter()
         .any(|address| address.starts_with("https://"));
-    let tls = is_encrypted || !joining.api.ip().is_loopback() || !joining.peer.ip().is_loopback();
+    let tls = is_encrypted || !joining.api.is_loopback() || !joining.peer.is_loopback();
     let mut file = file(&status.members, &backups, &new, &joining);
     if tls {
         file.push_str(

@@ -12,6 +12,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use muster_text::address::Address;
 
 use crate::commands::Run;
 use crate::failure::Failure;
@@ -129,24 +130,19 @@ pub enum Verb {
 #[derive(Args, Clone, Debug)]
 pub struct Joining {
     /// Its address for clients, as `api` in its configuration
-    #[arg(long, value_name = "HOST:PORT", value_parser = address)]
-    api: SocketAddr,
+    #[arg(long, value_name = "HOST:PORT")]
+    api: Address,
     /// Its address for other nodes, as `peer` in its configuration
-    #[arg(long, value_name = "HOST:PORT", value_parser = address)]
-    peer: SocketAddr,
+    #[arg(long, value_name = "HOST:PORT")]
+    peer: Address,
     /// Its address for Prometheus, as `metrics` in its configuration [default: none]
-    #[arg(long, value_name = "HOST:PORT", value_parser = address)]
+    #[arg(long, value_name = "IP:PORT")]
     metrics: Option<SocketAddr>,
     /// How long its join token is valid [default: 15m]
     #[arg(long, value_parser = parse::duration)]
     ttl: Option<Duration>,
     #[command(flatten)]
     wait: Wait,
-}
-
-fn address(text: &str) -> Result<SocketAddr, String> {
-    text.parse()
-        .map_err(|_| format!("{text:?} is not an address like 127.0.0.1:7004"))
 }
 
 /// Whether to wait for the end.
