@@ -135,6 +135,7 @@ const TESTS: &str = "muster-tests";
 
 /// Crates of others, and the only one of ours that knows each.
 const FENCES: &[(&str, &str)] = &[
+    ("bincode", "muster-encoding"),
     ("rocksdb", "muster-store"),
     ("openraft", "muster-raft"),
     ("croner", "muster-cron"),

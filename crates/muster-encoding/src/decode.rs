@@ -1,9 +1,11 @@
 //! Bytes to values. What is called for each field is `#[inline]`, as for the encoder.
 
+use bincode::BorrowDecode;
+use bincode::error::DecodeError;
 use serde::de::value::U32Deserializer;
 use serde::de::{self, DeserializeOwned, DeserializeSeed, IntoDeserializer, Visitor};
 
-use crate::{Error, ONE_BYTE_MAX, WIDTH_16, WIDTH_32, WIDTH_64, WIDTH_128};
+use crate::Error;
 
 /// Values within values. A type that holds itself could else be nested until the stack ends.
 const DEPTH_MAX: u32 = 64;
@@ -58,68 +60,33 @@ impl<'a> Decoder<'a> {
         }
     }
 
+    /// Reads an integer, a string or a byte string in bincode's standard format. Strings are borrowed from the input, so a
+    /// forged length allocates nothing.
     #[inline]
-    fn take(&mut self, length: usize) -> Result<&'a [u8], Error> {
-        let (taken, rest) = self
-            .rest
-            .split_at_checked(length)
-            .ok_or_else(|| cut_short(length, self.rest.len()))?;
-        self.rest = rest;
-        Ok(taken)
-    }
-
-    #[inline]
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
-        let mut array = [0; N];
-        array.copy_from_slice(self.take(N)?);
-        Ok(array)
+    fn primitive<T: BorrowDecode<'a, ()> + Default>(&mut self) -> Result<T, Error> {
+        if self.absent {
+            return Ok(T::default());
+        }
+        let decoded = bincode::borrow_decode_from_slice(self.rest, bincode::config::standard());
+        let (value, read) = decoded.map_err(invalid_primitive)?;
+        self.rest = &self.rest[read..];
+        Ok(value)
     }
 
     #[inline]
     fn byte(&mut self) -> Result<u8, Error> {
-        if self.absent {
-            return Ok(0);
-        }
-        self.array().map(|[byte]| byte)
-    }
-
-    #[inline]
-    fn integer(&mut self) -> Result<u64, Error> {
-        match self.byte()? {
-            first if u64::from(first) <= ONE_BYTE_MAX => Ok(first.into()),
-            first => self.wide(first),
-        }
-    }
-
-    fn wide(&mut self, first: u8) -> Result<u64, Error> {
-        Ok(match first {
-            WIDTH_16 => u16::from_le_bytes(self.array()?).into(),
-            WIDTH_32 => u32::from_le_bytes(self.array()?).into(),
-            WIDTH_64 => u64::from_le_bytes(self.array()?),
-            _ => return Err(Error::other(format!("an integer begins with {first}"))),
-        })
+        self.primitive()
     }
 
     #[inline]
     fn narrow<T: TryFrom<u64>>(&mut self) -> Result<T, Error> {
-        let value = self.integer()?;
+        let value: u64 = self.primitive()?;
         T::try_from(value).map_err(|_| Error::other(format!("{value} is too large for its field")))
     }
 
     fn signed<T: TryFrom<i64>>(&mut self) -> Result<T, Error> {
-        let folded = self.integer()?;
-        let value = (folded >> 1).cast_signed() ^ -(folded & 1).cast_signed();
+        let value: i64 = self.primitive()?;
         T::try_from(value).map_err(|_| Error::other(format!("{value} is too large for its field")))
-    }
-
-    #[inline]
-    fn bytes(&mut self) -> Result<&'a [u8], Error> {
-        let length = self.narrow()?;
-        self.take(length)
-    }
-
-    fn text(&mut self) -> Result<&'a str, Error> {
-        std::str::from_utf8(self.bytes()?).map_err(|err| Error::other(format!("a string is not UTF-8: {err}")))
     }
 
     #[inline]
@@ -183,12 +150,19 @@ impl<'a> Decoder<'a> {
 }
 
 #[cold]
-fn cut_short(length: usize, left: usize) -> Error {
-    Error::other(format!("{length} bytes are expected where {left} are left"))
+fn invalid_primitive(error: DecodeError) -> Error {
+    Error::other(match error {
+        DecodeError::UnexpectedEnd { additional } => {
+            format!("the value is truncated; {additional} more bytes are expected")
+        }
+        DecodeError::InvalidIntegerType { found, .. } => format!("an integer has the invalid width {found:?}"),
+        DecodeError::Utf8 { inner } => format!("a string is not UTF-8: {inner}"),
+        other => other.to_string(),
+    })
 }
 
-/// What all integer methods have in common.
-macro_rules! numbers {
+/// Implements deserializer methods that read one primitive value.
+macro_rules! primitives {
     ($($method:ident $visit:ident $read:ident),*) => {$(
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
             visitor.$visit(self.$read()?)
@@ -203,12 +177,16 @@ impl<'de> de::Deserializer<'de> for &mut Decoder<'_> {
         false
     }
 
-    numbers!(
+    primitives!(
         deserialize_bool visit_bool flag,
         deserialize_u8 visit_u8 byte,
         deserialize_u16 visit_u16 narrow,
         deserialize_u32 visit_u32 narrow,
-        deserialize_u64 visit_u64 integer,
+        deserialize_u64 visit_u64 primitive,
+        deserialize_u128 visit_u128 primitive,
+        deserialize_str visit_str primitive,
+        deserialize_bytes visit_bytes primitive,
+        deserialize_i8 visit_i8 primitive,
         deserialize_i16 visit_i16 signed,
         deserialize_i32 visit_i32 signed,
         deserialize_i64 visit_i64 signed
@@ -229,32 +207,15 @@ impl<'de> de::Deserializer<'de> for &mut Decoder<'_> {
     fn deserialize_f64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         self.deserialize_any(visitor)
     }
-    fn deserialize_i8<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_i8(self.byte()?.cast_signed())
-    }
-    fn deserialize_u128<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        let wide = !self.absent && self.rest.first() == Some(&WIDTH_128);
-        if !wide {
-            return visitor.visit_u128(self.integer()?.into());
-        }
-        self.byte()?;
-        visitor.visit_u128(u128::from_le_bytes(self.array()?))
-    }
     fn deserialize_char<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         let code: u32 = self.narrow()?;
         visitor.visit_char(char::from_u32(code).ok_or_else(|| Error::other(format!("{code} is no character")))?)
     }
-    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_str(self.text()?)
-    }
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_string(self.text()?.to_owned())
-    }
-    fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_bytes(self.bytes()?)
+        visitor.visit_string(self.primitive::<&str>()?.to_owned())
     }
     fn deserialize_byte_buf<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_byte_buf(self.bytes()?.to_vec())
+        visitor.visit_byte_buf(self.primitive::<&[u8]>()?.to_vec())
     }
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         if self.flag()? {

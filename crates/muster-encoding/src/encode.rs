@@ -2,9 +2,12 @@
 //!
 //! What is called for each field is `#[inline]`: other crates could not inline it otherwise, and the calls cost more than the work.
 
+use bincode::Encode;
+use bincode::enc::write::Writer;
+use bincode::error::EncodeError;
 use serde::ser::{self, Serialize};
 
-use crate::{Error, ONE_BYTE_MAX, WIDTH_16, WIDTH_32, WIDTH_64, WIDTH_128};
+use crate::Error;
 
 /// Most fields of a struct.
 const FIELDS_MAX: u8 = 250;
@@ -18,41 +21,36 @@ struct Encoder<'a> {
     out: &'a mut Vec<u8>,
 }
 
-impl Encoder<'_> {
+impl Writer for &mut Encoder<'_> {
     #[inline]
-    fn integer(&mut self, value: u64) {
-        if value <= ONE_BYTE_MAX {
-            self.out.push(value as u8);
-        } else {
-            self.wide(value);
-        }
+    fn write(&mut self, bytes: &[u8]) -> Result<(), EncodeError> {
+        self.out.extend_from_slice(bytes);
+        Ok(())
     }
+}
 
-    fn wide(&mut self, value: u64) {
-        let (mark, width) = match value {
-            ..=0xffff => (WIDTH_16, 2),
-            0x1_0000..=0xffff_ffff => (WIDTH_32, 4),
-            _ => (WIDTH_64, 8),
-        };
-        // A copy of a fixed length needs no call.
-        let end = self.out.len() + 1 + width;
-        let mut bytes = [mark; 9];
-        bytes[1..].copy_from_slice(&value.to_le_bytes());
-        self.out.extend_from_slice(&bytes);
-        self.out.truncate(end);
-    }
-
-    /// Numbers near zero stay short, whatever their sign.
-    fn signed(&mut self, value: i64) {
-        self.integer(((value << 1) ^ (value >> 63)).cast_unsigned());
+impl Encoder<'_> {
+    /// Writes an integer, a string or a byte string in bincode's standard format.
+    #[inline]
+    fn primitive(&mut self, value: impl Encode) -> Result<(), Error> {
+        bincode::encode_into_writer(value, self, bincode::config::standard())
+            .map_err(|error| Error::other(error.to_string()))
     }
 
     #[inline]
     fn length(&mut self, length: Option<usize>) -> Result<(), Error> {
-        let length = length.ok_or_else(|| Error::other("a list of unknown length cannot be written"))?;
-        self.integer(length as u64);
-        Ok(())
+        self.primitive(length.ok_or_else(|| Error::other("a list of unknown length cannot be written"))?)
     }
+}
+
+/// Implements the serializer methods of the types that bincode encodes.
+macro_rules! primitives {
+    ($($method:ident $type:ty),*) => {$(
+        #[inline]
+        fn $method(self, value: $type) -> Result<(), Error> {
+            self.primitive(value)
+        }
+    )*};
 }
 
 impl<'b, 'a> ser::Serializer for &'b mut Encoder<'a> {
@@ -70,51 +68,21 @@ impl<'b, 'a> ser::Serializer for &'b mut Encoder<'a> {
         false
     }
 
-    #[inline]
-    fn serialize_bool(self, value: bool) -> Result<(), Error> {
-        self.serialize_u8(u8::from(value))
-    }
-    fn serialize_i8(self, value: i8) -> Result<(), Error> {
-        self.serialize_u8(value.cast_unsigned())
-    }
-    fn serialize_i16(self, value: i16) -> Result<(), Error> {
-        self.serialize_i64(value.into())
-    }
-    fn serialize_i32(self, value: i32) -> Result<(), Error> {
-        self.serialize_i64(value.into())
-    }
-    #[inline]
-    fn serialize_i64(self, value: i64) -> Result<(), Error> {
-        self.signed(value);
-        Ok(())
-    }
-    #[inline]
-    fn serialize_u8(self, value: u8) -> Result<(), Error> {
-        self.out.push(value);
-        Ok(())
-    }
-    #[inline]
-    fn serialize_u16(self, value: u16) -> Result<(), Error> {
-        self.serialize_u64(value.into())
-    }
-    #[inline]
-    fn serialize_u32(self, value: u32) -> Result<(), Error> {
-        self.serialize_u64(value.into())
-    }
-    #[inline]
-    fn serialize_u64(self, value: u64) -> Result<(), Error> {
-        self.integer(value);
-        Ok(())
-    }
-    #[inline]
-    fn serialize_u128(self, value: u128) -> Result<(), Error> {
-        if let Ok(short) = u64::try_from(value) {
-            return self.serialize_u64(short);
-        }
-        self.out.push(WIDTH_128);
-        self.out.extend_from_slice(&value.to_le_bytes());
-        Ok(())
-    }
+    primitives!(
+        serialize_bool bool,
+        serialize_i8 i8,
+        serialize_i16 i16,
+        serialize_i32 i32,
+        serialize_i64 i64,
+        serialize_u8 u8,
+        serialize_u16 u16,
+        serialize_u32 u32,
+        serialize_u64 u64,
+        serialize_u128 u128,
+        serialize_str &str,
+        serialize_bytes &[u8]
+    );
+
     fn serialize_f32(self, _: f32) -> Result<(), Error> {
         Err(Error::other("numbers with fractions are not stored"))
     }
@@ -123,16 +91,6 @@ impl<'b, 'a> ser::Serializer for &'b mut Encoder<'a> {
     }
     fn serialize_char(self, value: char) -> Result<(), Error> {
         self.serialize_u32(value.into())
-    }
-    #[inline]
-    fn serialize_str(self, value: &str) -> Result<(), Error> {
-        self.serialize_bytes(value.as_bytes())
-    }
-    #[inline]
-    fn serialize_bytes(self, value: &[u8]) -> Result<(), Error> {
-        self.integer(value.len() as u64);
-        self.out.extend_from_slice(value);
-        Ok(())
     }
     #[inline]
     fn serialize_none(self) -> Result<(), Error> {
@@ -164,7 +122,7 @@ impl<'b, 'a> ser::Serializer for &'b mut Encoder<'a> {
         _: &'static str,
         value: &T,
     ) -> Result<(), Error> {
-        self.integer(index.into());
+        self.primitive(index)?;
         value.serialize(self)
     }
     #[inline]
@@ -179,7 +137,7 @@ impl<'b, 'a> ser::Serializer for &'b mut Encoder<'a> {
         Ok(self)
     }
     fn serialize_tuple_variant(self, _: &'static str, index: u32, _: &'static str, _: usize) -> Result<Self, Error> {
-        self.integer(index.into());
+        self.primitive(index)?;
         Ok(self)
     }
     fn serialize_map(self, length: Option<usize>) -> Result<Self, Error> {
@@ -198,7 +156,7 @@ impl<'b, 'a> ser::Serializer for &'b mut Encoder<'a> {
         _: &'static str,
         _: usize,
     ) -> Result<Fields<'b, 'a>, Error> {
-        self.integer(index.into());
+        self.primitive(index)?;
         Ok(Fields::begin(self))
     }
 }

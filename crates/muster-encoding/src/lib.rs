@@ -1,21 +1,20 @@
-//! Bytes of values whose types grow.
+//! The binary format of stored values, which lets their types gain fields and variants. Internal to Muster; not a stable API.
 //!
-//! Values are written field by field, without names. A struct begins with the number of its fields that follow (one byte);
-//! fields at its end that are *zero* are left out. Zero is what one byte 0 decodes to: 0, `false`, `None`, an empty string
-//! or list, the first variant of an enum if it has no fields, a struct with nothing but zeros.
+//! Integers, strings and byte strings use the standard format of bincode 2: an integer up to 250 takes one byte, and a larger
+//! one takes a marker byte followed by its little-endian bytes. Lists and maps start with their length, an option with 0 or 1,
+//! and an enum with the index of its variant.
 //!
-//! So a type grows by one line:
-//! - A new field at the end of a struct, or of a variant with named fields, is zero in all bytes that were written before.
-//!   Zero must therefore mean "as before".
-//! - A new variant at the end of an enum.
+//! This crate adds the framing of structs. A struct starts with one byte that counts its fields, and trailing fields that are
+//! *zero* are omitted. Zero is the value that the byte 0 decodes to: 0, `false`, `None`, an empty string or list, the first
+//! variant of an enum if it has no fields, or a struct that contains only zeros.
 //!
-//! Bytes that a newer program wrote are refused ([`Error::Newer`]) when they hold a field or variant that this program does not
-//! have; as long as those are not used, both programs write the same bytes. Fields and variants are never reordered or
-//! removed.
+//! A type can therefore be extended in two ways:
+//! - Append a field to a struct or to a variant with named fields. The field is zero in all existing data, so zero must
+//!   preserve the previous behaviour.
+//! - Append a variant to an enum.
 //!
-//! Integers take one byte up to 250, else a byte that names the width and the little-endian number; signed ones are folded to
-//! unsigned ones first. `u8`, `i8` and `bool` take one byte. Strings, byte strings, lists and maps begin with their length, an
-//! option with 0 or 1, an enum with the number of its variant.
+//! Data that contains an unknown field or variant is rejected with [`Error::Newer`]. As long as the additions are unused, old
+//! and new versions write identical bytes. Never reorder or remove fields and variants.
 
 mod decode;
 mod encode;
@@ -26,13 +25,6 @@ pub use decode::{FieldCounts, decode, decode_first_field};
 pub use encode::encode_into;
 pub use error::Error;
 pub use key::{KeyPart, KeyParts, write_key};
-
-/// Integers up to this one are one byte.
-const ONE_BYTE_MAX: u64 = 250;
-const WIDTH_16: u8 = 251;
-const WIDTH_32: u8 = 252;
-const WIDTH_64: u8 = 253;
-const WIDTH_128: u8 = 254;
 
 #[cfg(test)]
 mod tests;
