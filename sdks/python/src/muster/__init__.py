@@ -1,0 +1,99 @@
+"""The Python SDK for Muster, a background-job cluster."""
+
+from ._app import App, Job
+from ._client import Client
+from ._context import Context, StopReason, current
+from ._errors import (
+    BulkEnqueueError,
+    ClusterError,
+    DecodeError,
+    DecryptionError,
+    InvalidArgument,
+    JobFailed,
+    MusterError,
+    NotDone,
+    NotFound,
+    OutcomeUnknown,
+    WaitTimeout,
+    WorkerError,
+)
+from ._handles import BatchHandle, JobHandle, WorkflowHandle
+from ._info import (
+    AttemptInfo,
+    BatchInfo,
+    ErrorInfo,
+    Event,
+    JobInfo,
+    JobState,
+    Parent,
+    Progress,
+    Published,
+    ScheduleInfo,
+    WorkflowInfo,
+    WorkflowMember,
+)
+from ._keyring import Keyring
+from ._options import Backoff, NewJob, Options, Priority, Unique, WaitFor
+from ._outcomes import Permanent, Retry, Snooze, Stopped, Throttled
+from ._resource import Resource
+from ._schedule import ScheduleOptions
+from ._settings import Settings
+from ._values import Duration
+from ._worker.worker import Worker
+from ._workflow import Workflow
+
+__version__ = "0.3.0"
+
+__all__ = [
+    "App",
+    "AttemptInfo",
+    "Backoff",
+    "BatchHandle",
+    "BatchInfo",
+    "BulkEnqueueError",
+    "Client",
+    "ClusterError",
+    "Context",
+    "DecodeError",
+    "DecryptionError",
+    "Duration",
+    "ErrorInfo",
+    "Event",
+    "InvalidArgument",
+    "Job",
+    "JobFailed",
+    "JobHandle",
+    "JobInfo",
+    "JobState",
+    "Keyring",
+    "MusterError",
+    "NewJob",
+    "NotDone",
+    "NotFound",
+    "Options",
+    "OutcomeUnknown",
+    "Parent",
+    "Permanent",
+    "Priority",
+    "Progress",
+    "Published",
+    "Resource",
+    "Retry",
+    "ScheduleInfo",
+    "ScheduleOptions",
+    "Settings",
+    "Snooze",
+    "StopReason",
+    "Stopped",
+    "Throttled",
+    "Unique",
+    "WaitFor",
+    "WaitTimeout",
+    "Worker",
+    "WorkerError",
+    "Workflow",
+    "WorkflowHandle",
+    "WorkflowInfo",
+    "WorkflowMember",
+    "current",
+]

@@ -1,0 +1,159 @@
+"""An application: a client together with its job definitions."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from typing import Any, Generic, ParamSpec, Protocol, TypeVar, overload
+
+from typing_extensions import Unpack
+
+from . import _json
+from ._client import Client
+from ._context import Context, current
+from ._errors import InvalidArgument
+from ._handler import Handler
+from ._handles import JobHandle
+from ._ops import Op, arun, awaitable, blocking, run
+from ._options import NewJob, Options, build_payload, build_spec
+from ._resource import Resource
+from ._schedule import ScheduleOptions, build_schedule
+from ._settings import Settings
+
+P = ParamSpec("P")
+R = TypeVar("R")
+T = TypeVar("T")
+RawHandler = TypeVar("RawHandler", bound=Callable[[Context], Any])
+Middleware = TypeVar("Middleware", bound=Callable[[Context], Iterator[None]])
+
+
+class Job(Generic[P, R]):
+    """A job definition, created by `App.job`. Its arguments are the parameters of its handler."""
+
+    def __init__(self, app: App, handler: Handler, options: Options) -> None:
+        self._app = app
+        self._handler = handler
+        self._options = options
+        self._template = build_spec(handler.kind, options)
+        self.kind = handler.kind
+        functools.update_wrapper(self, handler.function, updated=())
+
+    def __repr__(self) -> str:
+        return f"<Job {self.kind}>"
+
+    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> Any:
+        """Calls the handler as an ordinary function, without a job context."""
+        return self._handler.function(*args, **kwargs)
+
+    def using(self, **options: Unpack[Options]) -> Job[P, R]:
+        """Returns a copy with other options. Each option replaces the value from the definition."""
+        return Job(self._app, self._handler, {**self._options, **options})
+
+    def prepare(self, /, *args: P.args, **kwargs: P.kwargs) -> NewJob[R]:
+        """Validates and encodes the arguments, for a bulk enqueue, workflow, batch or schedule."""
+        payload = build_payload(self._handler.encode(args, kwargs), _json.CONTENT_TYPE)
+        return NewJob._from_template(self._template, payload, self._handler.result_type)
+
+    def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> JobHandle[R]:
+        """Enqueues the job. When this returns, a majority of the nodes has synced the job to disk."""
+        return run(self._app._enqueue(self.prepare(*args, **kwargs)))
+
+    async def aenqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> JobHandle[R]:
+        """The async variant of `enqueue`."""
+        return await arun(self._app._enqueue(self.prepare(*args, **kwargs)))
+
+    def on_success(self, /, *args: P.args, **kwargs: P.kwargs) -> None:
+        """Within a handler, enqueues this job atomically with the success of the current job."""
+        current().on_success(self.prepare(*args, **kwargs))
+
+
+class JobDecorator(Protocol):
+    @overload
+    def __call__(self, function: Callable[P, Coroutine[Any, Any, R]], /) -> Job[P, R]: ...
+    @overload
+    def __call__(self, function: Callable[P, R], /) -> Job[P, R]: ...
+
+
+class App(Client):
+    """A client that also defines jobs. `python -m muster work MODULE:APP` runs their handlers."""
+
+    def __init__(self, **settings: Unpack[Settings]) -> None:
+        super().__init__(**settings)
+        self._handlers: dict[str, Handler] = {}
+        self._middleware: list[Callable[[Context], contextlib.AbstractContextManager[None]]] = []
+        self._resources: list[Resource[Any]] = []
+        self._schedules: dict[str, tuple[NewJob[Any], ScheduleOptions]] = {}
+
+    def job(
+        self, kind: str, *, isolate: bool = False, versions: tuple[int, int] | None = None, **options: Unpack[Options]
+    ) -> JobDecorator:
+        """Defines a job with default options.
+
+        With `isolate`, each attempt has a process to itself, which is killed when the attempt times out.
+        `versions` is the range of schema versions that the handler accepts (default: 1 to `version`).
+        """
+        build_spec(kind, options)
+
+        def define(function: Callable[..., Any], /) -> Job[Any, Any]:
+            accepted = versions or (1, options.get("version") or 1)
+            handler = self._register(Handler(kind, function, raw=False, isolate=isolate, versions=accepted))
+            return Job(self, handler, options)
+
+        return define
+
+    def raw_handler(
+        self, kind: str, *, isolate: bool = False, versions: tuple[int, int] | None = None
+    ) -> Callable[[RawHandler], RawHandler]:
+        """Registers `handler(context)` for payloads of any format. The kind `*` matches all other kinds."""
+
+        def define(function: RawHandler) -> RawHandler:
+            self._register(Handler(kind, function, raw=True, isolate=isolate, versions=versions))
+            return function
+
+        return define
+
+    def _register(self, handler: Handler) -> Handler:
+        if handler.kind in self._handlers:
+            raise InvalidArgument("kind", f"{handler.kind!r} already has a handler")
+        self._handlers[handler.kind] = handler
+        return handler
+
+    def _find_handler(self, kind: str, version: int) -> Handler | None:
+        handler = self._handlers.get(kind)
+        if handler and handler.versions[0] <= (version or 1) <= handler.versions[1]:
+            return handler
+        return self._handlers.get("*", handler)
+
+    def middleware(self, function: Middleware) -> Middleware:
+        """Registers a generator that wraps every attempt, like a context manager. The first one is outermost."""
+        self._middleware.append(contextlib.contextmanager(function))
+        return function
+
+    @overload
+    def resource(self, factory: Callable[[], Iterator[T]]) -> Resource[T]: ...
+    @overload
+    def resource(self, factory: Callable[[], AsyncIterator[T]]) -> Resource[T]: ...
+    @overload
+    def resource(self, factory: Callable[[], Coroutine[Any, Any, T]]) -> Resource[T]: ...
+    @overload
+    def resource(self, factory: Callable[[], T]) -> Resource[T]: ...
+    def resource(self, factory: Callable[[], Any]) -> Resource[Any]:
+        """Registers shared state. The factory returns the value, or yields it and then cleans up."""
+        self._resources.append(Resource(factory))
+        return self._resources[-1]
+
+    def schedule(self, name: str, job: Job[..., Any] | NewJob[Any], **options: Unpack[ScheduleOptions]) -> None:
+        """Declares a schedule without making a call. Workers create or update it when they start."""
+        prepared = job.prepare() if isinstance(job, Job) else job
+        build_schedule(name, prepared, options)
+        if name in self._schedules:
+            raise InvalidArgument("name", f"the schedule {name!r} is already declared")
+        self._schedules[name] = (prepared, options)
+
+    def _apply_schedules(self) -> Op[None]:
+        """Creates or updates the declared schedules. Other schedules are not deleted."""
+        for name, (job, options) in self._schedules.items():
+            yield from self._set_schedule(name, job, **options)
+
+    apply_schedules, aapply_schedules = blocking(_apply_schedules), awaitable(_apply_schedules)

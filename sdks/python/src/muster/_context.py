@@ -1,0 +1,295 @@
+"""The interface between a running handler and its job."""
+
+from __future__ import annotations
+
+import contextvars
+import logging
+import threading
+import time
+from collections.abc import Awaitable, Callable, Iterable
+from functools import cached_property
+from typing import Any, Literal, Protocol, TypeAlias, TypeVar
+
+from . import _json, _producer
+from . import _values as check
+from ._codec import Codec
+from ._connection import Connection
+from ._errors import DecryptionError, InvalidArgument, MusterError, NotDone
+from ._handles import JobHandle
+from ._info import Event, Parent, error_info, job_state
+from ._notes import Notes
+from ._ops import Op, arun, awaitable, blocking, run
+from ._options import NewJob, forbid
+from ._outcomes import CheckpointTooLarge, ChildRefused, StepRejected, StepUnreadable, Stopped
+from ._proto import batches_pb2, jobs_pb2, workers_pb2
+from ._values import Duration
+
+T = TypeVar("T")
+
+StopReason: TypeAlias = Literal["cancelled", "lease_lost", "shutdown"]
+
+#: The limit on a result or checkpoint, after encryption.
+DATA_BYTES_MAX = 64 << 10
+
+CURRENT: contextvars.ContextVar[Context | None] = contextvars.ContextVar("muster_job", default=None)
+
+
+def current() -> Context:
+    """Returns the context of the job that this thread or task is running."""
+    context = CURRENT.get()
+    if context is None:
+        raise MusterError("muster.current() was called outside a job handler; in tests, use muster.testing.run")
+    return context
+
+
+class NoteSink(Protocol):
+    def record(self, context: Context, change: Callable[[Notes], None], flush: bool = False) -> None: ...
+
+
+class Context:
+    """One attempt of a job. Handlers get it from `muster.current()`."""
+
+    def __init__(self, job: workers_pb2.LeasedJob, connection: Connection, sink: NoteSink) -> None:
+        self._job = job
+        self._connection = connection
+        self._sink = sink
+        self._received_at = time.monotonic()
+        self._children: list[jobs_pb2.JobSpec] = []
+        self._children_bytes = 0
+        self._wakeup: threading.Event | None = None
+        #: Why the attempt must stop, or `None`. A timeout appears as `lease_lost`.
+        self.stop_reason: StopReason | None = None
+
+    @property
+    def id(self) -> str:
+        return self._job.id
+
+    @property
+    def tenant(self) -> str:
+        return self._job.tenant
+
+    @property
+    def queue(self) -> str:
+        return self._job.queue
+
+    @property
+    def kind(self) -> str:
+        return self._job.kind
+
+    @property
+    def version(self) -> int:
+        """The schema version of the payload."""
+        return self._job.schema_version or 1
+
+    @property
+    def attempt(self) -> int:
+        """The number of this attempt, starting at 1."""
+        return self._job.attempt
+
+    @property
+    def max_attempts(self) -> int:
+        return self._job.max_attempts
+
+    @property
+    def fence(self) -> int:
+        """The fencing token, which is greater than that of every earlier attempt of any job."""
+        return self._job.fence
+
+    @property
+    def metadata(self) -> dict[str, str]:
+        return dict(self._job.metadata)
+
+    @property
+    def limit_keys(self) -> list[str]:
+        return list(self._job.limit_keys)
+
+    @property
+    def ordering_key(self) -> str:
+        return self._job.ordering_key
+
+    @property
+    def sequence(self) -> int:
+        """The job's position among the jobs of its ordering key, or 0."""
+        return self._job.sequence
+
+    @property
+    def batch(self) -> str:
+        """The id of the job's innermost batch, or an empty string."""
+        return self._job.batch
+
+    @property
+    def time_left(self) -> float | None:
+        """Seconds until the attempt times out, or `None` if it has no timeout."""
+        if not self._job.HasField("time_left"):
+            return None
+        return max(0, self._received_at + check.to_seconds(self._job.time_left) - time.monotonic())
+
+    @property
+    def payload(self) -> bytes:
+        return self._codec.decrypt_payload(self._job.payload, self._job.metadata)[0]
+
+    @property
+    def content_type(self) -> str:
+        return self._codec.decrypt_payload(self._job.payload, self._job.metadata)[1]
+
+    @property
+    def parents(self) -> dict[str, Parent]:
+        """In a workflow, the jobs that this one depends on, by name."""
+        parents = {}
+        for parent in self._job.parents:
+            codec = self._connection.codec(self.tenant, parent.kind)
+            error, result = error_info(parent, codec), codec.decrypt_result(parent.result)
+            state = job_state(parent.state)
+            parents[parent.name] = Parent(parent.job_id, parent.kind, state, error, parent.left_out, result)
+        return parents
+
+    @property
+    def event(self) -> Event | None:
+        """The event that the job waited for, or `None` if it did not wait or the wait timed out."""
+        if not self._job.HasField("event"):
+            return None
+        event = self._job.event
+        return Event(event.name, event.id, *self._codec.for_event(event.name).decrypt_payload(event.payload))
+
+    @property
+    def _codec(self) -> Codec:
+        return self._connection.codec(self._job.tenant, self._job.kind)
+
+    @cached_property
+    def _steps(self) -> dict[str, bytes]:
+        return {step.name: step.result for step in self._job.steps}
+
+    def _stop(self, reason: StopReason) -> None:
+        if self.stop_reason is None or reason == "lease_lost":
+            self.stop_reason = reason
+        if self._wakeup:
+            self._wakeup.set()
+
+    def raise_if_stopped(self) -> None:
+        """Raises `Stopped` if the job was cancelled, its lease was lost, or the worker is shutting down."""
+        if self.stop_reason:
+            raise Stopped(self.stop_reason)
+
+    def sleep(self, duration: Duration) -> None:
+        """Blocks like `time.sleep`, but raises `Stopped` as soon as the attempt must stop."""
+        self._wakeup = wakeup = self._wakeup or threading.Event()
+        if not self.stop_reason:
+            wakeup.wait(check.seconds("duration", duration))
+        self.raise_if_stopped()
+
+    def heartbeat(self) -> None:
+        """Renews the lease of a job with a `heartbeat_timeout`. Progress, checkpoints and logs do so too."""
+        self._sink.record(self, lambda notes: None)
+
+    def progress(self, done: int, total: int = 0, *, unit: str = "", message: str = "") -> None:
+        """Reports progress without blocking. The cluster receives the latest value about once per second."""
+        progress = jobs_pb2.Progress(
+            done=check.integer("done", done, 0, 2**64 - 1),
+            total=check.integer("total", total, 0, 2**64 - 1),
+            unit=check.truncate(unit, 32),
+            # The encrypted form must fit into the 512 bytes that the cluster stores.
+            message=self._codec.encrypt_text(check.truncate(message, 256)),
+        )
+        self._sink.record(self, lambda notes: setattr(notes, "progress", progress))
+
+    def log(self, text: str) -> None:
+        """Adds a line to the attempt's log. Records of the `logging` module are added automatically."""
+        line = jobs_pb2.LogLine(text=self._codec.encrypt_text(str(text)))
+        line.at.FromNanoseconds(time.time_ns())
+        self._sink.record(self, lambda notes: notes.add_line(line))
+
+    def checkpoint(self, state: object) -> None:
+        """Saves JSON state for the next attempt. It becomes durable within about two seconds, not on return."""
+        data = self._codec.encrypt_result(self.id, _json.encode("checkpoint", state))
+        if len(data) > DATA_BYTES_MAX:
+            raise CheckpointTooLarge(f"the checkpoint has {len(data)} bytes; the limit is {DATA_BYTES_MAX}")
+        self._sink.record(self, lambda notes: setattr(notes, "checkpoint", data), flush=True)
+
+    def resume(self, default: T, *, type: Any = Any) -> T:
+        """Returns the last checkpoint of an earlier attempt, converted to `type`, or `default` if there is none."""
+        try:
+            data = self._codec.decrypt_result(self._job.checkpoint)
+        except DecryptionError as error:
+            logging.getLogger("muster").warning("Job %s restarts without its checkpoint: %s", self.id, error)
+            return default
+        state: T = _json.decode("checkpoint", data, type) if data else default
+        return state
+
+    def step(self, name: str, function: Callable[[], T], *, type: Any = Any) -> T:
+        """Runs `function` unless an earlier attempt completed this step, and stores its result durably.
+
+        The result is returned as decoded from JSON, so that every attempt sees the same value. Pass `type` to
+        convert it to a dataclass or another annotated type.
+        """
+        if check.text("name", name, 128, 1) not in self._steps:
+            self.raise_if_stopped()
+            run(self._keep_step(name, function()))
+        result: T = self._step_result(name, type)
+        return result
+
+    async def astep(self, name: str, function: Callable[[], Awaitable[T]], *, type: Any = Any) -> T:
+        """The async variant of `step`."""
+        if check.text("name", name, 128, 1) not in self._steps:
+            await arun(self._keep_step(name, await function()))
+        result: T = self._step_result(name, type)
+        return result
+
+    def _step_result(self, name: str, type: Any) -> Any:
+        try:
+            return _json.decode(f"step {name!r}", self._codec.decrypt_result(self._steps[name]), type)
+        except ValueError as error:
+            raise StepUnreadable(str(error)) from None
+
+    def _keep_step(self, name: str, result: object) -> Op[None]:
+        try:
+            data = self._codec.encrypt_result(self.id, _json.encode(f"step {name!r}", result))
+        except InvalidArgument as error:
+            raise StepUnreadable(str(error)) from None
+        request = workers_pb2.KeepStepRequest(job_id=self.id, fence=self.fence, step={"name": name, "result": data})
+        try:
+            yield from self._connection.call(request, workers_pb2.KeepStepResponse, self.tenant)
+        except NotDone as error:
+            # A rejected feature level is temporary: an operator can raise it before the next attempt.
+            if error.code == "INVALID_ARGUMENT" and error.field != "level":
+                raise StepRejected(f"step {name!r} cannot be stored: {error}") from None
+            raise
+        self._steps[name] = data
+
+    def on_success(self, job: NewJob[Any]) -> None:
+        """Enqueues a child job atomically with this attempt's success, and not at all if the attempt fails."""
+        try:
+            spec = forbid("child", self._connection.prepare(job, check.new_id(), self.tenant), "id", "key")
+            _producer.check_size("children", len(self._children) + 1, self._children_bytes + spec.ByteSize())
+        except InvalidArgument as error:
+            raise ChildRefused(str(error)) from None
+        self._children.append(spec)
+        self._children_bytes += spec.ByteSize()
+
+    def _extend_batch(self, jobs: Iterable[NewJob[Any]]) -> Op[list[JobHandle[Any]]]:
+        """Adds jobs to this job's batch immediately. They remain if the attempt fails, so give them a `key`."""
+        specs = [self._connection.prepare(job, None, self.tenant) for job in jobs]
+        if not specs:
+            return []
+        request = batches_pb2.ExtendBatchRequest(job_id=self.id, fence=self.fence, jobs=specs)
+        _producer.check_size("jobs", len(specs), request.ByteSize())
+        response = yield from self._connection.call(request, batches_pb2.ExtendBatchResponse, self.tenant)
+        return [JobHandle(self._connection, job.id, job.existed, self.tenant) for job in response.jobs]
+
+    extend_batch, aextend_batch = blocking(_extend_batch), awaitable(_extend_batch)
+
+
+class LogCapture(logging.Handler):
+    """Copies log records into the log of the job that emitted them."""
+
+    def __init__(self, only: Context | None = None) -> None:
+        super().__init__()
+        self._only = only
+        self.setFormatter(logging.Formatter("%(levelname)s %(name)s: %(message)s"))
+
+    def emit(self, record: logging.LogRecord) -> None:
+        context = CURRENT.get()
+        if context is not None and self._only in (None, context):
+            try:
+                context.log(self.format(record))
+            except Exception:
+                self.handleError(record)

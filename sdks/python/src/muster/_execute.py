@@ -1,0 +1,92 @@
+"""Runs one attempt and converts its result or exception into a report."""
+
+from __future__ import annotations
+
+import contextlib
+import traceback
+from typing import Any
+
+from . import _json
+from . import _values as check
+from ._app import App
+from ._context import CURRENT, DATA_BYTES_MAX, Context
+from ._errors import DecryptionError, InvalidArgument
+from ._handler import Handler
+from ._outcomes import Permanent, ResultInvalid, ResultTooLarge, Retry, Snooze, Throttled
+from ._proto import jobs_pb2
+from ._proto import workers_pb2 as pb
+
+
+def execute(app: App, handler: Handler, context: Context) -> Any:
+    token = CURRENT.set(context)
+    try:
+        if not app._middleware:
+            return handler.call(context)
+        with contextlib.ExitStack() as stack:
+            for middleware in app._middleware:
+                stack.enter_context(middleware(context))
+            return handler.call(context)
+    finally:
+        CURRENT.reset(token)
+
+
+async def aexecute(app: App, handler: Handler, context: Context) -> Any:
+    token = CURRENT.set(context)
+    try:
+        with contextlib.ExitStack() as stack:
+            for middleware in app._middleware:
+                stack.enter_context(middleware(context))
+            return await handler.call(context)
+    finally:
+        CURRENT.reset(token)
+
+
+def success_report(context: Context, result: object) -> pb.AttemptReport:
+    """Raises a `Permanent` error if the result cannot be stored."""
+    report = pb.AttemptReport(job_id=context.id, fence=context.fence)
+    report.succeeded.SetInParent()
+    if result is not None:
+        try:
+            data = result if isinstance(result, bytes) else _json.encode("result", result)
+        except InvalidArgument as error:
+            raise ResultInvalid(str(error)) from None
+        data = context._codec.encrypt_result(context.id, data)
+        if len(data) > DATA_BYTES_MAX:
+            raise ResultTooLarge(f"the result has {len(data)} bytes; the limit is {DATA_BYTES_MAX}")
+        report.succeeded.result = data
+    if context._children:
+        report.succeeded.children.extend(context._children)
+    return report
+
+
+def job_error(error_class: str, message: str) -> jobs_pb2.JobError:
+    error = jobs_pb2.JobError(message=message)
+    setattr(error, "class", check.truncate(error_class, 128))
+    return error
+
+
+def failure_report(context: Context, exception: BaseException) -> pb.AttemptReport:
+    try:
+        message = str(exception)
+    except Exception:
+        message = "str() of the exception failed"
+    error = job_error(type(exception).__name__, context._codec.encrypt_text(message))
+    report = pb.AttemptReport(job_id=context.id, fence=context.fence)
+    if isinstance(exception, Snooze):
+        report.snoozed.CopyFrom(pb.Snoozed(delay=check.duration("after", exception.after), error=error))
+    elif isinstance(exception, Throttled):
+        key = exception.key if exception.key in context.limit_keys else ""
+        after = check.duration("after", exception.after)
+        report.throttled.CopyFrom(pb.Throttled(key=key, retry_after=after, error=error))
+    else:
+        if hasattr(error, "details"):
+            error.details = context._codec.encrypt_details("".join(traceback.format_exception(exception)))
+        # Another worker may have a missing key, but modified data never becomes readable.
+        permanent = isinstance(exception, Permanent) or (isinstance(exception, DecryptionError) and exception.altered)
+        delay = (
+            check.optional_duration("after", getattr(exception, "after", None))
+            if isinstance(exception, Retry)
+            else None
+        )
+        report.failed.CopyFrom(pb.Failed(error=error, not_retryable=permanent, retry_after=delay))
+    return report

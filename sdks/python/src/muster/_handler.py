@@ -1,0 +1,101 @@
+"""A registered handler function, and the mapping between its parameters and a JSON payload."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable
+from functools import cached_property
+from typing import Any
+
+from . import _json
+from . import _values as check
+from ._context import Context
+from ._errors import DecodeError, InvalidArgument
+from ._outcomes import PayloadInvalid
+
+
+class Handler:
+    """A raw handler takes the `Context`. Any other handler takes the fields of the payload as keyword arguments."""
+
+    def __init__(
+        self, kind: str, function: Callable[..., Any], *, raw: bool, isolate: bool, versions: tuple[int, int] | None
+    ) -> None:
+        if not callable(function) or inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+            raise check.invalid("handler", function, "a function or an async function")
+        self.kind = kind if raw and kind == "*" else check.name("kind", kind)
+        self.function = function
+        self.raw = raw
+        self.isolate = check.flag("isolate", isolate)
+        self.is_async = inspect.iscoroutinefunction(inspect.unwrap(function)) or inspect.iscoroutinefunction(function)
+        self.versions = (1, 2**32 - 1) if versions is None else _versions(versions)
+        self._signature = inspect.signature(function)
+        parameters = self._signature.parameters.values()
+        for parameter in () if raw else parameters:
+            if parameter.kind in (parameter.POSITIONAL_ONLY, parameter.VAR_POSITIONAL):
+                raise InvalidArgument("handler", f"parameter {parameter.name} of {kind} cannot be passed by name")
+        self._rest = next((item.name for item in parameters if item.kind is item.VAR_KEYWORD), None)
+        self._names = {item.name for item in parameters if item.name != self._rest}
+        self._required = {item.name for item in parameters if item.default is item.empty} & self._names
+
+    @cached_property
+    def _annotations(self) -> dict[str, Any]:
+        # Resolved on first use, because annotations can refer to classes that the module defines later.
+        return _json.annotations_of(self.function)
+
+    @property
+    def result_type(self) -> Any:
+        return self._annotations.get("return", Any)
+
+    def encode(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
+        """Encodes the arguments of a call, and verifies that a worker can decode them."""
+        if args:
+            try:
+                kwargs = self._signature.bind(*args, **kwargs).arguments
+            except TypeError as error:
+                raise InvalidArgument("arguments", f"{error} for {self.kind}") from None
+            kwargs.update(kwargs.pop(self._rest, {}) if self._rest else {})
+        try:
+            data = _json.encode("arguments", kwargs)
+        except InvalidArgument:
+            for name, value in kwargs.items():
+                _json.encode(name, value)
+            raise
+        try:
+            self._decode(data)
+        except DecodeError as error:
+            raise InvalidArgument("arguments", str(error)) from None
+        return data
+
+    def _decode(self, data: bytes) -> dict[str, Any]:
+        values = _json.decode("payload", data)
+        if values is None:
+            values = {}
+        if not isinstance(values, dict):
+            raise DecodeError(f"payload: expected a JSON object, got {type(values).__name__}")
+        if not self._required <= values.keys():
+            raise DecodeError(f"missing argument {', '.join(sorted(self._required - values.keys()))}")
+        if self._rest is None and not values.keys() <= self._names:
+            raise DecodeError(f"unexpected argument {', '.join(sorted(values.keys() - self._names))}")
+        types = self._annotations
+        return {
+            name: _json.convert(name, value, types.get(name if name in self._names else self._rest or "", Any))
+            for name, value in values.items()
+        }
+
+    def call(self, context: Context) -> Any:
+        # Decrypted even for a raw handler, so that it never runs with a payload that it cannot read.
+        payload = context.payload
+        if self.raw:
+            return self.function(context)
+        try:
+            arguments = self._decode(payload)
+        except DecodeError as error:
+            raise PayloadInvalid(str(error)) from None
+        return self.function(**arguments)
+
+
+def _versions(versions: tuple[int, int]) -> tuple[int, int]:
+    if not isinstance(versions, tuple) or len(versions) != 2:
+        raise check.invalid("versions", versions, "a tuple of the lowest and highest version")
+    low = check.integer("versions", versions[0], 1, 2**32 - 1)
+    return low, check.integer("versions", versions[1], low, 2**32 - 1)

@@ -1,0 +1,164 @@
+"""JSON encoding of arguments and results, and their validation against type annotations."""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+import json
+import reprlib
+import sys
+import types
+import typing
+from collections import abc
+from collections.abc import Callable
+from datetime import date, datetime, time
+from decimal import Decimal
+from typing import Any
+from uuid import UUID
+
+from ._errors import DecodeError, InvalidArgument
+
+CONTENT_TYPE = "application/json"
+
+
+def _iso(parse: Callable[[str], Any]) -> Callable[[str], Any]:
+    # Python 3.10 does not accept the suffix Z, which other languages write.
+    return lambda text: parse(text.replace("Z", "+00:00"))
+
+
+_FROM_TEXT: dict[Any, Callable[[str], Any]] = {
+    datetime: _iso(datetime.fromisoformat),
+    date: date.fromisoformat,
+    time: _iso(time.fromisoformat),
+    UUID: UUID,
+    Decimal: Decimal,
+}
+_COLLECTIONS: dict[Any, type] = {
+    list: list,
+    set: set,
+    frozenset: frozenset,
+    tuple: tuple,
+    abc.Sequence: list,
+    abc.Iterable: list,
+    abc.Collection: list,
+    abc.Set: set,
+}
+
+
+def _simplify(value: Any) -> Any:
+    if isinstance(value, date | time):
+        return value.isoformat()
+    if isinstance(value, UUID | Decimal):
+        return str(value)
+    if isinstance(value, enum.Enum):
+        return value.value
+    if isinstance(value, set | frozenset):
+        # A stable order lets the cluster recognise a duplicate that another process sends.
+        return sorted(value, key=repr)
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        return {field.name: getattr(value, field.name) for field in dataclasses.fields(value) if field.init}
+    if hasattr(value, "model_dump"):
+        return value.model_dump(mode="json", by_alias=True)
+    raise TypeError(f"a value of type {type(value).__name__} is not supported")
+
+
+_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_simplify)
+
+
+def encode(field: str, value: object) -> bytes:
+    try:
+        return _ENCODER.encode(value).encode()
+    except (TypeError, ValueError, RecursionError) as error:
+        raise InvalidArgument(field, f"cannot be serialised as JSON: {error}") from None
+
+
+def decode(field: str, data: bytes, annotation: Any = Any) -> Any:
+    """Parses JSON and converts it to the annotated type. Empty data is `None`."""
+    try:
+        value = json.loads(data) if data else None
+    except (ValueError, RecursionError) as error:
+        raise DecodeError(f"{field}: not valid JSON: {error}") from None
+    return convert(field, value, annotation)
+
+
+def annotations_of(target: Any) -> dict[str, Any]:
+    """Resolves annotations one at a time, so that a name imported only for type checking disables only its own."""
+    try:
+        return typing.get_type_hints(target)
+    except (NameError, TypeError):
+        module = sys.modules.get(getattr(target, "__module__", ""))
+        resolved: dict[str, Any] = {}
+        for name, annotation in getattr(target, "__annotations__", {}).items():
+            single = types.SimpleNamespace(__annotations__={name: annotation})
+            try:
+                resolved |= typing.get_type_hints(single, vars(module) if module else {})
+            except (NameError, TypeError):
+                resolved[name] = Any
+        return resolved
+
+
+def convert(field: str, value: Any, annotation: Any) -> Any:
+    """Converts parsed JSON to the annotated type. Values with an unsupported annotation are returned unchanged."""
+    if annotation is Any or type(value) is annotation:
+        return value
+    try:
+        return _convert(field, value, annotation)
+    except DecodeError:
+        raise
+    except (TypeError, ValueError, ArithmeticError, RecursionError) as error:
+        raise DecodeError(f"{field}: {error}") from None
+
+
+def _convert(field: str, value: Any, annotation: Any) -> Any:
+    origin, arguments = typing.get_origin(annotation) or annotation, typing.get_args(annotation)
+
+    def require(condition: bool) -> None:
+        if not condition:
+            expected = annotation if arguments else getattr(annotation, "__name__", annotation)
+            raise DecodeError(f"{field}: expected {expected}, got {reprlib.repr(value)}")
+
+    if origin in (typing.Union, types.UnionType):
+        if type(value) in arguments:
+            return value
+        problems = []
+        for option in arguments:
+            try:
+                return convert(field, value, option)
+            except DecodeError as error:
+                problems.append(str(error))
+        raise DecodeError("; or ".join(problems))
+    if origin is typing.Literal:
+        require(value in arguments)
+    elif origin is float:
+        require(type(value) is int)
+        return float(value)
+    elif origin in (int, str, bool, types.NoneType):
+        require(False)
+    elif origin in _FROM_TEXT:
+        require(isinstance(value, str) or (origin is Decimal and type(value) in (int, float)))
+        return _FROM_TEXT[origin](str(value))
+    elif origin in _COLLECTIONS:
+        require(isinstance(value, list))
+        fixed = origin is tuple and arguments and arguments[-1] is not Ellipsis
+        elements = arguments if fixed else (arguments[:1] or (Any,)) * len(value)
+        require(len(elements) == len(value))
+        return _COLLECTIONS[origin](convert(f"{field}[{at}]", item, elements[at]) for at, item in enumerate(value))
+    elif origin in (dict, abc.Mapping, abc.MutableMapping):
+        require(isinstance(value, dict))
+        key_type, item_type = arguments or (Any, Any)
+        return {
+            int(key) if key_type is int else convert(field, key, key_type): convert(f"{field}.{key}", item, item_type)
+            for key, item in value.items()
+        }
+    elif hasattr(origin, "model_validate_json"):
+        return origin.model_validate_json(json.dumps(value))
+    elif isinstance(origin, enum.EnumMeta):
+        return origin(value)
+    elif isinstance(origin, type) and (dataclasses.is_dataclass(origin) or typing.is_typeddict(origin)):
+        require(isinstance(value, dict))
+        hints = annotations_of(origin)
+        missing = getattr(origin, "__required_keys__", set()) - value.keys()
+        if missing:
+            raise DecodeError(f"{field}: missing {', '.join(sorted(missing))}")
+        return origin(**{key: convert(f"{field}.{key}", item, hints.get(key, Any)) for key, item in value.items()})
+    return value

@@ -1,0 +1,166 @@
+"""The application that the tests' workers run."""
+
+import asyncio
+import ctypes
+import enum
+import logging
+import os
+import subprocess
+import sys
+from dataclasses import dataclass
+from datetime import datetime
+from pathlib import Path
+
+from harness import eventually
+
+import muster
+
+app = muster.App()
+log = logging.getLogger("jobs")
+IMMEDIATELY = muster.Backoff.fixed(0)
+
+
+class Size(enum.Enum):
+    SMALL = "small"
+
+
+@dataclass
+class Parcel:
+    size: Size
+    due: datetime
+    weights: list[float]
+
+
+class Declined(muster.Permanent):
+    pass
+
+
+@app.resource
+async def process_id():
+    yield os.getpid()
+    print("resource closed", flush=True)
+
+
+@app.middleware
+def trace(job):
+    if "trace" in job.metadata:
+        job.log(f"before {job.metadata['trace']}")
+    try:
+        yield
+    finally:
+        if "trace" in job.metadata:
+            job.log("after")
+
+
+@app.job("add")
+def add(a: int, b: int = 1) -> int:
+    return a + b
+
+
+@app.job("ship")
+async def ship(parcel: Parcel) -> Parcel:
+    return parcel
+
+
+@app.job("fail", backoff=IMMEDIATELY, max_attempts=2)
+def fail(how: str):
+    job = muster.current()
+    if how == "large result":
+        return "x" * (64 << 10)
+    if how == "odd result":
+        return object()
+    if how == "long trace":
+        raise ValueError("start " + "é" * 20_000 + " end")
+    if how == "exit":
+        sys.exit(3)
+    if how == "snooze":
+        raise muster.Snooze("1h")
+    if how == "throttle":
+        raise muster.Throttled(job.limit_keys[0], after="1h")
+    if how == "retry":
+        raise muster.Retry("later", after="1h")
+    raise Declined("card 4711") if how == "permanent" else KeyError("card 4711")
+
+
+@app.job("stages", backoff=IMMEDIATELY)
+def stages(word: str) -> list:
+    job = muster.current()
+    first_run = job.step("first", lambda: job.attempt)
+    log.warning("processing %s", word)
+    job.progress(1, 2, unit="pages", message=word)
+    add.on_success(a=job.attempt)
+    if job.attempt == 1:
+        job.checkpoint({"word": word})
+        raise RuntimeError(word)
+    return [first_run, job.resume(None)]
+
+
+@app.job("async-stages", backoff=IMMEDIATELY)
+async def async_stages() -> int:
+    job = muster.current()
+    first_run = await job.astep("first", lambda: asyncio.sleep(0, job.attempt))
+    if job.attempt == 1:
+        raise RuntimeError("again")
+    return first_run
+
+
+@app.job("inputs")
+def inputs() -> dict:
+    job = muster.current()
+    return {
+        "parents": {name: parent.result for name, parent in job.parents.items()},
+        "event": job.event and job.event.json(),
+    }
+
+
+@app.job("fan-out")
+def fan_out(count: int):
+    muster.current().extend_batch(add.prepare(a=number) for number in range(count))
+
+
+def announce(directory):
+    job = muster.current()
+    temporary = Path(directory, f".{job.fence}")
+    temporary.write_text(str(process_id.get()))
+    temporary.rename(Path(directory, f"started-{job.fence}"))
+
+
+@app.job("block")
+def block(directory: str, cooperative: bool = False) -> int:
+    """Runs until the file `release` exists."""
+    job = muster.current()
+    announce(directory)
+    eventually(lambda: (cooperative and job.raise_if_stopped()) or Path(directory, "release").exists())
+    return job.fence
+
+
+@app.job("sleep")
+async def sleep(directory: str):
+    announce(directory)
+    await asyncio.sleep(3600)
+
+
+@app.job("hold-gil")
+def hold_gil(seconds: int) -> int:
+    ctypes.PyDLL(None).sleep(seconds)
+    return muster.current().attempt
+
+
+@app.job("runaway", isolate=True, max_attempts=1)
+def runaway(directory: str):
+    Path(directory, "subprocess").write_text(str(subprocess.Popen(["sleep", "3600"]).pid))
+    announce(directory)
+    ctypes.PyDLL(None).sleep(3600)
+
+
+@app.job("crash", max_attempts=1)
+def crash():
+    os._exit(7)
+
+
+@app.raw_handler("reverse")
+def reverse(job):
+    return job.payload[::-1]
+
+
+app.schedule("declared", add.using(queue="unserved").prepare(a=1), cron="0 2 * * *", zone="Europe/Berlin")

@@ -1,0 +1,112 @@
+"""Worker processes under signals, crashes and handlers that do not cooperate."""
+
+import jobs
+import pytest
+from harness import TIMEOUT, WorkerProcess, eventually, is_alive
+
+
+def started(directory, count=1):
+    """Waits until this many handlers have started, and returns their process ids in that order."""
+    eventually(lambda: len(list(directory.glob("started-*"))) >= count)
+    return [int(file.read_text()) for file in sorted(directory.glob("started-*"), key=lambda file: int(file.name[8:]))]
+
+
+def outcomes(handle):
+    return [attempt.outcome for attempt in handle.get().history]
+
+
+def test_sigterm_finishes_running_jobs_and_hands_back_unstarted_ones(start_worker, queue, tmp_path):
+    worker = start_worker("--concurrency=1", "--prefetch=1", "--drain=5m")
+    running = jobs.block.using(queue=queue).enqueue(str(tmp_path))
+    started(tmp_path)
+    unstarted = jobs.add.using(queue=queue).enqueue(a=1)
+    eventually(lambda: unstarted.get().state == "running")
+    worker.terminate()
+    eventually(lambda: outcomes(unstarted)[0] == "handed_back")
+    (tmp_path / "release").touch()
+    assert worker.wait() == 0
+    assert outcomes(running) == ["succeeded"]
+    assert unstarted.get().attempts == 0
+    assert "resource closed" in worker.log()
+
+
+@pytest.mark.parametrize("second_signal", [False, True])
+def test_jobs_that_outlast_the_drain_are_handed_back(start_worker, queue, tmp_path, second_signal):
+    worker = start_worker("--drain=1h" if second_signal else "--drain=0s")
+    handles = [job.using(queue=queue).enqueue(str(tmp_path)) for job in (jobs.block, jobs.sleep)]
+    pids = started(tmp_path, 2)
+    worker.terminate()
+    if second_signal:
+        worker.wait_for_log("Shutting down")
+        worker.terminate()
+    assert worker.wait() == 0
+    eventually(lambda: [outcomes(handle) for handle in handles] == [["handed_back"]] * 2)
+    assert not any(map(is_alive, pids))
+
+
+def test_handler_that_holds_the_gil_keeps_the_session(start_worker, queue):
+    start_worker("--session-ttl=4s")
+    handle = jobs.hold_gil.using(queue=queue).enqueue(seconds=6)
+    handle.wait(TIMEOUT)
+    assert outcomes(handle) == ["succeeded"]
+
+
+def test_isolated_handler_and_its_subprocess_are_killed_when_the_lease_ends(start_worker, queue, tmp_path):
+    start_worker("--concurrency=1")
+    handle = jobs.runaway.using(queue=queue).enqueue(str(tmp_path))
+    pids = [*started(tmp_path), int((tmp_path / "subprocess").read_text())]
+    handle.cancel(grace=0)
+    eventually(lambda: not any(map(is_alive, pids)))
+    timed_out = jobs.runaway.using(queue=queue, timeout="500ms").enqueue(str(tmp_path))
+    timed_out.wait(TIMEOUT)
+    assert outcomes(timed_out) == ["timed_out"]
+    # The only slot is free again.
+    assert jobs.add.using(queue=queue).enqueue(a=1).result(TIMEOUT) == 2
+
+
+def test_process_crash_fails_only_the_job_that_caused_it(start_worker, queue, tmp_path):
+    start_worker()
+    bystander = jobs.block.using(queue=queue, max_attempts=1).enqueue(str(tmp_path))
+    started(tmp_path)
+    crashed = jobs.crash.using(queue=queue).enqueue().wait(TIMEOUT)
+    assert str(crashed.error) == "ProcessCrashed: the handler's process exited with status 7"
+    (tmp_path / "release").touch()
+    assert bystander.wait(TIMEOUT).state == "succeeded"
+    assert outcomes(bystander) == ["handed_back", "succeeded"]
+
+
+def test_handler_processes_share_jobs_and_exit_with_a_killed_supervisor(start_worker, queue, tmp_path):
+    worker = start_worker("--processes=2")
+    for _ in range(2):
+        jobs.block.using(queue=queue).enqueue(str(tmp_path))
+    pids = set(started(tmp_path, 2))
+    assert len(pids) == 2
+    worker.process.kill()
+    eventually(lambda: not any(map(is_alive, pids)))
+
+
+def test_worker_exits_when_an_operator_drains_it(start_worker, cluster, queue):
+    worker = start_worker(f"--name={queue}", "--exit-when-drained")
+    jobs.add.using(queue=queue).enqueue(a=1).wait(TIMEOUT)
+    cluster.cli("worker", "drain", queue)
+    assert worker.wait() == 0
+
+
+def test_worker_exits_when_the_cluster_rejects_it(start_worker):
+    worker = start_worker(MUSTER_TENANT="missing")
+    assert worker.wait() == 1
+    assert "error: TENANT_NOT_FOUND" in worker.log()
+
+
+@pytest.mark.parametrize(
+    ("target", "argument", "message"),
+    [
+        ("missing:app", "-c1", "error: cannot import missing"),
+        ("jobs:log", "-c1", "error: jobs:log is not a muster.App"),
+        ("jobs:app", "-c0", "error: concurrency: expected an integer between 1 and 10000, got 0"),
+    ],
+)
+def test_invalid_command_line(cluster, tmp_path, target, argument, message):
+    with WorkerProcess(tmp_path, argument, target=target, MUSTER_ADDRESS=cluster.address) as worker:
+        assert worker.wait() == 1
+        assert worker.log().startswith(message)
