@@ -308,7 +308,7 @@ impl ClientBuilder {
         if seeds.is_empty() || seeds.len() > 64 {
             return Err(Error::Invalid {
                 field: "addresses",
-                message: format!("{} given, allowed are 1 to 64", seeds.len()),
+                message: format!("must contain 1 to 64 addresses, got {}", seeds.len()),
             });
         }
         let connector = self
@@ -324,7 +324,7 @@ impl ClientBuilder {
         if codec.encrypts() && caller.leaves_tenant_open() {
             return Err(Error::Invalid {
                 field: "tenant",
-                message: "none given, but what a keyring encrypts is bound to its tenant; name it".to_owned(),
+                message: "must be set when using a keyring, because encrypted data is bound to its tenant".to_owned(),
             });
         }
         let timing = Timing {
@@ -351,7 +351,7 @@ impl ClientBuilder {
         let deadline = after(Instant::now(), self.deadline.unwrap_or(FIRST_ANSWER));
         let client = self.connect_lazy()?;
         let members = Arc::clone(client.members());
-        let mut last = local(Code::Unavailable, "NO_NODE_REACHABLE", "no time to try a node");
+        let mut last = local(Code::Unavailable, "NO_NODE_REACHABLE", "timed out before trying a node");
         let mut is_told = false;
         loop {
             let pick = members.pick();
@@ -366,7 +366,7 @@ impl ClientBuilder {
                 Err(_) => {
                     // What was said before tells more than that the time is over.
                     if !is_told {
-                        let message = format!("{} did not answer in time", pick.address);
+                        let message = format!("{} did not respond in time", pick.address);
                         last = local(Code::Unavailable, "NO_NODE_REACHABLE", message);
                     }
                 }

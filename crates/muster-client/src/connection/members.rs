@@ -319,7 +319,7 @@ impl Members {
         };
         let channel = tokio::time::timeout(self.timing.connect, self.connector.connect(address, way))
             .await
-            .map_err(|_| unreachable(format!("no answer within {:?}", self.timing.connect)))?
+            .map_err(|_| unreachable(format!("no response within {:?}", self.timing.connect)))?
             .map_err(|error| {
                 self.judge(address, is_mistrust(&error));
                 unreachable(with_cause(&error.to_string(), &error))
@@ -344,16 +344,12 @@ impl Members {
         match Attempt::from_status(status) {
             Attempt::Strange(reason) => {
                 self.judge(address, true);
-                let message = format!(
-                    "{address} is not where a node of Muster serves clients: {}",
-                    reason.message
-                );
+                let message = format!("{address} is not the API address of a Muster node: {}", reason.message);
                 local(Code::Unavailable, "NO_NODE_REACHABLE", message)
             }
             Attempt::Unanswered(reason) if refusal.is_some() => {
                 let cause = reason.message;
-                let message =
-                    format!("{address} takes connections, but does not answer as a node of Muster does: {cause}");
+                let message = format!("{address} accepts connections but does not respond like a Muster node: {cause}");
                 local(reason.code, "NO_NODE_REACHABLE", message)
             }
             Attempt::Refused(reason) | Attempt::Retry(reason) | Attempt::Unanswered(reason) => Reason {
@@ -388,7 +384,7 @@ impl Members {
             state.outage.ends(Instant::now())
         };
         if let Some(lasted) = outage {
-            tracing::info!(address, ?lasted, "the cluster serves this client again");
+            tracing::info!(address, ?lasted, "the cluster is available again");
         }
     }
 
@@ -415,7 +411,7 @@ impl Members {
         };
         if let Some(lasted) = outage {
             let addresses = self.addresses();
-            tracing::warn!(?addresses, ?lasted, %reason, "no node of the cluster serves this client; it keeps trying");
+            tracing::warn!(?addresses, ?lasted, %reason, "no node in the cluster is available; retrying");
         }
     }
 

@@ -4,7 +4,7 @@ use std::io;
 
 use tonic::transport::Uri;
 
-const MISSING: &str = "this program was built without the feature tls of muster-client; use http://";
+const MISSING: &str = "muster-client was built without the tls feature; use http://";
 
 /// Speaks to nobody.
 #[derive(Clone, Copy, Debug, Default)]

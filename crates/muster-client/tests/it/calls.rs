@@ -83,7 +83,7 @@ async fn a_port_where_no_node_listens_is_told_at_once() {
     let called = within(client.cancel(JobId::new())).await.unwrap_err();
     let enqueued = within(client.enqueue(Count)).await.unwrap_err();
     assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
-    let expected = format!("http://{address} is not where a node of Muster serves clients");
+    let expected = format!("http://{address} is not the API address of a Muster node");
     for error in [connected, called, enqueued] {
         let Error::NotDone(reason) = error else {
             panic!("{error}")
@@ -107,7 +107,7 @@ async fn a_port_that_speaks_something_else_is_named() {
         .deadline(Duration::from_millis(300))
         .connect();
     let error = within(connecting).await.unwrap_err().to_string();
-    let expected = format!("http://{address} takes connections, but does not answer as a node of Muster does");
+    let expected = format!("http://{address} accepts connections but does not respond like a Muster node");
     assert!(error.contains(&expected), "{error}");
 }
 

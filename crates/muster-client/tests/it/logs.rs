@@ -109,6 +109,6 @@ async fn a_cluster_that_cannot_be_reached_is_told() {
     drop(listener);
     let client = Client::builder().addresses([address.clone()]).connect_lazy().unwrap();
     tokio::spawn(async move { client.cluster_status().await });
-    let line = lines.with("no node of the cluster serves this client").await;
+    let line = lines.with("no node in the cluster is available").await;
     assert!(line.contains(&address) && line.contains("refused"), "{line}");
 }
