@@ -52,6 +52,8 @@ class Keyring:
         self.current = current
         self._ciphers = {name: AESGCM(_key_bytes(name, key)) for name, key in keys.items()}
         self._digest_key = _key_bytes("digest", digest)
+        # Derived from the current key, so that the holder of a retired keyring cannot predict nonces.
+        self._nonce_key = hmac.digest(_key_bytes(current, keys[current]), b"muster nonce key", "sha256")
 
     @classmethod
     def read(cls, path: str | os.PathLike[str]) -> Keyring:
@@ -65,7 +67,7 @@ class Keyring:
         """Returns the ciphertext and a digest. `owner` is the purpose, tenant and kind that it is bound to."""
         associated = _framed(*owner)
         mac = hmac.digest(self._digest_key, associated + _framed(distinction) + plain, "sha256")
-        nonce = mac[:_NONCE_BYTES]
+        nonce = hmac.digest(self._nonce_key, mac, "sha256")[:_NONCE_BYTES]
         digest = int.from_bytes(mac[_NONCE_BYTES : _NONCE_BYTES + 8], "little") or 1
         return nonce + self._ciphers[self.current].encrypt(nonce, plain, associated), digest
 
