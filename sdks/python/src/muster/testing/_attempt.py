@@ -1,0 +1,183 @@
+"""Runs one attempt in the test's process, through the same code as a worker."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import contextvars
+import logging
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from datetime import datetime, timezone
+from typing import Any, Generic, Literal
+
+from .. import _json
+from .._app import App
+from .._codec import Codec
+from .._context import Context, LogCapture, StopReason
+from .._errors import InvalidArgument
+from .._execute import aexecute, execute, failure_report, success_report
+from .._info import Progress, progress_info
+from .._notes import Notes
+from .._options import R
+from .._outcomes import Stopped
+from .._proto import jobs_pb2, workers_pb2
+from .._values import to_seconds
+
+
+@dataclass(frozen=True)
+class RecordedJob:
+    """A job that was enqueued. An option that was not set is empty or `None`."""
+
+    id: str
+    kind: str
+    queue: str
+    priority: str
+    key: str
+    ordering_key: str
+    delay: float | None
+    run_at: datetime | None
+    metadata: dict[str, str]
+    tags: list[str]
+    payload: bytes
+
+    @property
+    def arguments(self) -> Any:
+        """The payload, parsed as JSON."""
+        return _json.decode("payload", self.payload)
+
+
+def recorded_job(spec: jobs_pb2.JobSpec, codec: Codec) -> RecordedJob:
+    return RecordedJob(
+        id=spec.id,
+        kind=spec.kind,
+        queue=spec.queue,
+        priority=jobs_pb2.Priority.Name(spec.priority).removeprefix("PRIORITY_").lower() if spec.priority else "",
+        key=spec.idempotency_key,
+        ordering_key=spec.ordering_key,
+        delay=to_seconds(spec.delay) if spec.HasField("delay") else None,
+        run_at=spec.run_at.ToDatetime(timezone.utc) if spec.HasField("run_at") else None,
+        metadata=dict(spec.metadata),
+        tags=list(spec.tags),
+        payload=codec.decrypt_payload(spec.payload)[0],
+    )
+
+
+@dataclass
+class Attempt(Generic[R]):
+    """The effects of a handler. `children` is empty unless the attempt succeeded, as in a cluster."""
+
+    number: int
+    outcome: Literal["succeeded", "retrying", "dead", "snoozed", "throttled", "cancelled", "handed_back"]
+    exception: BaseException | None
+    progress: list[Progress]
+    steps: dict[str, Any]
+    checkpoint: Any
+    children: list[RecordedJob]
+    #: The jobs that the handler enqueued directly or added to its batch.
+    enqueued: list[RecordedJob]
+    log: list[str]
+    _result: R = field(repr=False)
+
+    @property
+    def result(self) -> R:
+        """The result as a client would receive it. Raises the handler's exception if there was one."""
+        if self.exception:
+            raise self.exception
+        return self._result
+
+
+class Execution:
+    """One attempt. After `run` or `arun`, `report` is what a worker would send."""
+
+    def __init__(self, app: App, job: workers_pb2.LeasedJob, stop_reason: StopReason | None = None) -> None:
+        handler = app._find_handler(job.kind, job.schema_version)
+        if handler is None:
+            raise InvalidArgument("kind", f"the application has no handler for {job.kind!r}")
+        self._app = app
+        self._handler = handler
+        self._job = job
+        self._notes: list[workers_pb2.JobNote] = []
+        self._context = Context(job, app._connection, self)
+        self._context.stop_reason = stop_reason
+        self.report = workers_pb2.AttemptReport()
+        self.exception: BaseException | None = None
+
+    def record(self, context: Context, change: Callable[[Notes], None], flush: bool = False) -> None:
+        notes = Notes()
+        change(notes)
+        self._notes.append(notes.take(context.id, context.fence))
+
+    def run(self) -> None:
+        try:
+            asyncio.get_running_loop()
+        except RuntimeError:
+            pass
+        else:
+            # A second event loop cannot run on this thread.
+            with ThreadPoolExecutor(1) as executor:
+                return executor.submit(contextvars.copy_context().run, self.run).result()
+        stack = contextlib.AsyncExitStack()
+        with contextlib.closing(asyncio.new_event_loop()) as loop:
+            try:
+                loop.run_until_complete(self._open_resources(stack))
+                with self._observing():
+                    if self._handler.is_async:
+                        result = loop.run_until_complete(aexecute(self._app, self._handler, self._context))
+                    else:
+                        # On the test's own thread, so that the handler shares its database transaction.
+                        result = execute(self._app, self._handler, self._context)
+                    self.report = success_report(self._context, result)
+            finally:
+                loop.run_until_complete(stack.aclose())
+
+    async def arun(self) -> None:
+        async with contextlib.AsyncExitStack() as stack:
+            await self._open_resources(stack)
+            with self._observing():
+                if self._handler.is_async:
+                    result = await aexecute(self._app, self._handler, self._context)
+                else:
+                    result = await asyncio.to_thread(execute, self._app, self._handler, self._context)
+                self.report = success_report(self._context, result)
+
+    async def _open_resources(self, stack: contextlib.AsyncExitStack) -> None:
+        for resource in self._app._resources:
+            await resource._open(stack)
+
+    @contextlib.contextmanager
+    def _observing(self) -> Iterator[None]:
+        capture = LogCapture(only=self._context)
+        logging.getLogger().addHandler(capture)
+        try:
+            yield
+        except (Exception, Stopped) as error:
+            self.exception, self.report = error, failure_report(self._context, error)
+        finally:
+            logging.getLogger().removeHandler(capture)
+
+    def attempt(self, result_type: Any, enqueued: list[RecordedJob]) -> Attempt[Any]:
+        codec, report, job = self._context._codec, self.report, self._job
+        outcome: Any = report.WhichOneof("outcome")
+        if self.exception and self._context.stop_reason:
+            outcome = "cancelled" if self._context.stop_reason == "cancelled" else "handed_back"
+        elif outcome == "failed":
+            outcome = "dead" if report.failed.not_retryable or job.attempt >= job.max_attempts else "retrying"
+        checkpoints = [job.checkpoint, *(note.checkpoint for note in self._notes if note.HasField("checkpoint"))]
+        result = None if self.exception else codec.decrypt_result(report.succeeded.result)
+        return Attempt(
+            number=job.attempt,
+            outcome=outcome,
+            exception=self.exception,
+            progress=[progress_info(note.progress, codec) for note in self._notes if note.HasField("progress")],
+            steps={name: self._context._step_result(name, Any) for name in self._context._steps},
+            checkpoint=_json.decode("checkpoint", codec.decrypt_result(checkpoints[-1])),
+            children=[
+                recorded_job(spec, self._app._connection.codec(job.tenant, spec.kind))
+                for spec in report.succeeded.children
+            ],
+            enqueued=enqueued,
+            log=[codec.decrypt_text(line.text) for note in self._notes for line in note.log.lines],
+            _result=result if result is None or result_type is bytes else _json.decode("result", result, result_type),
+        )

@@ -1,0 +1,237 @@
+"""Responds to an application's calls in place of a cluster."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+from collections import deque
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any, TypedDict
+
+from typing_extensions import Unpack
+
+from .. import _json, _ops
+from .. import _values as check
+from .._app import App, Job
+from .._context import StopReason
+from .._errors import InvalidArgument, MusterError, NotFound
+from .._ops import Branch, Op
+from .._options import NewJob, R, build_payload
+from .._proto import batches_pb2, events_pb2, workers_pb2
+from .._proto import jobs_pb2 as pb
+from ._attempt import Attempt, Execution, RecordedJob, recorded_job
+
+_RUNS_MAX = 100_000
+_fences = itertools.count(1)
+
+
+@dataclass(frozen=True)
+class RecordedEvent:
+    name: str
+    key: str
+    payload: bytes
+
+    def json(self) -> Any:
+        return _json.decode("payload", self.payload)
+
+
+class Recorder:
+    """The jobs and events that the application sent within `record`, in order."""
+
+    def __init__(self, app: App, inline: bool) -> None:
+        self._app = app
+        self._inline = inline
+        self._states: dict[str, pb.Job] = {}
+        self._keys: dict[tuple[str, str], str] = {}
+        self._pending: deque[pb.JobSpec] = deque()
+        self.jobs: list[RecordedJob] = []
+        self.events: list[RecordedEvent] = []
+
+    def find(self, job: Job[..., Any] | str, /, **arguments: Any) -> list[RecordedJob]:
+        """Returns the jobs of this kind whose arguments include the given ones."""
+        kind = job if isinstance(job, str) else job.kind
+        wanted = _json.decode("arguments", _json.encode("arguments", arguments)).items()
+        return [
+            found for found in self.jobs if found.kind == kind and (not wanted or wanted <= found.arguments.items())
+        ]
+
+    def assert_enqueued(self, job: Job[..., Any] | str, /, **arguments: Any) -> RecordedJob:
+        """Asserts that exactly one job matches, and returns it."""
+        return self._expect(1, job, arguments)[0]
+
+    def assert_not_enqueued(self, job: Job[..., Any] | str, /, **arguments: Any) -> None:
+        self._expect(0, job, arguments)
+
+    def _expect(self, count: int, job: Job[..., Any] | str, arguments: dict[str, Any]) -> list[RecordedJob]:
+        found = self.find(job, **arguments)
+        if len(found) != count:
+            kind = job if isinstance(job, str) else job.kind
+            listing = "".join(
+                f"\n  {item.kind} {item.payload[:200].decode(errors='replace')}" for item in self.jobs[:50]
+            )
+            raise AssertionError(f"expected {count} {kind} jobs with {arguments}, found {len(found)} among:{listing}")
+        return found
+
+    def _run_all(self) -> Op[int]:
+        """Runs each pending job once, in order, including the jobs that they create. Returns their number.
+
+        Delays and limits are ignored. A handler's exception is raised, and its job is not retried.
+        """
+        for count in range(_RUNS_MAX):
+            if not self._pending:
+                return count
+            spec = self._pending.popleft()
+            state = self._states[spec.id]
+            execution = Execution(self._app, _lease(spec, state.tenant))
+            state.state, state.attempts = pb.JOB_STATE_RUNNING, 1
+            yield Branch(execution.run, execution.arun)
+            if execution.exception:
+                state.state = pb.JOB_STATE_DEAD
+                state.error.CopyFrom(execution.report.failed.error)
+                raise execution.exception
+            state.state, state.result = pb.JOB_STATE_SUCCEEDED, execution.report.succeeded.result
+            for child in execution.report.succeeded.children:
+                self._accept(child, state.tenant)
+        raise MusterError(f"jobs are still creating more jobs after {_RUNS_MAX} runs")
+
+    run_all, arun_all = _ops.blocking(_run_all), _ops.awaitable(_run_all)
+
+    def _accept(self, spec: pb.JobSpec, tenant: str | None) -> pb.Enqueued:
+        tenant = spec.tenant or tenant or self._app._connection.config.tenant or "default"
+        spec.id = spec.id or check.new_id()
+        job_id = self._keys.setdefault((tenant, spec.idempotency_key), spec.id) if spec.idempotency_key else spec.id
+        if job_id in self._states:
+            return pb.Enqueued(id=job_id, existed=True)
+        self._states[job_id] = pb.Job(
+            id=job_id,
+            tenant=tenant,
+            queue=spec.queue or "default",
+            kind=spec.kind,
+            payload=spec.payload,
+            metadata=spec.metadata,
+            state=pb.JOB_STATE_AVAILABLE,
+        )
+        self._pending.append(spec)
+        self.jobs.append(recorded_job(spec, self._app._connection.codec(tenant, spec.kind)))
+        return pb.Enqueued(id=job_id)
+
+    def _respond(self, request: Any, tenant: str | None) -> Op[Any]:
+        response: Any
+        match request:
+            case pb.EnqueueRequest():
+                response = pb.EnqueueResponse(job=self._accept(request.job, tenant))
+            case pb.EnqueueManyRequest():
+                results = [pb.EnqueueResult(job=self._accept(spec, tenant)) for spec in request.jobs]
+                response = pb.EnqueueManyResponse(results=results)
+            case batches_pb2.ExtendBatchRequest():
+                response = batches_pb2.ExtendBatchResponse(jobs=[self._accept(spec, tenant) for spec in request.jobs])
+            case workers_pb2.KeepStepRequest():
+                return workers_pb2.KeepStepResponse()
+            case events_pb2.PublishEventRequest():
+                codec = self._app._connection.codec(tenant, "").for_event(request.name)
+                self.events.append(RecordedEvent(request.name, request.key, codec.decrypt_payload(request.payload)[0]))
+                return events_pb2.PublishEventResponse(id=request.id)
+            case pb.GetJobRequest() | pb.WaitJobRequest() | pb.WatchJobRequest():
+                return pb.GetJobResponse(job=self._read(request))
+            case _:
+                method = type(request).__name__.removesuffix("Request")
+                raise MusterError(f"muster.testing does not support {method}; test this against a real server")
+        # Jobs that a running handler enqueues wait for it to finish, so that the recursion depth stays bounded.
+        if self._inline:
+            self._inline = False
+            try:
+                yield from self._run_all()
+            finally:
+                self._inline = True
+        return response
+
+    def _read(self, request: Any) -> pb.Job:
+        job = self._states.get(request.id)
+        if job is None:
+            raise NotFound(f"job {request.id} was not recorded", "NOT_FOUND", "JOB_NOT_FOUND")
+        if job.state not in (pb.JOB_STATE_SUCCEEDED, pb.JOB_STATE_DEAD) and not isinstance(request, pb.GetJobRequest):
+            raise MusterError(f"job {job.id} has not run, so this wait cannot end; call run_all() first")
+        return job
+
+
+@contextlib.contextmanager
+def record(app: App, *, inline: bool = False) -> Iterator[Recorder]:
+    """Records what the application sends instead of contacting a cluster. With `inline`, an enqueue runs the job."""
+    recorder, previous = Recorder(app, inline), app._connection.intercept
+    app._connection.intercept = recorder._respond
+    try:
+        yield recorder
+    finally:
+        app._connection.intercept = previous
+
+
+class Situation(TypedDict, total=False):
+    """The state in which the handler finds its job."""
+
+    #: An earlier attempt, whose number, steps and checkpoint this one continues.
+    previous: Attempt[Any]
+    attempt: int
+    steps: Mapping[str, Any]
+    checkpoint: Any
+    #: The results of the workflow jobs that this one depends on, by name.
+    parents: Mapping[str, Any]
+    #: The payload of the event that the job waits for.
+    event: Any
+    stop_reason: StopReason
+
+
+def _lease(spec: pb.JobSpec, tenant: str) -> workers_pb2.LeasedJob:
+    lease = workers_pb2.LeasedJob(
+        id=spec.id,
+        tenant=tenant,
+        queue=spec.queue or "default",
+        kind=spec.kind,
+        schema_version=spec.schema_version or 1,
+        payload=spec.payload,
+        metadata=spec.metadata,
+        fence=next(_fences),
+        attempt=1,
+        max_attempts=spec.max_attempts or 20,
+        limit_keys=[limit.key for limit in spec.limit_keys],
+        ordering_key=spec.ordering_key,
+        batch=spec.batch,
+    )
+    lease.time_left.FromNanoseconds(spec.attempt_timeout.ToNanoseconds() or 600 * 10**9)
+    return lease
+
+
+def _run(app: App, job: NewJob[R], *, check: bool = True, **situation: Unpack[Situation]) -> Op[Attempt[R]]:
+    """Runs one attempt of a job with its middleware and resources, and returns what the handler did.
+
+    Raises the handler's exception unless `check` is false. Jobs that the handler enqueues are recorded, not run.
+    """
+    for name in situation.keys() - Situation.__annotations__.keys():
+        raise InvalidArgument(name, f"unknown argument; the arguments are {', '.join(Situation.__annotations__)}")
+    if previous := situation.get("previous"):
+        inherited: Situation = {
+            "attempt": previous.number + 1,
+            "steps": previous.steps,
+            "checkpoint": previous.checkpoint,
+        }
+        situation = {**inherited, **situation}
+    spec = app._connection.prepare(job)
+    lease = _lease(spec, spec.tenant or app._connection.config.tenant or "default")
+    lease.attempt = situation.get("attempt", 1)
+    for name, result in situation.get("steps", {}).items():
+        lease.steps.add(name=name, result=_json.encode("steps", result))
+    for name, result in situation.get("parents", {}).items():
+        lease.parents.add(name=name, state=pb.JOB_STATE_SUCCEEDED, result=_json.encode("parents", result))
+    if situation.get("checkpoint") is not None:
+        lease.checkpoint = _json.encode("checkpoint", situation["checkpoint"])
+    if "event" in situation:
+        lease.event.CopyFrom(pb.ReceivedEvent(name=spec.wait_for.name, payload=build_payload(situation["event"])))
+    execution = Execution(app, lease, situation.get("stop_reason"))
+    with record(app) as recorder:
+        yield Branch(execution.run, execution.arun)
+    if check and execution.exception:
+        raise execution.exception
+    return execution.attempt(job._result_type, recorder.jobs)
+
+
+run, arun = _ops.blocking(_run), _ops.awaitable(_run)

@@ -1,0 +1,88 @@
+"""`muster.testing`, which needs no server."""
+
+import asyncio
+
+import jobs
+import pytest
+from jobs import app
+
+import muster
+from muster import testing
+
+
+def test_run_exposes_what_the_handler_did_across_attempts():
+    job = jobs.stages.prepare("word")
+    with pytest.raises(RuntimeError, match="word"):
+        testing.run(app, job)
+    first = testing.run(app, job, check=False)
+    assert (first.outcome, first.steps, first.checkpoint) == ("retrying", {"first": 1}, {"word": "word"})
+    assert (first.progress, first.log) == ([muster.Progress(1, 2, "pages", "word")], ["WARNING jobs: processing word"])
+    assert first.children == []
+    second = testing.run(app, job, previous=first)
+    assert second.result == [1, {"word": "word"}]
+    assert [(child.kind, child.arguments) for child in second.children] == [("add", {"a": 2})]
+
+
+@pytest.mark.parametrize(
+    ("how", "attempt", "outcome"),
+    [("plain", 2, "dead"), ("permanent", 1, "dead"), ("large result", 1, "dead"), ("snooze", 1, "snoozed")],
+)
+def test_outcomes(how, attempt, outcome):
+    assert testing.run(app, jobs.fail.prepare(how), attempt=attempt, check=False).outcome == outcome
+
+
+def test_inputs_resources_and_cancellation(tmp_path):
+    attempt = testing.run(app, jobs.inputs.prepare(), parents={"a": 1}, event={"b": 2})
+    assert attempt.result == {"parents": {"a": 1}, "event": {"b": 2}}
+    with jobs.process_id.override(-1):
+        attempt = testing.run(app, jobs.block.prepare(str(tmp_path), True), stop_reason="cancelled", check=False)
+    assert attempt.outcome == "cancelled"
+    assert next(tmp_path.iterdir()).read_text() == "-1"
+    assert len(testing.run(app, jobs.fan_out.prepare(3)).enqueued) == 3
+
+
+def test_async_tests():
+    async def scenario():
+        job = jobs.async_stages.prepare()
+        assert (await testing.arun(app, job, attempt=2, steps={"first": 7})).result == 7
+        assert testing.run(app, job, attempt=2).result == 2
+        with testing.record(app, inline=True):
+            assert await (await jobs.add.aenqueue(a=1)).aresult(1) == 2
+
+    asyncio.run(scenario())
+
+
+def test_record():
+    with testing.record(app) as sent:
+        handle = jobs.add.using(key="once", delay="1m").enqueue(1, 2)
+        assert jobs.add.using(key="once").enqueue(1, 2).existed
+        app.publish("paid", {"order": 1})
+        assert sent.assert_enqueued(jobs.add, a=1).delay == 60
+        sent.assert_not_enqueued("add", a=2)
+        with pytest.raises(AssertionError, match=r'found 0 among:\n  add \{"a":1,"b":2\}'):
+            sent.assert_enqueued(jobs.ship)
+        with pytest.raises(AssertionError):
+            sent.assert_not_enqueued(jobs.add)
+        assert sent.events[0].json() == {"order": 1}
+        with pytest.raises(muster.MusterError, match="has not run"):
+            handle.result(30)
+        with pytest.raises(muster.MusterError, match="does not support OpenBatch"):
+            app.open_batch()
+        assert sent.run_all() == 1
+        assert handle.result(1) == 3
+
+
+def test_inline_runs_descendants_without_recursion_and_raises_errors():
+    chain = muster.App()
+
+    @chain.job("count")
+    def count(left: int) -> int:
+        if left:
+            (count.on_success if left % 2 else count.enqueue)(left - 1)
+        return left + 1
+
+    with testing.record(chain, inline=True) as sent:
+        count.enqueue(300)
+        assert chain.handle(sent.assert_enqueued(count, left=0).id).result(1) == 1
+    with testing.record(app, inline=True), pytest.raises(jobs.Declined):
+        jobs.fail.enqueue("permanent")
