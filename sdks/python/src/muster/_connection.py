@@ -119,7 +119,7 @@ class Connection:
         while time.monotonic() < deadline:
             connected = yield from nodes.connect(deadline)
             if isinstance(connected, Failure):
-                # An attempt that the deadline cut short says less than the failure before it.
+                # An attempt that the deadline cut short is less informative than the failure before it.
                 failure = connected if time.monotonic() < deadline or not retries else failure
                 retries += 1
                 continue

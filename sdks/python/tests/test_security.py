@@ -1,0 +1,53 @@
+"""TLS, API keys and encrypted payloads."""
+
+import jobs
+import pytest
+from harness import TIMEOUT, Cluster, WorkerProcess, eventually, run_cli
+
+import muster
+
+
+def test_tls_with_keys_and_client_certificates(tmp_path):
+    run_cli(tmp_path, "tls", "init")
+    run_cli(tmp_path, "tls", "issue", 1, "--host", "127.0.0.1")
+    run_cli(tmp_path, "tls", "issue", "--client", "shop")
+    settings = "[tls]\n[identity]\nrequired = true"
+    with Cluster(tmp_path, 1, settings, "https") as cluster:
+        eventually((tmp_path / "n1/admin.sock").exists)
+        key = run_cli(tmp_path, "admin", "init").strip()
+        connection = {"address": cluster.address, "ca": tmp_path / "tls/ca.pem", "timeout": TIMEOUT}
+        with WorkerProcess(tmp_path, MUSTER_ADDRESS=cluster.address, MUSTER_CA="tls/ca.pem", MUSTER_KEY=key):
+            assert muster.Client(**connection, key=key).enqueue(jobs.add.prepare(a=1)).result(TIMEOUT) == 2
+        with pytest.raises(muster.NotDone) as anonymous:
+            muster.Client(**connection).enqueue(jobs.add.prepare(a=1))
+        assert anonymous.value.code == "UNAUTHENTICATED"
+        with pytest.raises(muster.NotDone, match="NO_NODE_REACHABLE"):
+            muster.Client(address=cluster.address, key=key, timeout=0.5).enqueue(jobs.add.prepare(a=1))
+
+        cluster.kill(1)
+        config = tmp_path / "cluster.toml"
+        config.write_text(config.read_text().replace("[tls]", "[tls]\nclient_certificates = true"))
+        cluster.start(1)
+        files = {"certificate": tmp_path / "tls/client-shop.pem", "private_key": tmp_path / "tls/client-shop.key"}
+        assert len(muster.Client(**connection, **files, key=key).list_jobs()) == 1
+
+
+def test_encrypted_jobs_are_opaque_to_the_cluster_and_readable_by_the_cli(app, cluster, start_worker, queue, tmp_path):
+    keyring = str(tmp_path / "keyring")
+    run_cli(tmp_path, "keyring", "create", keyring)
+    app.configure(keyring=keyring)
+    start_worker(MUSTER_KEYRING=keyring)
+    staged, failed = jobs.stages.using(queue=queue).enqueue("card 4711"), jobs.fail.using(queue=queue).enqueue("plain")
+    assert staged.result(TIMEOUT) == [1, {"word": "card 4711"}]
+    assert staged.get().history[0].log == ["WARNING jobs: processing card 4711"]
+    assert failed.wait(TIMEOUT).error.message == "'card 4711'"
+
+    keyless = muster.Client(address=cluster.address, timeout=TIMEOUT)
+    for handle in (staged, failed):
+        assert b"card 4711" not in keyless.handle(handle.id).get()._message.SerializeToString()
+        assert "card 4711" in cluster.cli("job", "get", handle.id, MUSTER_KEYRING=keyring)
+    with pytest.raises(muster.DecryptionError, match="no keyring"):
+        keyless.handle(staged.id).result(TIMEOUT)
+
+    from_cli = cluster.cli("job", "enqueue", "add", "--payload", '{"a": 2}', "--queue", queue, MUSTER_KEYRING=keyring)
+    assert app.handle(from_cli.strip()).result(TIMEOUT) == 3
