@@ -1,6 +1,7 @@
-"""Runs the example application, from the source tree or with the interpreter in MUSTER_INSTALLED_PYTHON."""
+"""Runs the documented examples. MUSTER_INSTALLED_PYTHON names an interpreter in which the SDK is installed."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -22,3 +23,16 @@ def test_example(cluster, tmp_path):
         )
     assert output == b"Charged 950 cents\nWrote receipt-17.txt\n"
     assert (tmp_path / "receipt-17.txt").read_text() == "Order 17: $9.50\n"
+
+
+def test_quick_start(cluster, tmp_path):
+    cluster.cli("tenant", "create", "quick-start")
+    page = (TESTS.parents[2] / "docs/start/python.md").read_text()
+    for name, code in re.findall(r"Save this as `(\S+)`.*?```python\n(.*?)```", page, re.DOTALL):
+        (tmp_path / name).write_text(code)
+    variables = {"MUSTER_ADDRESS": cluster.address, "MUSTER_TENANT": "quick-start"}
+    options = {"cwd": tmp_path, "env": environment(**variables), "timeout": TIMEOUT}
+    with WorkerProcess(tmp_path, **variables) as worker:
+        worker.wait_for_log("Connected")
+        assert subprocess.check_output([sys.executable, "main.py"], **options) == b"Hello, Ada!\n"
+    assert b"2 passed" in subprocess.check_output([sys.executable, "-m", "pytest", "test_jobs.py"], **options)
