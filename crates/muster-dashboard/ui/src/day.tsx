@@ -69,7 +69,7 @@ export const Figures = ({ all, queues, busy }: { all: boolean; queues?: Queue[];
   const lately = hour?.points.slice(-5);
   return (
     <section class="figures">
-      <Figure name="Throughput" value={hour && rate(hour.finished)} unit="successful jobs per second">
+      <Figure name="Throughput" value={hour && rate(hour.finished)} unit="jobs per second">
         <Trend values={whole.map((point) => number(point.succeeded))} tone="good" />
       </Figure>
       <Figure name="Failure rate" value={lately && percent(failedPart(lately))} unit="of attempts, last 5 min">
@@ -78,7 +78,7 @@ export const Figures = ({ all, queues, busy }: { all: boolean; queues?: Queue[];
       <Figure name="Start latency" value={lately && span(meanWait(lately))} unit="mean, last 5 min">
         <Trend values={whole.map((point) => millis(point.meanWait))} tone="run" />
       </Figure>
-      <Figure name="Longest wait" value={queues && (wait ? span(wait) : 'none')} unit={wait ? `queue ${slowest?.name}, tenant ${tenant.value}` : `tenant ${tenant.value}`}>
+      <Figure name="Longest wait" value={queues && (wait ? span(wait) : 'none')} unit={wait ? `in ${tenant.value} / ${slowest?.name}` : `tenant ${tenant.value}`}>
         {queues && <small>{counted(sum(queues, (queue) => queue.available), 'job')} waiting</small>}
       </Figure>
       <Figure name="Busy slots" value={busy === undefined ? undefined : `${count(busy)} of ${count(slots)}`} unit={counted(workers.length, 'worker')}>

@@ -92,7 +92,7 @@ export const backoff = ({ fixed, linear, exponential }: Backoff): string => {
   const time = (value: string | undefined) => span(millis(value));
   if (fixed) return `Fixed, ${time(fixed.delay)}`;
   if (linear) return `Linear, in steps of ${time(linear.base)} up to ${time(linear.cap)}`;
-  return exponential ? `Exponential, from ${time(exponential.base)} up to ${time(exponential.cap)}` : '';
+  return exponential ? `Exponential, ${time(exponential.base)} to ${time(exponential.cap)}` : '';
 };
 
 export const pairs = (labels: Record<string, string> | undefined): string =>

@@ -194,7 +194,7 @@ const Whole = () => {
       <Figures key={all} all={all} queues={queues.value?.queues} busy={tenants.value && number(tenants.value.sums.runningSlots)} />
       <div class="two level">
         <Day all={all} />
-        <Card title="Worker share by tenant" note="The marker shows the target share">
+        <Card title="Worker share" note="The marker shows the target">
           <Shown live={tenants}>{({ shares, sums }) => <Shares all={shares} tenants={number(sums.tenants)} />}</Shown>
         </Card>
         <Card title={several ? `Queues in tenant ${tenant.value}` : 'Queues'} note={busiest.length > 8 ? <To page="queues">View all {count(busiest.length)}</To> : ''}>
