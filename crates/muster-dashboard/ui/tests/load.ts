@@ -64,8 +64,8 @@ export const halfDone = async ({ call }: Cluster, tenant: string, message: strin
   return first.jobId;
 };
 
-/** What is under way for a few minutes only. Answers the pages that show it. */
-export const stage = async (cluster: Cluster): Promise<Record<string, string>> => {
+/** What is under way for a few minutes only. Returns the id of a workflow that fails. */
+export const stage = async (cluster: Cluster): Promise<string> => {
   const { call } = cluster;
   const charge = { kind: 'charge-card', queue: 'billing', limitKeys: [{ key: 'stripe:acct_7' }] };
   await call('JobService/EnqueueMany', jobs(400, { ...charge, payload: { json: { order: 88121, amount: 12.1, currency: 'EUR' } } }), 'shop');
@@ -81,7 +81,7 @@ export const stage = async (cluster: Cluster): Promise<Record<string, string>> =
       member('charge', 'charge-card', ['reserve']),
       member('invoice', 'render-invoice', ['charge'], invoice),
       member('receipt', 'send-receipt', ['invoice']),
-      member('tell-accounting', 'send-receipt', [{ name: 'invoice', need: 'PARENT_NEED_FAILED' }]),
+      member('alert-accounting', 'send-receipt', [{ name: 'invoice', need: 'PARENT_NEED_FAILED' }]),
       ...picks.map((name) => member(name, 'sync-stock', ['reserve'])),
       member('pack', 'sync-stock', picks),
       member('ship', 'sync-stock', ['pack', 'charge']),
@@ -97,10 +97,9 @@ export const stage = async (cluster: Cluster): Promise<Record<string, string>> =
     if (bad) await call('JobService/EnqueueMany', jobs(bad, { ...job, payload: { json: { template: 'invoice-de' } } }), 'shop');
     await call('JobService/EnqueueMany', jobs(good, { ...job, priority: 'PRIORITY_LOW' }), 'shop');
     await call('BatchService/SealBatch', { id }, 'shop');
-    return id;
   };
   await batch('credit notes', 20, 0);
-  const monthly = await batch('monthly invoices', 600, 14);
+  await batch('monthly invoices', 600, 14);
   const rules = [
     { name: 'thank-the-buyer', event: 'order.paid', job: { kind: 'send-receipt', queue: 'mail' } },
     { name: 'german-invoice', event: 'order.paid', filter: { country: 'DE' }, job: { kind: 'render-invoice', queue: 'invoices' } },
@@ -109,7 +108,8 @@ export const stage = async (cluster: Cluster): Promise<Record<string, string>> =
   for (const rule of rules) await call('EventService/SetEventRule', { rule }, 'shop');
   for (const country of ['DE', 'FR', 'DE', 'NL', 'IT']) await call('EventService/PublishEvent', { name: 'order.paid', metadata: { country }, payload: { json: {} } }, 'shop');
   await call('BackupService/CreateBackup');
-  return { running: `job?id=${await halfDone(cluster, 'shop', 'garden tools')}`, workflow: `workflow?id=${workflow.id}`, batch: `batch?id=${monthly}` };
+  await halfDone(cluster, 'shop', 'garden tools');
+  return workflow.id;
 };
 
 /** Jobs of all tenants, a second's worth at a time, until it is told to end. */

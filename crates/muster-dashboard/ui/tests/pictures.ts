@@ -12,48 +12,38 @@ const [, , muster = 'muster', root = '.'] = process.argv;
 const folder = join(root, 'docs/images/dashboard');
 mkdirSync(folder, { recursive: true });
 const cluster = await start(muster, handlers);
-// The leader knows most of the nodes.
 await cluster.lead(1);
 await prepare(cluster);
-const end = produce(cluster, 40);
+const end = produce(cluster, 10);
 // Charts have a point for each minute.
-await after(Number(process.env.MINUTES ?? 12) * 60_000);
+await after(Number(process.env.MINUTES ?? 8) * 60_000);
 const browser = await launch();
 const page = await open(browser);
 const camera = await page.context().newCDPSession(page);
 
 /** As high as its content, between the height of the menu and `most`. */
-const draw = async (name: string, path: string, most = 680, width = 1200) => {
+const draw = async (name: string, path: string, most: number, schemes: ('light' | 'dark')[] = ['light']) => {
+  const width = 1200;
   await page.setViewportSize({ width, height: most });
   await visit(page, `${cluster.url}/${path}${path.includes('?') ? '&' : '?'}tenant=shop`);
   // Rates and shares are made of several answers.
-  await after(['', 'tenants'].includes(path) ? 15_000 : 1000);
+  await after(path ? 1000 : 15_000);
   const bottom = await page.locator('main > *, nav a').evaluateAll((all) => Math.max(...all.map((one) => one.getBoundingClientRect().bottom)));
   await page.setViewportSize({ width, height: Math.min(most, Math.ceil(bottom) + 16) });
-  for (const colorScheme of ['light', 'dark'] as const) {
+  for (const colorScheme of schemes) {
     await page.emulateMedia({ colorScheme });
-    const { data } = await camera.send('Page.captureScreenshot', { format: 'webp', quality: 55 });
+    const { data } = await camera.send('Page.captureScreenshot', { format: 'webp', quality: 80 });
     writeFileSync(join(folder, `${name}-${colorScheme}.webp`), data, 'base64');
   }
 };
 
 try {
-  const staged = await stage(cluster);
-  await draw('overview', '', 1240);
-  await draw('phone', '', 800, 400);
+  const workflow = await stage(cluster);
+  await draw('overview', '', 1240, ['light', 'dark']);
   const { jobs } = await cluster.call<JobPage>('JobService/ListJobs', { kind: 'charge-card', states: ['JOB_STATE_AVAILABLE'], pageSize: 1 }, 'shop');
-  const single = {
-    ...staged,
-    job: `job?id=${jobs?.[0]?.id}`,
-    find: 'find?text=invoice',
-    queue: 'queue?name=billing',
-    kind: 'kind?name=send-receipt',
-    schedule: 'schedule?name=stock-check',
-    limit: 'limit?level=key&name=stripe:acct_7',
-  };
-  for (const [name, path] of Object.entries(single)) await draw(name, path, 760);
-  const menu = await page.locator('nav a').evaluateAll((all) => all.map((link) => (link as HTMLAnchorElement).pathname.slice(1)));
-  for (const name of menu.filter(Boolean)) await draw(name, name);
+  await draw('job', `job?id=${jobs?.[0]?.id}`, 760);
+  await draw('dead', 'dead', 680);
+  await draw('workflow', `workflow?id=${workflow}`, 760);
 } finally {
   await browser.close();
   await end();
