@@ -16,12 +16,18 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, String> {
     }
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes).map_err(failed)?;
-    Ok(without_mark(&bytes).to_vec())
+    Ok(utf8(&bytes))
 }
 
-/// A text without the byte-order mark that some editors put before it.
-pub(crate) fn without_mark(text: &[u8]) -> &[u8] {
-    text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text)
+/// Converts a text file to UTF-8 without a byte-order mark. Windows PowerShell writes redirected output as UTF-16.
+pub(crate) fn utf8(text: &[u8]) -> Vec<u8> {
+    let (units, unit): (_, fn([u8; 2]) -> u16) = match text {
+        [0xff, 0xfe, units @ ..] => (units, u16::from_le_bytes),
+        [0xfe, 0xff, units @ ..] => (units, u16::from_be_bytes),
+        _ => return text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text).to_vec(),
+    };
+    let units: Vec<u16> = units.as_chunks().0.iter().copied().map(unit).collect();
+    String::from_utf16_lossy(&units).into_bytes()
 }
 
 #[cfg(unix)]
@@ -33,4 +39,19 @@ fn is_open_to_all(metadata: &std::fs::Metadata) -> bool {
 #[cfg(not(unix))]
 fn is_open_to_all(_: &std::fs::Metadata) -> bool {
     false
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn byte_order_marks_and_utf_16_are_decoded() {
+        for saved in [
+            &b"key"[..],
+            b"\xef\xbb\xbfkey",
+            b"\xff\xfek\0e\0y\0",
+            b"\xfe\xff\0k\0e\0y",
+        ] {
+            assert_eq!(super::utf8(saved), b"key");
+        }
+    }
 }

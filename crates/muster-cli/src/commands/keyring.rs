@@ -12,26 +12,32 @@ use crate::output::Output;
 /// What to do with a keyring.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Make a file with a first key
+    /// Create a keyring file with one key
     Create {
-        /// The file; there must be none yet
+        /// The file to create; it must not exist
         file: PathBuf,
     },
-    /// Add a key to a file, which encrypts from now on; the older ones stay for reading
+    /// Add a new encryption key; older keys remain for decryption
     Rotate {
-        /// The file
+        /// The keyring file
         file: PathBuf,
+        /// Also replace the digest key, after a leak; a retry of a call made before the rotation is then rejected as a conflict
+        #[arg(long)]
+        digest: bool,
     },
 }
 
 pub(super) fn run(output: Output, verb: Verb) -> Result<(), Failure> {
     let (action, made, file) = match verb {
         Verb::Create { file } => ("create", Keyring::create(&file), file),
-        Verb::Rotate { file } => ("rotate", Keyring::rotate(&file), file),
+        Verb::Rotate { file, digest: false } => ("rotate", Keyring::rotate(&file), file),
+        Verb::Rotate { file, digest: true } => ("rotate", Keyring::rotate_with_digest(&file), file),
     };
     let file = file.display();
     let key = made.map_err(|error| Failure::new(format!("{action} keyring {file}"), error))?;
-    let text = format!("{file}: key {key} encrypts. Give the file to your workers first, then to your producers");
+    let text = format!(
+        "{file}: key {key} is now the current key. Deploy the file to your workers first, then to your producers"
+    );
     output.text(json!({ "file": file.to_string(), "current": key }), &text);
     Ok(())
 }

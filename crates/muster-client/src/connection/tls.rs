@@ -93,7 +93,7 @@ impl Tls {
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let bytes = std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(secret_file::without_mark(&bytes)).collect();
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&secret_file::utf8(&bytes)).collect();
     match found {
         Ok(found) if !found.is_empty() => Ok(found),
         _ => Err(format!("{} holds no certificates in PEM form", path.display())),
@@ -142,6 +142,11 @@ fn of_certificate(wrong: &CertificateError, host: &str) -> String {
         CertificateError::NotValidYetContext { not_before, .. } => {
             format!("is valid from {} on: is this machine's clock right?", at(not_before))
         }
-        other => format!("is refused: {other}"),
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+        | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            "uses an unsupported signature algorithm; use RSA or ECDSA (P-256 or P-384) with SHA-256 or SHA-384, or Ed25519"
+                .to_owned()
+        }
+        other => format!("is rejected: {other}"),
     }
 }

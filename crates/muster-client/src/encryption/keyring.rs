@@ -1,4 +1,4 @@
-//! The keyring for client-side encryption, and its file format.
+//! The keyring for client-side encryption, and its file format. `docs/guides/encrypted-payloads.md` specifies both.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,14 +18,16 @@ use crate::error::{Error, Result};
 use crate::secret_file;
 
 const KEY_BYTES: usize = 32;
-/// Ids stand in media types and texts.
+/// Derives the nonce key from an encryption key.
+const NONCE_KEY_LABEL: &[u8] = b"muster nonce key";
+/// Key ids appear in content types and in encrypted text.
 const ID_BYTES_MAX: usize = 32;
 
 /// The keys with which a client encrypts and decrypts payloads. See
 /// [`ClientBuilder::keyring`](crate::ClientBuilder::keyring).
 ///
-/// The *current* key encrypts new data, and older keys are retained to decrypt existing data. A separate key, which is
-/// never rotated, computes the digests that identify retried calls. Create a keyring with `muster keyring create` or
+/// The *current* key encrypts new data, and older keys are retained to decrypt existing data. A separate key, which
+/// [`Self::rotate`] does not change, computes the digests that identify retried calls. Create a keyring with `muster keyring create` or
 /// [`Self::create`].
 #[derive(Clone)]
 pub struct Keyring(Arc<Keys>);
@@ -34,6 +36,8 @@ struct Keys {
     current: String,
     by_id: BTreeMap<String, LessSafeKey>,
     digest: hmac::Key,
+    /// Derived from the current key, so that the holder of a retired keyring cannot predict nonces.
+    nonce: hmac::Key,
 }
 
 /// The file: keys in base64.
@@ -63,7 +67,8 @@ impl Keyring {
 
     /// Parses the contents of a keyring file. Use this for keyrings from another source, such as a secret manager.
     pub fn parse(text: &str) -> Result<Self> {
-        let stored: Stored = serde_json::from_str(text).map_err(|_| refused("this is no keyring".to_owned()))?;
+        let stored: Stored =
+            serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| refused(malformed(&error)))?;
         stored.open().map_err(refused)
     }
 
@@ -82,8 +87,24 @@ impl Keyring {
 
     /// Adds a new key to a keyring file, makes it the current key, and returns its ID.
     pub fn rotate(path: impl AsRef<Path>) -> Result<String> {
-        let path = path.as_ref();
+        Self::add_key(path.as_ref(), false)
+    }
+
+    /// Like [`Self::rotate`], but also replaces the digest key. Use it after a keyring has leaked, because the old digest
+    /// key lets its holder confirm a guess about a new payload.
+    ///
+    /// The cluster no longer recognises a retry of a call that was first made with the old digest key, and rejects it as
+    /// a conflict.
+    pub fn rotate_with_digest(path: impl AsRef<Path>) -> Result<String> {
+        Self::add_key(path.as_ref(), true)
+    }
+
+    fn add_key(path: &Path, replace_digest: bool) -> Result<String> {
         let mut stored = stored(path)?;
+        stored.open().map_err(|why| invalid(path, &why))?;
+        if replace_digest {
+            stored.digest = new_key()?;
+        }
         let numbers = stored.keys.keys().filter_map(|id| id.parse::<u64>().ok());
         let id = (numbers.max().unwrap_or(0) + 1).to_string();
         stored.keys.insert(id.clone(), new_key()?);
@@ -112,9 +133,10 @@ impl Keyring {
         digest.update(distinction.as_bytes());
         digest.update(&plain);
         let digest = digest.sign();
-        // A nonce that follows from all that is encrypted is never used for two different things.
-        let (nonce, rest) = digest.as_ref().split_first_chunk::<NONCE_LEN>()?;
-        let digest = u64::from_le_bytes(*rest.first_chunk()?).max(1);
+        // The nonce depends on everything that is encrypted, so it is never used for two different messages.
+        let nonce = hmac::sign(&self.0.nonce, digest.as_ref());
+        let nonce = nonce.as_ref().first_chunk::<NONCE_LEN>()?;
+        let digest = u64::from_le_bytes(*digest.as_ref().get(NONCE_LEN..)?.first_chunk()?).max(1);
         let tag = key
             .seal_in_place_separate_tag(Nonce::assume_unique_for_key(*nonce), Aad::from(&owner), &mut plain)
             .ok()?;
@@ -153,19 +175,21 @@ impl Stored {
             let is_part = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
             if !(1..=ID_BYTES_MAX).contains(&id.len()) || !id.bytes().all(is_part) {
                 return Err(format!(
-                    "{id:?} is no id of a key, allowed are 1 to {ID_BYTES_MAX} of A-Z a-z 0-9 . _ -"
+                    "the key id {id:?} is invalid; use 1 to {ID_BYTES_MAX} characters from A-Z a-z 0-9 . _ -"
                 ));
             }
             let key = UnboundKey::new(&AES_256_GCM, &bytes_of(id, key)?).map_err(|error| error.to_string())?;
             keys.insert(id.clone(), LessSafeKey::new(key));
         }
-        if !keys.contains_key(&self.current) {
+        let Some(current) = self.keys.get(&self.current) else {
             return Err(format!("the current key {:?} is missing", self.current));
-        }
+        };
+        let current = hmac::Key::new(hmac::HMAC_SHA256, &bytes_of(&self.current, current)?);
         Ok(Keyring(Arc::new(Keys {
             current: self.current.clone(),
             by_id: keys,
             digest: hmac::Key::new(hmac::HMAC_SHA256, &bytes_of("digest", &self.digest)?),
+            nonce: hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&current, NONCE_KEY_LABEL).as_ref()),
         })))
     }
 }
@@ -196,14 +220,24 @@ fn bytes_of(id: &str, text: &str) -> std::result::Result<[u8; KEY_BYTES], String
 fn new_key() -> Result<String> {
     let mut key = [0; KEY_BYTES];
     let made = SystemRandom::new().fill(&mut key);
-    made.map_err(|_| refused("this machine gives no random numbers".to_owned()))?;
+    made.map_err(|_| refused("the system random number generator failed".to_owned()))?;
     Ok(BASE64_STANDARD.encode(key))
 }
 
 fn stored(path: &Path) -> Result<Stored> {
     let bytes = secret_file::read(path).map_err(refused)?;
-    // What serde says of a wrong file may quote it.
-    serde_json::from_slice(&bytes).map_err(|_| invalid(path, "this is no keyring"))
+    serde_json::from_slice(&bytes).map_err(|error| invalid(path, &malformed(&error)))
+}
+
+/// Describes a parse error without quoting the file, as serde does for a value of the wrong type.
+fn malformed(error: &serde_json::Error) -> String {
+    if !error.is_data() {
+        return format!("not valid JSON: {error}");
+    }
+    let (line, column) = (error.line(), error.column());
+    format!(
+        "not a keyring at line {line} column {column}: expected an object with exactly `current`, `keys` and `digest`"
+    )
 }
 
 /// Writes a new file for its owner alone.
@@ -264,11 +298,39 @@ mod tests {
         for (wrong, expected) in [
             (text("b", "a", &key), "keyring: the current key \"b\" is missing"),
             (text("a", "a", "c2VjcmV0"), "keyring: key a is not 32 bytes in base64"),
-            (text("a b", "a b", &key), "keyring: \"a b\" is no id of a key"),
-            ("secret".into(), "keyring: this is no keyring"),
+            (text("a b", "a b", &key), "keyring: the key id \"a b\" is invalid"),
+            ("\"c2VjcmV0\"".into(), "keyring: not a keyring at line 1"),
+            (
+                "{\n\"current\": \"a\",\n}".into(),
+                "keyring: not valid JSON: trailing comma at line 3",
+            ),
         ] {
             let refused = Keyring::parse(&wrong).unwrap_err().to_string();
             assert!(refused.starts_with(expected) && !refused.contains("c2Vj"), "{refused}");
         }
+    }
+
+    #[test]
+    fn a_retired_keyring_cannot_reproduce_the_nonce_or_a_rotated_digest() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("keys");
+        let seal = || {
+            let owner = Owner {
+                what: What::Payload,
+                tenant: "shop",
+                kind: "pay",
+            };
+            Keyring::read(&file)
+                .unwrap()
+                .seal(owner, "order-17", b"yes".to_vec())
+                .unwrap()
+        };
+        Keyring::create(&file).unwrap();
+        let guess = seal();
+        Keyring::rotate(&file).unwrap();
+        assert_ne!(seal().bytes[..NONCE_LEN], guess.bytes[..NONCE_LEN]);
+        assert_eq!(seal().digest, guess.digest);
+        Keyring::rotate_with_digest(&file).unwrap();
+        assert_ne!(seal().digest, guess.digest);
     }
 }
