@@ -33,9 +33,11 @@ pub enum Role {
     ClusterAdmin,
     /// Can list API keys and read the audit log.
     Auditor,
+    /// Enqueues, runs, cancels and reads jobs, so that one key serves a typical service.
+    Application,
 }
 
-const ROLES: [(Role, v1::Role, &str); 7] = [
+const ROLES: [(Role, v1::Role, &str); 8] = [
     (Role::Viewer, v1::Role::Viewer, "viewer"),
     (Role::Producer, v1::Role::Producer, "producer"),
     (Role::Worker, v1::Role::Worker, "worker"),
@@ -43,6 +45,7 @@ const ROLES: [(Role, v1::Role, &str); 7] = [
     (Role::TenantAdmin, v1::Role::TenantAdmin, "tenant-admin"),
     (Role::ClusterAdmin, v1::Role::ClusterAdmin, "cluster-admin"),
     (Role::Auditor, v1::Role::Auditor, "auditor"),
+    (Role::Application, v1::Role::Application, "application"),
 ];
 
 impl Role {

@@ -6324,6 +6324,7 @@ pub enum Role {
     TenantAdmin = 5,
     ClusterAdmin = 6,
     Auditor = 7,
+    Application = 8,
 }
 impl Role {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -6340,6 +6341,7 @@ impl Role {
             Self::TenantAdmin => "ROLE_TENANT_ADMIN",
             Self::ClusterAdmin => "ROLE_CLUSTER_ADMIN",
             Self::Auditor => "ROLE_AUDITOR",
+            Self::Application => "ROLE_APPLICATION",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -6353,6 +6355,7 @@ impl Role {
             "ROLE_TENANT_ADMIN" => Some(Self::TenantAdmin),
             "ROLE_CLUSTER_ADMIN" => Some(Self::ClusterAdmin),
             "ROLE_AUDITOR" => Some(Self::Auditor),
+            "ROLE_APPLICATION" => Some(Self::Application),
             _ => None,
         }
     }

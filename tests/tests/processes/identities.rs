@@ -160,3 +160,26 @@ async fn an_identity_provider_and_certificates_vouch_for_callers() {
     let again = at_home(&home, "logout").await.good();
     assert!(again.stdout.contains("were not logged in"), "{again:?}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_application_role_needs_the_upgrade_and_then_serves_a_whole_service() {
+    let mut cluster = Cluster::prepare("");
+    cluster.start_node_with(1, &["--level-max", "3"]);
+    cluster.start_node(2);
+    cluster.start_node(3);
+    cluster.leader().await;
+    let create = "key create --role application";
+    cluster.muster(create).await.bad(&["muster cluster upgrade"]);
+    cluster.kill(1);
+    cluster.start_node(1);
+    let upgraded = async || (cluster.muster("cluster upgrade").await.code == Some(0)).then_some(());
+    eventually("the cluster is upgraded", Duration::from_secs(40), upgraded).await;
+
+    let key = cluster.muster(create).await.good().stdout;
+    let run = async |line: &str| with_key(&cluster, key.trim(), line).await;
+    let id = run("job enqueue mail").await.good().stdout;
+    assert!(run("worker fetch mail").await.good().stdout.contains(id.trim()));
+    run(&format!("job cancel {}", id.trim())).await.good();
+    run("job list").await.good();
+    run("queue pause mail").await.bad(&["operate", "application"]);
+}

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use muster_core::{Command, Grant, IdentityCommand, KeyId, KeyRow, Millis, Name, Reply, Right, Role, TenantId};
+use muster_core::{
+    Command, Core, Grant, IdentityCommand, KeyId, KeyRow, Millis, Name, Reply, Right, Role, THIRD_RELEASE, TenantId,
+};
 use muster_proto::v1;
 use tokio::time::Instant;
 
@@ -150,7 +152,15 @@ impl Api {
         validate::count("grants", given.len(), GRANTS_MAX)?;
         let mut grants = Vec::with_capacity(given.len());
         for (position, grant) in given.iter().enumerate() {
-            let role = role(&format!("grants[{position}].role"), grant.role)?;
+            let field = format!("grants[{position}].role");
+            let role = role(&field, grant.role)?;
+            if role == Role::Application {
+                self.await_second_release(caller.deadline).await;
+                if self.raft().read(Core::level) < THIRD_RELEASE {
+                    let allowed = "another role; this one is available after `muster cluster upgrade`";
+                    return Err(Violation::new(Reason::OutOfRange, field, role.as_str(), allowed).into());
+                }
+            }
             let tenant = self.granted_tenant(caller, position, grant, caller.deadline).await?;
             grants.push(Grant { tenant, role });
         }
@@ -211,7 +221,7 @@ fn role(path: &str, number: i32) -> Result<Role, Violation> {
             Reason::EnumInvalid,
             path,
             number.to_string(),
-            "1 (viewer) to 7 (auditor)",
+            "1 (viewer) to 8 (application)",
         )
     })
 }
@@ -234,5 +244,6 @@ fn wire_role(role: Role) -> v1::Role {
         Role::TenantAdmin => v1::Role::TenantAdmin,
         Role::ClusterAdmin => v1::Role::ClusterAdmin,
         Role::Auditor => v1::Role::Auditor,
+        Role::Application => v1::Role::Application,
     }
 }

@@ -16,7 +16,7 @@ use crate::output::human;
 pub enum Verb {
     /// Make a key and print it: it is shown this once
     Create {
-        /// What its holder may do in the tenant: viewer, producer, worker, operator, tenant-admin, auditor; or cluster-admin
+        /// The key's role in the tenant: application, viewer, producer, worker, operator, tenant-admin, auditor; or cluster-admin
         #[arg(long, value_parser = role, required_unless_present = "grant")]
         role: Option<Role>,
         /// In all tenants, those to come as well
@@ -47,7 +47,7 @@ pub enum Verb {
 
 fn role(text: &str) -> Result<Role, String> {
     Role::parse(text).ok_or_else(|| {
-        "allowed are viewer, producer, worker, operator, tenant-admin, cluster-admin and auditor".to_owned()
+        "expected application, viewer, producer, worker, operator, tenant-admin, cluster-admin or auditor".to_owned()
     })
 }
 

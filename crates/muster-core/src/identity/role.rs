@@ -91,6 +91,8 @@ roles! {
     ClusterAdmin "cluster-admin": Find Read ReadPayloads Enqueue Automate Cancel Work Operate Limit ReadKeys ManageKeys ReadCluster ManageTenants ManageCluster Audit;
     /// Sees who may do what, and who did.
     Auditor "auditor": Find ReadKeys ReadCluster Audit;
+    /// Enqueues, runs, cancels and reads jobs. Keys can have this role from [`crate::THIRD_RELEASE`] on.
+    Application "application": Find Read ReadPayloads Enqueue Cancel Work;
 }
 
 impl Role {
