@@ -10,9 +10,7 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, String> {
     let failed = |error: std::io::Error| format!("{shown}: {error}");
     let mut file = File::open(path).map_err(failed)?;
     if is_open_to_all(&file.metadata().map_err(failed)?) {
-        return Err(format!(
-            "everybody on this machine can read {shown}: chmod o-rwx {shown}"
-        ));
+        return Err(format!("{shown} is accessible to all users; run chmod o-rwx {shown}"));
     }
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes).map_err(failed)?;

@@ -80,7 +80,7 @@ impl<S> Listening<S> {
 /// Why a connection is not taken, if that is what these bytes say.
 fn farewell(begin: &[u8]) -> Option<String> {
     let text = if begin.starts_with(&TLS_ALERT) {
-        return Some("this port speaks TLS: use https://".to_owned());
+        return Some("this port requires TLS: use https://".to_owned());
     } else if begin.starts_with(b"HTTP/1") {
         let (_, body) = std::str::from_utf8(begin).ok()?.split_once("\r\n\r\n")?;
         body.to_owned()

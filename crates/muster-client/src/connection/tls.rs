@@ -80,7 +80,7 @@ impl Tls {
             None => builder.with_no_client_auth(),
             Some((certificate, key)) => {
                 let secret = PrivateKeyDer::from_pem_slice(&secret_file::read(key)?)
-                    .map_err(|_| format!("{} holds no private key in PEM form", key.display()))?;
+                    .map_err(|_| format!("{} contains no private key in PEM format", key.display()))?;
                 builder
                     .with_client_auth_cert(certificates(certificate)?, secret)
                     .map_err(|error| format!("{} and {}: {error}", certificate.display(), key.display()))?
@@ -96,7 +96,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&secret_file::utf8(&bytes)).collect();
     match found {
         Ok(found) if !found.is_empty() => Ok(found),
-        _ => Err(format!("{} holds no certificates in PEM form", path.display())),
+        _ => Err(format!("{} contains no certificates in PEM format", path.display())),
     }
 }
 
@@ -105,11 +105,11 @@ pub(crate) fn reason(error: &io::Error, host: &str) -> Option<String> {
     let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
     Some(match error {
         rustls::Error::InvalidCertificate(wrong) => format!("its certificate {}", of_certificate(wrong, host)),
-        rustls::Error::InvalidMessage(_) => "this port does not speak TLS: use http://".to_owned(),
+        rustls::Error::InvalidMessage(_) => "this port does not use TLS: use http://".to_owned(),
         rustls::Error::AlertReceived(AlertDescription::CertificateRequired) => {
-            "it wants a certificate of the client: ClientBuilder::client_certificate, or `muster context set --certificate`".to_owned()
+            "it requires a client certificate: use ClientBuilder::client_certificate or `muster context set --certificate`".to_owned()
         }
-        rustls::Error::AlertReceived(alert) => format!("it ended TLS with the word {alert:?}"),
+        rustls::Error::AlertReceived(alert) => format!("it closed the connection with the TLS alert {alert:?}"),
         other => format!("TLS: {other}"),
     })
 }
@@ -120,7 +120,7 @@ fn of_certificate(wrong: &CertificateError, host: &str) -> String {
         prost_types::Timestamp { seconds, nanos: 0 }.to_string()
     };
     match wrong {
-        CertificateError::NotValidForName => format!("is not for {host}"),
+        CertificateError::NotValidForName => format!("is not valid for {host}"),
         CertificateError::NotValidForNameContext { presented, .. } => {
             // As rustls has them: `DnsName("localhost")`.
             let name = |name: &String| {
@@ -130,17 +130,17 @@ fn of_certificate(wrong: &CertificateError, host: &str) -> String {
                     .to_owned()
             };
             let names: Vec<_> = presented.iter().map(name).collect();
-            format!("is for {} and not for {host}", names.join(", "))
+            format!("is valid for {}, but not for {host}", names.join(", "))
         }
         // The latter: of another one with the same name.
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            format!("is from an authority that is not trusted here: name its file in {CA_VARIABLE}")
+            format!("was issued by an authority that is not trusted here: set {CA_VARIABLE} to the CA certificate file")
         }
         CertificateError::Expired => "has expired".to_owned(),
         CertificateError::ExpiredContext { not_after, .. } => format!("expired at {}", at(not_after)),
-        CertificateError::NotValidYet => "is not valid yet: is this machine's clock right?".to_owned(),
+        CertificateError::NotValidYet => "is not valid yet: check this machine's clock".to_owned(),
         CertificateError::NotValidYetContext { not_before, .. } => {
-            format!("is valid from {} on: is this machine's clock right?", at(not_before))
+            format!("is not valid until {}: check this machine's clock", at(not_before))
         }
         CertificateError::UnsupportedSignatureAlgorithmContext { .. }
         | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {

@@ -176,11 +176,16 @@ async fn what_is_wrong_with_a_certificate_is_said_in_words() {
     check(
         good,
         &other,
-        "is from an authority that is not trusted here: name its file in MUSTER_CA",
+        "was issued by an authority that is not trusted here: set MUSTER_CA",
     )
     .await;
     let for_others = authority.issue("other.example.org", |_| ());
-    check(for_others, &authority, "is for other.example.org and not for 127.0.0.1").await;
+    check(
+        for_others,
+        &authority,
+        "is valid for other.example.org, but not for 127.0.0.1",
+    )
+    .await;
     let old = authority.issue("127.0.0.1", |params| params.not_after = date_time_ymd(2020, 1, 31));
     check(old, &authority, "expired at 2020-01-31T00:00:00Z").await;
 }
@@ -191,15 +196,12 @@ async fn plain_text_and_tls_are_told_apart() {
     let authority = Authority::new();
     let plain = node.address.replace("http://", "https://");
     let refused = refusal(builder(&plain, &authority.file())).await;
-    assert!(
-        refused.contains("this port does not speak TLS: use http://"),
-        "{refused}"
-    );
+    assert!(refused.contains("this port does not use TLS: use http://"), "{refused}");
     let guarded = authority
         .guard(&node, authority.issue("127.0.0.1", |_| ()), false)
         .await;
     let refused = refusal(builder(&guarded.replace("https://", "http://"), &authority.file())).await;
-    assert!(refused.contains("this port speaks TLS: use https://"), "{refused}");
+    assert!(refused.contains("this port requires TLS: use https://"), "{refused}");
 
     // One that says so itself.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -240,7 +242,7 @@ async fn a_node_may_want_a_certificate_of_the_client() {
     let authority = Authority::new();
     let address = authority.guard(&node, authority.issue("127.0.0.1", |_| ()), true).await;
     let refused = refusal(builder(&address, &authority.file())).await;
-    assert!(refused.contains("it wants a certificate of the client"), "{refused}");
+    assert!(refused.contains("it requires a client certificate"), "{refused}");
 
     let (certificate, key) = authority.issue("client", |_| ());
     let file = |name: &str, text: &str| {
