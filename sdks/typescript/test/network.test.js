@@ -78,6 +78,16 @@ describe("network faults", () => {
     assert.ok(calls[1].at - calls[0].at >= 595);
   });
 
+  test("an atomic enqueue is retried as a whole after a temporary error", async (t) => {
+    const results = [
+      { error: { code: 9, reason: "OTHER_ITEM_REFUSED" } },
+      { error: { code: 8, reason: "QUOTA_EXCEEDED", retryAfter: "0.010s" } },
+    ];
+    const { muster, calls } = await proxy(t, (forward, _, count) => (count > 1 ? forward() : { results }));
+    await muster.enqueueMany([job.with(1), job.with(2)], { atomic: true });
+    assert.deepEqual(calls[1].body, calls[0].body);
+  });
+
   test("the outcome is unknown once an attempt may have arrived, and not done otherwise", async (t) => {
     const rejected = { results: [{ error: { code: 9, reason: "TENANT_SUSPENDED" } }] };
     const { muster, calls } = await proxy(t, (_forward, _call, count) => count > 1 && rejected);

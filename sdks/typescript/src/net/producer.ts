@@ -194,6 +194,14 @@ export class Producer {
       failure = error as Failure;
     }
 
+    if (atomic && response) {
+      // An atomic call is retried as a whole if all of the errors that caused its rejection are temporary.
+      const causes = (response.results ?? []).flatMap(({ error }) =>
+        error && error.reason !== "OTHER_ITEM_REFUSED" ? itemFailure(error) : [],
+      );
+      if (causes.every(({ verdict }) => verdict !== "rejected")) failure = causes[0];
+    }
+
     const remaining: Item[] = [];
     let longest = 0;
     for (const [index, item] of items.entries()) {
