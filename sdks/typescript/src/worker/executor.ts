@@ -99,6 +99,8 @@ export class Executor<State> implements Host {
       else if (message.type === "done")
         this.#finish(message.rejection ? new NotDoneError(message.rejection) : message.stats);
     }
+    // The next handler may block, so finished attempts are reported first.
+    this.#flush();
     for (const attempt of this.#unstarted.splice(0)) {
       // The previous handler may have blocked for long enough that this job was cancelled or lost its lease.
       this.poll();
