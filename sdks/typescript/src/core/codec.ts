@@ -86,6 +86,7 @@ export class Codec {
     }
     const plain = this.#open("payload", owner, payload.contentType.slice(PAYLOAD_PREFIX.length), payload.data);
     const start = 1 + (plain[0] ?? 0);
+    if (start > plain.length) throw new DecryptionError("The decrypted payload is malformed, so it was altered");
     return { ...payload, contentType: plain.toString("utf8", 1, start), data: plain.subarray(start) };
   }
 

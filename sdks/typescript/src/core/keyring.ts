@@ -16,6 +16,10 @@ export interface Owner {
 /** Ciphertext is bound to its purpose and owner, so it cannot be passed off as other data. */
 export type Purpose = "payload" | "result" | "error";
 
+function hmac(key: Buffer, ...parts: Uint8Array[]): Buffer {
+  return parts.reduce((state, part) => state.update(part), createHmac("sha256", key)).digest();
+}
+
 function withLength(text: string): Buffer {
   const bytes = Buffer.alloc(8 + Buffer.byteLength(text));
   bytes.writeUInt32LE(bytes.write(text, 8));
@@ -36,6 +40,8 @@ export class Keyring {
   readonly #keys = new Map<string, Buffer>();
   readonly #currentKey: Buffer;
   readonly #digestKey: Buffer;
+  /** Derived from the current key, so that a retired keyring cannot predict nonces. */
+  readonly #nonceKey: Buffer;
   /** The id of the key that encrypts. The other keys only decrypt. */
   readonly current: string;
 
@@ -48,6 +54,7 @@ export class Keyring {
     this.#currentKey =
       this.#keys.get(stored.current) ??
       check.invalid("keyring.current", stored.current, "the id of a key in the keyring");
+    this.#nonceKey = hmac(this.#currentKey, Buffer.from("muster nonce key"));
     this.#digestKey = decodeKey("digest", stored.digest);
   }
 
@@ -76,16 +83,12 @@ export class Keyring {
    */
   seal(purpose: Purpose, owner: Owner, distinction: string, plain: Uint8Array): { bytes: Buffer; digest: bigint } {
     const bound = associatedData(purpose, owner);
-    const mac = (key: Buffer): Buffer =>
-      createHmac("sha256", key).update(bound).update(withLength(distinction)).update(plain).digest();
-    const nonce = mac(createHmac("sha256", this.#currentKey).update("muster nonce key").digest()).subarray(
-      0,
-      NONCE_BYTES,
-    );
+    const mac = hmac(this.#digestKey, bound, withLength(distinction), plain);
+    const nonce = hmac(this.#nonceKey, mac).subarray(0, NONCE_BYTES);
     const cipher = createCipheriv(CIPHER, this.#currentKey, nonce).setAAD(bound);
     return {
       bytes: Buffer.concat([nonce, cipher.update(plain), cipher.final(), cipher.getAuthTag()]),
-      digest: mac(this.#digestKey).readBigUInt64LE(NONCE_BYTES) || 1n,
+      digest: mac.readBigUInt64LE(NONCE_BYTES) || 1n,
     };
   }
 
