@@ -18,7 +18,7 @@ export interface Unique {
   until?: "finished" | "started";
   /** Holds the key for a fixed time instead of `until`. */
   holdFor?: Duration;
-  /** What happens if another job holds the key. Default: `reject`. */
+  /** The policy if another job holds the key. Default: `reject`. */
   onConflict?: "reject" | "returnExisting" | "replace" | "debounce" | "supersede";
 }
 

@@ -21,7 +21,7 @@ export type ScheduleOptions = ({ cron: string; every?: never } | { every: Durati
   jitter?: Duration;
   /** Calendars on whose days the schedule does not run. */
   except?: readonly string[];
-  /** What happens to a tick while the previous run has not finished. Default: `skip`. */
+  /** The policy for a tick while the previous run has not finished. Default: `skip`. */
   overlap?: "skip" | "bufferOne" | "bufferAll" | "cancelRunning" | "allow";
   /** Default: the last missed tick, if it is at most an hour old. */
   catchUp?: CatchUp;

@@ -41,7 +41,7 @@ export function parseDuration(text: string | undefined): number | undefined {
   return text === undefined ? undefined : Number.parseFloat(text) * SECOND;
 }
 
-/** Only an error with the cluster's own `ErrorInfo` says what became of a request. Others come from a proxy. */
+/** Only an error with the cluster's own `ErrorInfo` proves the outcome of a request. Others come from a proxy. */
 function failureOf(address: string, status: number, text: string): Failure {
   try {
     const error: ErrorJson = JSON.parse(text);

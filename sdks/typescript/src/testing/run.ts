@@ -15,7 +15,7 @@ import type { Host } from "../worker/attempt.js";
 import type { Worker } from "../worker/worker.js";
 import { type MemoryBackend, PLAIN, type RecordedJob, type StoredJob } from "./memory.js";
 
-/** What the handler finds in its context. */
+/** Values for the handler's context. */
 export interface AttemptOptions {
   /** Default: 1. */
   attempt?: number;
@@ -30,7 +30,7 @@ export interface AttemptOptions {
   signal?: AbortSignal;
 }
 
-/** What one attempt did. */
+/** The outcome and effects of one attempt. */
 export interface JobRun<Output = unknown> {
   id: string;
   kind: string;

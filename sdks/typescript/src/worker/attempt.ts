@@ -36,7 +36,7 @@ export interface Registration<State> {
   handler: Handler<never, unknown, State>;
 }
 
-/** What an attempt needs from the worker that runs it. */
+/** An attempt's link to the worker that runs it. */
 export interface Host {
   note(fence: bigint, note: Note): void;
   /** Delivers pending stop requests without returning to the event loop. */

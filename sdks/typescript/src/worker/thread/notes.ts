@@ -17,7 +17,7 @@ export class Notes {
   #checkpointSent = false;
   readonly #lines: { at: Timestamp; text: string }[] = [];
   #logBytes = 0;
-  /** Lines are numbered, so that the cluster recognises those that are sent twice. */
+  /** Lines are numbered, so that the cluster recognises duplicates. */
   #linesDropped = 0;
   #linesSent = 0;
 

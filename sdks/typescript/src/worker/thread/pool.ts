@@ -132,7 +132,7 @@ export class Pool {
     this.#startWaiting();
   }
 
-  /** Hands back unstarted jobs, including those that arrive from now on. */
+  /** Hands back unstarted jobs, including jobs that arrive from now on. */
   stopAccepting(): void {
     this.#accepting = false;
     for (const lease of this.#waiting) this.#stop(lease, "shutdown");

@@ -135,7 +135,7 @@ export class Runtime implements SessionOwner {
       if (!(await probe(other, this.config.settings)).hasLeader) throw new Error("No leader");
       return true;
     });
-    // Unresponsive nodes must not delay the answer until the leases have expired.
+    // Unresponsive nodes must not delay the result until the leases have expired.
     const timeout = new Promise<boolean>((resolve) => setTimeout(resolve, this.config.sessionTtl / 4, false));
     return Promise.race([Promise.any(probes).catch(() => false), timeout]);
   }
