@@ -19,7 +19,7 @@ def cluster(tmp_path_factory):
 def app(cluster):
     from jobs import app
 
-    app.configure(address=cluster.address, timeout=TIMEOUT, keyring=None, tenant=None)
+    app.configure(address=cluster.address, timeout=TIMEOUT, attempt_timeout=TIMEOUT, keyring=None, tenant=None)
     return app
 
 

@@ -5,9 +5,11 @@ from datetime import datetime, timedelta, timezone
 
 import jobs
 import pytest
+import zstandard
 from harness import TIMEOUT, eventually
 
 import muster
+from muster._proto import jobs_pb2
 
 pytestmark = pytest.mark.usefixtures("app", "shared_worker")
 
@@ -141,6 +143,18 @@ def test_invalid_payload_fails_its_job_permanently(app, payload, message):
     job = app.enqueue(muster.NewJob("add", payload)).wait(TIMEOUT)
     assert (job.state, job.attempts, job.error.type) == ("dead", 1, "PayloadInvalid")
     assert message in job.error.message
+
+
+@pytest.mark.parametrize(
+    ("plain", "padding", "outcome"),
+    [(b'{"a":1}', 100, "2"), (None, 0, "not valid Zstandard"), (b"{}", 64 << 20, "larger than")],
+)
+def test_compressed_payload(app, plain, padding, outcome):
+    job = muster.NewJob("add", zstandard.compress(plain + b" " * padding) if plain else b"not compressed")
+    job._spec.payload.encoding = jobs_pb2.ENCODING_ZSTD
+    finished = app.enqueue(job).wait(TIMEOUT)
+    assert finished.attempts == 1
+    assert outcome in str(finished.error or finished.result)
 
 
 def test_steps_checkpoints_progress_logs_and_children(app):

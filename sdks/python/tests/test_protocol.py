@@ -89,6 +89,9 @@ class Node(grpc.GenericRpcHandler):
         if response == "close":
             reject(context, grpc.StatusCode.FAILED_PRECONDITION, "SESSION_CLOSED")
 
+    def client(self):
+        return muster.Client(address=self.address, timeout=TIMEOUT, attempt_timeout=TIMEOUT)
+
     def stream(self, number):
         eventually(lambda: len(self.streams) > number and self.streams[number].frames)
         return self.streams[number]
@@ -107,14 +110,14 @@ def lease(fence, job, id="00000000-0000-7000-8000-000000000001"):
 
 def test_retry_sends_the_same_id_and_nonce(node):
     node.script = ["break", (grpc.StatusCode.UNAVAILABLE, "NO_LEADER")]
-    handle = muster.Client(address=node.address, timeout=TIMEOUT).enqueue(muster.NewJob("a"))
+    handle = node.client().enqueue(muster.NewJob("a"))
     assert node.requests == [node.requests[0]] * 3
     assert node.requests[0].job.id == handle.id
     assert node.requests[0].job.nonce
 
 
 def test_not_done_only_if_no_attempt_can_have_arrived(node):
-    client, denied = muster.Client(address=node.address, timeout=TIMEOUT), (grpc.StatusCode.PERMISSION_DENIED, "DENIED")
+    client, denied = node.client(), (grpc.StatusCode.PERMISSION_DENIED, "DENIED")
     node.script = [denied, "break", denied]
     with pytest.raises(muster.NotDone):
         client.enqueue(muster.NewJob("a"))
@@ -131,7 +134,7 @@ def test_bulk_enqueue_resends_only_the_jobs_that_can_be_retried(node):
         {"error": {"code": 8, "reason": "QUOTA_EXCEEDED", "retry_after": {"nanos": 1}}},
     )
     node.script = [jobs_pb2.EnqueueManyResponse(results=results) for results in ([accepted, full], [accepted])]
-    assert len(muster.Client(address=node.address, timeout=TIMEOUT).enqueue_many([muster.NewJob("a")] * 2)) == 2
+    assert len(node.client().enqueue_many([muster.NewJob("a")] * 2)) == 2
     assert list(node.requests[1].jobs) == [node.requests[0].jobs[1]]
 
 

@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from ._errors import DecryptionError
+from ._errors import DecodeError, DecryptionError
 from ._keyring import Keyring
 from ._proto import jobs_pb2 as pb
 from ._values import truncate, truncate_middle
@@ -19,6 +19,21 @@ _TEXT = "encrypted;key="
 # The limits of the cluster, and the longest plain text whose encrypted form stays within them.
 _TEXT_BYTES_MAX, _PLAIN_TEXT_BYTES_MAX = 4 << 10, 2_900
 _DETAILS_BYTES_MAX, _PLAIN_DETAILS_BYTES_MAX = 16 << 10, 12_000
+_DECOMPRESSED_BYTES_MAX = 64 << 20
+
+
+def _decompress(data: bytes) -> bytes:
+    import zstandard
+
+    try:
+        plain = (
+            zstandard.ZstdDecompressor().stream_reader(data, read_across_frames=True).read(_DECOMPRESSED_BYTES_MAX + 1)
+        )
+    except zstandard.ZstdError as error:
+        raise DecodeError(f"payload: not valid Zstandard data: {error}") from None
+    if len(plain) > _DECOMPRESSED_BYTES_MAX:
+        raise DecodeError(f"payload: larger than {_DECOMPRESSED_BYTES_MAX} bytes after decompression")
+    return plain
 
 
 @dataclass(slots=True)
@@ -40,16 +55,22 @@ class Codec:
             payload.data, payload.digest = self._encrypt(self.keyring, "payload", distinction, plain)
             payload.content_type = _PAYLOAD + self.keyring.current
 
-    def decrypt_payload(self, payload: pb.Payload, metadata: Mapping[str, str] | None = None) -> tuple[bytes, str]:
-        """Returns the data and content type. A job that an event rule created has the event's payload."""
+    def read_payload(self, payload: pb.Payload, metadata: Mapping[str, str] | None = None) -> tuple[bytes, str]:
+        """Returns the decrypted and decompressed data, and its content type."""
+        data, content_type = self._decrypt_payload(payload, metadata)
+        return _decompress(data) if payload.encoding == pb.ENCODING_ZSTD else data, content_type
+
+    def _decrypt_payload(self, payload: pb.Payload, metadata: Mapping[str, str] | None) -> tuple[bytes, str]:
         if not payload.content_type.startswith(_PAYLOAD):
             return payload.data, payload.content_type
         if metadata and "muster-event" in metadata:
-            # A redrive may have replaced that payload.
+            # A job that a rule created has the event's payload, unless a redrive replaced it.
             with contextlib.suppress(DecryptionError):
-                return self.for_event(metadata["muster-event"]).decrypt_payload(payload)
+                return self.for_event(metadata["muster-event"])._decrypt_payload(payload, None)
         plain = self._decrypt("payload", payload.content_type.removeprefix(_PAYLOAD), payload.data)
         start = 1 + int.from_bytes(plain[:1], "little")
+        if start > len(plain):
+            raise DecryptionError("the decrypted payload is shorter than its content type", altered=True)
         return plain[start:], plain[1:start].decode(errors="replace")
 
     def encrypt_result(self, job_id: str, data: bytes) -> bytes:

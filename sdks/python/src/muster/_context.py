@@ -56,6 +56,7 @@ class Context:
         self._received_at = time.monotonic()
         self._children: list[jobs_pb2.JobSpec] = []
         self._children_bytes = 0
+        self._payload: tuple[bytes, str] | None = None
         self._wakeup: threading.Event | None = None
         #: Why the attempt must stop, or `None`. A timeout appears as `lease_lost`.
         self.stop_reason: StopReason | None = None
@@ -126,11 +127,11 @@ class Context:
 
     @property
     def payload(self) -> bytes:
-        return self._codec.decrypt_payload(self._job.payload, self._job.metadata)[0]
+        return self._read_payload()[0]
 
     @property
     def content_type(self) -> str:
-        return self._codec.decrypt_payload(self._job.payload, self._job.metadata)[1]
+        return self._read_payload()[1]
 
     @property
     def parents(self) -> dict[str, Parent]:
@@ -149,7 +150,7 @@ class Context:
         if not self._job.HasField("event"):
             return None
         event = self._job.event
-        return Event(event.name, event.id, *self._codec.for_event(event.name).decrypt_payload(event.payload))
+        return Event(event.name, event.id, *self._codec.for_event(event.name).read_payload(event.payload))
 
     @property
     def _codec(self) -> Codec:
@@ -158,6 +159,11 @@ class Context:
     @cached_property
     def _steps(self) -> dict[str, bytes]:
         return {step.name: step.result for step in self._job.steps}
+
+    def _read_payload(self) -> tuple[bytes, str]:
+        if self._payload is None:
+            self._payload = self._codec.read_payload(self._job.payload, self._job.metadata)
+        return self._payload
 
     def _stop(self, reason: StopReason) -> None:
         if self.stop_reason is None or reason == "lease_lost":

@@ -10,7 +10,7 @@ from . import _json
 from . import _values as check
 from ._app import App
 from ._context import CURRENT, DATA_BYTES_MAX, Context
-from ._errors import DecryptionError, InvalidArgument
+from ._errors import InvalidArgument
 from ._handler import Handler
 from ._outcomes import Permanent, ResultInvalid, ResultTooLarge, Retry, Snooze, Throttled
 from ._proto import jobs_pb2
@@ -65,6 +65,14 @@ def job_error(error_class: str, message: str) -> jobs_pb2.JobError:
     return error
 
 
+def _stack_trace(exception: BaseException) -> str:
+    """Formats an exception and its causes, starting at the handler instead of the worker's own frames."""
+    trace = exception.__traceback__
+    while trace and str(trace.tb_frame.f_globals.get("__name__")).startswith("muster."):
+        trace = trace.tb_next
+    return "".join(traceback.format_exception(type(exception), exception, trace))
+
+
 def failure_report(context: Context, exception: BaseException) -> pb.AttemptReport:
     try:
         message = str(exception)
@@ -80,9 +88,8 @@ def failure_report(context: Context, exception: BaseException) -> pb.AttemptRepo
         report.throttled.CopyFrom(pb.Throttled(key=key, retry_after=after, error=error))
     else:
         if hasattr(error, "details"):
-            error.details = context._codec.encrypt_details("".join(traceback.format_exception(exception)))
-        # Another worker may have a missing key, but modified data never becomes readable.
-        permanent = isinstance(exception, Permanent) or (isinstance(exception, DecryptionError) and exception.altered)
+            error.details = context._codec.encrypt_details(_stack_trace(exception))
+        permanent = isinstance(exception, Permanent)
         delay = (
             check.optional_duration("after", getattr(exception, "after", None))
             if isinstance(exception, Retry)

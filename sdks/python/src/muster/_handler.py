@@ -83,15 +83,13 @@ class Handler:
         }
 
     def call(self, context: Context) -> Any:
-        # Decrypted even for a raw handler, so that it never runs with a payload that it cannot read.
-        payload = context.payload
-        if self.raw:
-            return self.function(context)
         try:
-            arguments = self._decode(payload)
+            # Read even for a raw handler, so that it never runs with an unreadable payload.
+            payload = context.payload
+            arguments = {} if self.raw else self._decode(payload)
         except DecodeError as error:
             raise PayloadInvalid(str(error)) from None
-        return self.function(**arguments)
+        return self.function(context) if self.raw else self.function(**arguments)
 
 
 def _versions(versions: tuple[int, int]) -> tuple[int, int]:

@@ -131,8 +131,8 @@ class JobInfo:
 
 def job_info(job: pb.Job, codec: Codec) -> JobInfo:
     payload, content_type = job.payload.data, job.payload.content_type
-    with contextlib.suppress(DecryptionError):
-        payload, content_type = codec.decrypt_payload(job.payload, job.metadata)
+    with contextlib.suppress(DecryptionError, DecodeError):
+        payload, content_type = codec.read_payload(job.payload, job.metadata)
     history = [
         AttemptInfo(
             number=attempt.number,

@@ -60,13 +60,17 @@ class Process:
         self._messages.put(b"")
         self._writer.join()
         self._pipe.close()
-        post(owner.exited, self, self._process.exitcode)
+        post(owner.exited, self)
 
     def _write(self) -> None:
         with contextlib.suppress(OSError):
             while data := self._messages.get():
                 self._pipe.send_bytes(data)
             self._pipe.send_bytes(b"")
+
+    def status(self) -> int:
+        """Returns the exit status. Call it on the main loop, whose `start` calls can also reap this process."""
+        return self._process.exitcode or 0
 
     def flush(self) -> None:
         if self.outgoing.jobs or self.outgoing.stops:
@@ -124,9 +128,9 @@ class Processes:
                 best = process
         return best or self.start(isolated)
 
-    def exited(self, process: Process, status: int) -> None:
+    def exited(self, process: Process) -> None:
         self.all.remove(process)
-        self._on_exit(process, status)
+        self._on_exit(process, process.status())
 
     def flush(self) -> None:
         for process in self.all:

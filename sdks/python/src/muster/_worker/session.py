@@ -114,6 +114,8 @@ class Session:
         """Requests the status of a silent node, because a connection can appear healthy when it is not."""
         nodes, interval, asked_at = self._connection.nodes, self.ttl / 3, 0.0
         while not self._closed.wait(max(self.alive_at, asked_at) + interval - time.monotonic()):
+            if self.said_bye:
+                return
             if time.monotonic() < self.alive_at + interval:
                 continue
             asked_at = time.monotonic()

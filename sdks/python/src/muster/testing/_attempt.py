@@ -60,7 +60,7 @@ def recorded_job(spec: jobs_pb2.JobSpec, codec: Codec) -> RecordedJob:
         run_at=spec.run_at.ToDatetime(timezone.utc) if spec.HasField("run_at") else None,
         metadata=dict(spec.metadata),
         tags=list(spec.tags),
-        payload=codec.decrypt_payload(spec.payload)[0],
+        payload=codec.read_payload(spec.payload)[0],
     )
 
 

@@ -130,7 +130,7 @@ class Recorder:
                 return workers_pb2.KeepStepResponse()
             case events_pb2.PublishEventRequest():
                 codec = self._app._connection.codec(tenant, "").for_event(request.name)
-                self.events.append(RecordedEvent(request.name, request.key, codec.decrypt_payload(request.payload)[0]))
+                self.events.append(RecordedEvent(request.name, request.key, codec.read_payload(request.payload)[0]))
                 return events_pb2.PublishEventResponse(id=request.id)
             case pb.GetJobRequest() | pb.WaitJobRequest() | pb.WatchJobRequest():
                 return pb.GetJobResponse(job=self._read(request))
