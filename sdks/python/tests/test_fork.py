@@ -8,32 +8,41 @@ from harness import TIMEOUT, environment
 
 PROGRAM = """
 import asyncio, os, sys, threading
+from concurrent.futures import Future
 import jobs
+
+def background(function):
+    future = Future()
+    threading.Thread(target=lambda: future.set_result(function()), daemon=True).start()
+    return future
+
+def poll():
+    while not awaited.get().finished:
+        pass
+    return awaited.get()
 
 job = jobs.add.using(queue=sys.argv[1])
 jobs.app.configure(timeout=80)
-job.enqueue(a=0)
+awaited = job.enqueue(a=0)
 asyncio.run(job.aenqueue(a=0))
-if sys.argv[2] == "busy":
-    threading.Thread(target=job.enqueue(a=0).wait, args=(600,), daemon=True).start()
-else:
-    job.enqueue(a=0)
-children = []
-for _ in range(3):
+readers = [poll, lambda: awaited.wait(80), lambda: asyncio.run(awaited.await_finished(80))]
+readers.append(lambda: [*awaited.watch()][-1])
+readers = [background(reader) for reader in readers if sys.argv[2] == "busy"]
+for _ in range(5):
     pid = os.fork()
     if pid == 0:
         job.enqueue(a=1)
         asyncio.run(job.aenqueue(a=1))
         sys.exit(0)
-    children.append(pid)
     job.enqueue(a=2)
-assert [os.waitpid(pid, 0)[1] for pid in children] == [0, 0, 0]
-job.enqueue(a=3)
+    assert os.waitpid(pid, 0)[1] == 0
+awaited.cancel()
+assert all(reader.result(80).state == "cancelled" for reader in readers)
 """
 
 
-@pytest.mark.parametrize("parent", ["idle", "busy"])
-def test_fork(app, cluster, queue, parent):
-    command = [sys.executable, "-c", PROGRAM, queue, parent]
+@pytest.mark.parametrize("other_threads", ["none", "busy"])
+def test_fork(app, cluster, queue, other_threads):
+    command = [sys.executable, "-c", PROGRAM, queue, other_threads]
     subprocess.run(command, env=environment(MUSTER_ADDRESS=cluster.address), timeout=TIMEOUT, check=True)
-    assert len(app.list_jobs(queue=queue)) == 13
+    assert len(app.list_jobs(queue=queue)) == 17

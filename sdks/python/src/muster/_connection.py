@@ -129,7 +129,9 @@ class Connection:
                 break
             try:
                 method = channel.method(type(request), response)
-                result = yield Call(method, request, timeout, self.config.metadata(tenant) + request_id)
+                result = yield Call(
+                    method, request, timeout, self.config.metadata(tenant) + request_id, bool(wait) and not writes
+                )
             except grpc.RpcError as error:
                 failure = _status.of_rpc(error, node.address)
             else:

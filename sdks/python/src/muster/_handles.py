@@ -12,6 +12,7 @@ from . import _json, _status
 from . import _values as check
 from ._connection import Connection
 from ._errors import JobFailed, WaitTimeout
+from ._fork import gate
 from ._info import BatchInfo, JobInfo, JobState, WorkflowInfo, batch_info, job_info, job_state, workflow_info
 from ._nodes import backoff
 from ._ops import Op, Read, arun, awaitable, blocking, run
@@ -160,7 +161,7 @@ class _Watch:
             self._node, self._channel = connected
             method = self._channel.method(pb.WatchJobRequest, pb.WatchJobResponse)
             metadata = connection.config.metadata(self._tenant)
-            self._stream = method(self._request, timeout=_SLICE_SECONDS, metadata=metadata)
+            self._stream = gate.start(lambda: method(self._request, timeout=_SLICE_SECONDS, metadata=metadata), True)
         try:
             response: pb.WatchJobResponse | None = yield Read(self._stream)
         except grpc.RpcError as error:

@@ -14,6 +14,7 @@ from google.protobuf.message import Message
 
 from . import _status
 from ._errors import InvalidArgument
+from ._fork import gate
 from ._ops import Call, Op
 from ._proto import admin_pb2
 from ._settings import Config, is_exposed, parse_address
@@ -51,10 +52,11 @@ class Channel:
 
     def __init__(self, address: str, config: Config) -> None:
         scheme, target = address.split("://")
-        if scheme == "https":
-            self._channel = grpc.secure_channel(f"dns:///{target}", config.credentials(), _CHANNEL_OPTIONS)
-        else:
-            self._channel = grpc.insecure_channel(f"dns:///{target}", _CHANNEL_OPTIONS)
+        with gate:
+            if scheme == "https":
+                self._channel = grpc.secure_channel(f"dns:///{target}", config.credentials(), _CHANNEL_OPTIONS)
+            else:
+                self._channel = grpc.insecure_channel(f"dns:///{target}", _CHANNEL_OPTIONS)
         self._methods: dict[type[Message], Any] = {}
 
     def method(self, request: type[Message], response: type[Message]) -> Any:

@@ -17,6 +17,8 @@ from typing import Any, ParamSpec, TypeAlias, TypeVar
 
 import grpc
 
+from ._fork import gate
+
 P = ParamSpec("P")
 T = TypeVar("T")
 
@@ -27,6 +29,12 @@ class Call:
     request: Any
     timeout: float
     metadata: tuple[tuple[str, str], ...]
+    #: Whether this is a long read, which a fork cancels and which is then repeated.
+    interruptible: bool = False
+
+    def start(self) -> Any:
+        future = functools.partial(self.method.future, self.request, timeout=self.timeout, metadata=self.metadata)
+        return gate.start(future, self.interruptible)
 
 
 @dataclass(slots=True)
@@ -78,7 +86,11 @@ async def arun(op: Op[T]) -> T:
 
 def _perform(step: Step) -> Any:
     if isinstance(step, Call):
-        return step.method(step.request, timeout=step.timeout, metadata=step.metadata)
+        while step.interruptible:
+            with contextlib.suppress(grpc.FutureCancelledError):
+                return step.start().result()
+        with gate:
+            return step.method(step.request, timeout=step.timeout, metadata=step.metadata)
     if isinstance(step, Read):
         return next(step.stream, None)
     if isinstance(step, Branch):
@@ -92,6 +104,12 @@ async def _aperform(step: Step) -> Any:
         return await step.asynchronous()
     if not isinstance(step, Call | Read):
         return await asyncio.sleep(step)
+    while True:
+        with contextlib.suppress(grpc.FutureCancelledError):
+            return await _in_background(step)
+
+
+async def _in_background(step: Call | Read) -> Any:
     loop = asyncio.get_running_loop()
     finished = asyncio.Event()
     outcome: list[Any] = []
@@ -105,7 +123,7 @@ async def _aperform(step: Step) -> Any:
             loop.call_soon_threadsafe(finished.set)
 
     if isinstance(step, Call):
-        call = step.method.future(step.request, timeout=step.timeout, metadata=step.metadata)
+        call = step.start()
         call.add_done_callback(lambda future: finish(future.result))
     else:
         # A read can block for long, so it must not occupy a thread of the loop's small default executor.
