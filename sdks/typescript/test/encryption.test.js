@@ -40,6 +40,13 @@ test("altered payloads and unknown keys are rejected", () => {
   }
 });
 
+test("a long stack trace is truncated before it is encrypted, and still fits", () => {
+  const owner = { tenant: "shop", kind: "pay" };
+  const sealed = codec.sealDetails(owner, `first${"é".repeat(20_000)}last`);
+  assert.ok(sealed.length <= 16_384);
+  assert.match(codec.openText(owner, sealed), /^firsté+\n.*truncated.*\né+last$/);
+});
+
 test("results and texts encrypt to the expected bytes and back", () => {
   for (const vector of vectors.results) {
     assert.deepEqual(

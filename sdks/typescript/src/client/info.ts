@@ -4,7 +4,7 @@ import { type Codec, fromPayload } from "../core/codec.js";
 import { decodeJsonOrBytes } from "../core/json.js";
 import type { Owner } from "../core/keyring.js";
 import { fromBase64 } from "../core/text.js";
-import type { JobErrorJson, JobJson } from "../gen/muster/v1/jobs_pb.js";
+import type { JobJson } from "../gen/muster/v1/jobs_pb.js";
 import type { Priority } from "./options.js";
 
 export type JobState =
@@ -13,6 +13,8 @@ export type JobState =
 export interface JobFailure {
   class: string;
   message: string;
+  /** The stack trace. Only a job's own recent attempts have one; it is empty elsewhere. */
+  details: string;
 }
 
 export interface Progress {
@@ -98,8 +100,10 @@ export function date(value: string | undefined): Date | undefined {
   return value === undefined ? undefined : new Date(value);
 }
 
-export function failure(codec: Codec, owner: Owner, error: JobErrorJson | undefined): JobFailure | undefined {
-  return error && { class: error.class ?? "", message: codec.openText(owner, error.message ?? "") };
+export function failure(codec: Codec, owner: Owner, error: Partial<JobFailure> | undefined): JobFailure | undefined {
+  if (!error) return undefined;
+  const { message = "", details = "" } = error;
+  return { class: error.class ?? "", message: codec.openText(owner, message), details: codec.openText(owner, details) };
 }
 
 function ownerOf(job: JobJson): Owner {

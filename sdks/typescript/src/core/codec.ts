@@ -3,7 +3,7 @@ import type { PayloadJson } from "../gen/muster/v1/jobs_pb.js";
 import { DecryptionError, InvalidArgumentError, messageOf } from "./errors.js";
 import { decodeJson, decodeJsonOrBytes, encodeJson } from "./json.js";
 import type { Keyring, Owner, Purpose } from "./keyring.js";
-import { asBuffer, fromBase64, toBase64, truncate, utf8 } from "./text.js";
+import { asBuffer, fromBase64, toBase64, truncate, truncateMiddle, utf8 } from "./text.js";
 
 const PAYLOAD_PREFIX = "application/vnd.muster.encrypted;key=";
 const RESULT_PREFIX = "\0encrypted;key=";
@@ -12,6 +12,9 @@ const PAYLOAD_BYTES_MAX = 16 << 20;
 const DECOMPRESSED_BYTES_MAX = 64 << 20;
 /** The longest error message or log line whose encrypted form fits in the cluster's 4 KiB. */
 const ENCRYPTED_TEXT_BYTES_MAX = 2900;
+const DETAILS_BYTES_MAX = 16 << 10;
+/** The longest stack trace whose encrypted form fits in `DETAILS_BYTES_MAX`. */
+const ENCRYPTED_DETAILS_BYTES_MAX = 12_000;
 
 export interface Payload {
   data: Uint8Array;
@@ -111,6 +114,12 @@ export class Codec {
     if (!this.keyring || text === "") return text;
     const { bytes } = this.keyring.seal("error", owner, "", utf8(truncate(text, maxBytes)));
     return `${TEXT_PREFIX}${this.keyring.current};${toBase64(bytes)}`;
+  }
+
+  /** Truncates a stack trace in the middle, then encrypts it. */
+  sealDetails(owner: Owner, details: string): string {
+    const max = this.keyring ? ENCRYPTED_DETAILS_BYTES_MAX : DETAILS_BYTES_MAX;
+    return this.sealText(owner, truncateMiddle(details, max), max);
   }
 
   /** Text that cannot be decrypted is returned unchanged. */

@@ -11,6 +11,7 @@ import type { Outcome, StopReason } from "./messages.js";
 
 const CLASS_BYTES_MAX = 128;
 const MESSAGE_BYTES_MAX = 4 << 10;
+const CAUSES_MAX = 10;
 
 /** Longer waits are shortened to the cluster's limit, so that a service's `Retry-After` cannot make the report invalid. */
 function wait(field: string, value: check.Duration): number {
@@ -79,16 +80,34 @@ export function workerError(type: typeof Permanent | typeof Retry, name: string,
   return Object.assign(new type(messageOf(cause)), { name });
 }
 
+function isError(value: unknown): value is Error {
+  return value instanceof Error || types.isNativeError(value);
+}
+
+/** The stacks of an error and its causes. Other properties are left out, because they often hold credentials. */
+function stackTrace(error: Error): string {
+  const errors = new Set([error]);
+  for (const current of errors) {
+    const causes: unknown[] = [current.cause, ...(current instanceof AggregateError ? current.errors : [])];
+    for (const cause of causes) if (isError(cause) && errors.size < CAUSES_MAX) errors.add(cause);
+  }
+  return [...errors].map((item) => item.stack ?? String(item)).join("\nCaused by: ");
+}
+
 export function describe(thrown: unknown): JobFailure {
   try {
-    if (!(thrown instanceof Error) && !types.isNativeError(thrown)) {
-      return { class: "Error", message: typeof thrown === "string" ? thrown : inspect(thrown) };
-    }
+    if (!isError(thrown))
+      return { class: "Error", message: typeof thrown === "string" ? thrown : inspect(thrown), details: "" };
     // A subclass that does not set `name` inherits "Error".
     const name = thrown.name === "Error" ? thrown.constructor.name : thrown.name;
-    return { class: String(name || "Error"), message: String(thrown.message) };
+    const isFailure = !(thrown instanceof Snooze || thrown instanceof Throttled);
+    return {
+      class: String(name || "Error"),
+      message: String(thrown.message),
+      details: isFailure ? stackTrace(thrown) : "",
+    };
   } catch {
-    return { class: "Error", message: "The handler threw a value that cannot be inspected" };
+    return { class: "Error", message: "The handler threw a value that cannot be inspected", details: "" };
   }
 }
 
@@ -97,6 +116,7 @@ export function failureOutcome(thrown: unknown, codec: Codec, job: Owner & { lim
   const error = {
     class: truncate(described.class, CLASS_BYTES_MAX),
     message: codec.sealText(job, truncate(described.message, MESSAGE_BYTES_MAX)),
+    details: codec.sealDetails(job, described.details),
   };
   if (thrown instanceof Snooze) return { type: "snoozed", error, after: thrown.after };
   if (thrown instanceof Throttled) {
