@@ -1,5 +1,3 @@
-// Run it with: node examples/dist/shop/checkout.js
-
 import { Muster } from "muster-jobs";
 import { charge } from "./jobs.js";
 

@@ -1,5 +1,3 @@
-// Start it with: muster-jobs work examples/dist/shop/worker.js
-
 import { Muster, Permanent } from "muster-jobs";
 import { charge, sendReceipt } from "./jobs.js";
 
