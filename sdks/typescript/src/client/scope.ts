@@ -112,7 +112,7 @@ export class SpecBuilder {
     const owner = { tenant: spec.tenant ?? tenant ?? "default", kind };
     const distinction = call ?? spec.idempotencyKey ?? spec.id ?? "";
     spec.payload = this.scope.codec.sealPayload(owner, distinction, payload);
-    if (onCancel !== undefined) spec.onCancel = this.#build(onCancel, owner.tenant, "an onCancel job", distinction);
+    if (onCancel !== undefined) spec.onCancel = this.#build(onCancel, owner.tenant, "an onCancel job", call ?? spec.id);
     this.scope.backend.described?.(spec, all);
     return spec;
   }
