@@ -7,6 +7,7 @@ mod groups;
 mod lines;
 mod logs;
 mod producer;
+mod release_0_2;
 mod runtimes;
 mod secrets;
 mod tls;
