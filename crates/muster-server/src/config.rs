@@ -517,7 +517,7 @@ mod tests {
         check("id = 2", "id = 1", "already used as id of node 1");
         check("127.0.0.1:7002", "127.0.0.1:7101", "already used as peer of node 1");
         check("data/node-2", "data/node-1", "already used as data of node 1");
-        check("127.0.0.1:7001", "127.0.0.1", "invalid socket address");
+        check("127.0.0.1:7001", "127.0.0.1", "is not a valid address");
         check("127.0.0.1:7001", "127.0.0.1:0", "needs a port");
         check("127.0.0.1:7001", "0.0.0.0:7001", "must be the address at which");
         check("127.0.0.1:7001", "10.0.0.1:7001", "muster tls issue 1 --host 10.0.0.1");

@@ -1,5 +1,6 @@
 //! Tests with real `muster server` processes. One binary: each of its own would be compiled and linked for itself.
 
+mod addresses;
 mod admin;
 mod agreement;
 mod alone;
