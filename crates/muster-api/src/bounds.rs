@@ -75,6 +75,8 @@ pub const PROGRESS_MESSAGE_BYTES_MAX: usize = 512;
 pub const ERROR_CLASS_BYTES_MAX: usize = 128;
 /// Bytes of an error's message; longer ones are cut.
 pub const ERROR_MESSAGE_BYTES_MAX: usize = 4 << 10;
+/// The stack trace of an error; longer text is truncated.
+pub const ERROR_DETAILS_BYTES_MAX: usize = 16 << 10;
 /// Bytes of a line that a handler logs; longer ones are cut. Encrypted it takes more than what was written.
 pub const LOG_LINE_BYTES_MAX: usize = 4 << 10;
 /// Bytes of a note.

@@ -234,6 +234,7 @@ mod tests {
             error: Some(v1::JobError {
                 class: "Oops".to_owned(),
                 message: "it broke".to_owned(),
+                details: String::new(),
             }),
             retry_after: span(1),
             ..v1::Failed::default()

@@ -80,6 +80,7 @@ mod schedules;
 mod secret_file;
 mod stats;
 mod tenants;
+mod truncate;
 #[cfg(feature = "worker")]
 mod worker;
 mod workers;

@@ -131,8 +131,17 @@ impl AttemptOutcome {
         BASE + match self {
             Self::SucceededWith { result, children } => result.len() + children.iter().map(spec_bytes).sum::<usize>(),
             Self::Succeeded { result } => result.len(),
-            Self::Failed { error, .. } => error.class.len() + error.message.len(),
-            Self::Preempted | Self::Snoozed { .. } | Self::Cancelled | Self::Throttled { .. } => 0,
+            Self::Failed { error, .. } => error.bytes(),
+            Self::Snoozed { why, .. } | Self::Throttled { why, .. } => why.details.len(),
+            Self::Preempted | Self::Cancelled => 0,
+        }
+    }
+
+    /// Removes the stack trace of the error, which release 0.2 cannot decode.
+    pub fn remove_details(&mut self) {
+        if let Self::Failed { error, .. } | Self::Snoozed { why: error, .. } | Self::Throttled { why: error, .. } = self
+        {
+            *error = std::mem::take(error).without_details();
         }
     }
 }

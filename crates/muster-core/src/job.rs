@@ -362,6 +362,24 @@ pub struct JobError {
     pub class: Name,
     /// One line for people.
     pub message: Name,
+    /// A stack trace or similar text. Always empty below [`crate::THIRD_RELEASE`].
+    pub details: Name,
+}
+
+impl JobError {
+    /// The length of all of its texts.
+    pub fn bytes(&self) -> usize {
+        self.class.len() + self.message.len() + self.details.len()
+    }
+
+    /// The same error without its stack trace, for places that hold the errors of many jobs.
+    #[must_use]
+    pub fn without_details(self) -> Self {
+        Self {
+            details: Name::default(),
+            ..self
+        }
+    }
 }
 
 /// Everything kept of one job: the form in which jobs are persisted, queried and shown.

@@ -4,6 +4,7 @@
 
 use crate::core::Core;
 use crate::ids::TenantId;
+use crate::job::JobError;
 use crate::job::JobSpec;
 use crate::live::Job;
 use crate::step::Step;
@@ -96,7 +97,7 @@ impl Job {
         let failure = rare.and_then(|rare| rare.error.as_ref());
         let returned = rare.and_then(|rare| Some(&rare.returned.as_ref()?.why));
         let errors = failure.into_iter().chain(returned);
-        let texts: usize = errors.map(|error| error.class.len() + error.message.len()).sum();
+        let texts: usize = errors.map(JobError::bytes).sum();
         let past = rare.map_or(0, |rare| rare.past.memory());
         let steps: usize = rare.map_or(0, |rare| rare.steps.iter().map(Step::memory).sum());
         self.spec.own_memory() + (texts + past + steps) as u64

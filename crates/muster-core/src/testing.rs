@@ -341,6 +341,7 @@ pub(crate) fn failed(retryable: bool, retry_after: Millis) -> AttemptOutcome {
     let error = JobError {
         class: "oops".into(),
         message: "it broke".into(),
+        details: "".into(),
     };
     AttemptOutcome::Failed {
         error,

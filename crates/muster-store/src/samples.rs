@@ -158,6 +158,7 @@ pub(crate) fn job(number: u64, index: u64) -> JobRow {
         error: Some(JobError {
             class: "SmtpError".into(),
             message: "mailbox full".into(),
+            details: "".into(),
         }),
         result: Bytes::from_static(b"half"),
         redriven_from: Some(JobId(5)),
@@ -216,6 +217,7 @@ fn attempt(index: u64, again: bool) -> Attempt {
     let error = JobError {
         class: "SmtpError".into(),
         message: "mailbox full".into(),
+        details: "".into(),
     };
     Attempt {
         number: 4,
@@ -650,6 +652,7 @@ pub(crate) fn batch() -> CommandBatch {
     let error = JobError {
         class: "SmtpError".into(),
         message: "mailbox full".into(),
+        details: "".into(),
     };
     let results = vec![
         report(AttemptOutcome::Succeeded {

@@ -41,6 +41,7 @@ pub(crate) fn parent() -> ParentRow {
             error: Some(JobError {
                 class: "Timeout".into(),
                 message: "no answer".into(),
+                details: "".into(),
             }),
         },
     }

@@ -49,7 +49,7 @@ fn attempt(row: &JobRow, (attempt, error): (&Attempt, &JobError), time: TimeOfDa
         started_at: time.of(attempt.started_at),
         ended_at: time.of(attempt.ended_at),
         end: end.into(),
-        error: (*error != JobError::default()).then(|| convert::job_error(error)),
+        error: (*error != JobError::default()).then(|| convert::detailed_error(error)),
         log: logged(row, attempt.lease),
     }
 }

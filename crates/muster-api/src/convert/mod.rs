@@ -139,7 +139,7 @@ pub(crate) fn job(row: &JobRow) -> v1::Job {
         steps: steps(&row.steps),
         on_cancel_job: on_cancel(&row.spec).map(|next| options::spec(next, true)),
         event: events::received(&row.spec, true).map(Box::new),
-        ..job_without_data(row)
+        ..job_with_details(row)
     }
 }
 
@@ -149,6 +149,15 @@ pub(crate) fn job_withheld(row: &JobRow) -> v1::Job {
         data_withheld: true,
         attempt_history: attempts::ended(row),
         attempts_left_out: row.past.left_out,
+        ..job_with_details(row)
+    }
+}
+
+fn job_with_details(row: &JobRow) -> v1::Job {
+    let (error, attempt_error) = errors(row.state, row.error.as_ref(), row.returned.as_ref(), detailed_error);
+    v1::Job {
+        error,
+        attempt_error,
         ..job_without_data(row)
     }
 }
@@ -156,7 +165,7 @@ pub(crate) fn job_withheld(row: &JobRow) -> v1::Job {
 /// A job as lists show it: without payload and result.
 pub(crate) fn job_without_data(row: &JobRow) -> v1::Job {
     let spec = &row.spec;
-    let (error, attempt_error) = errors(row.state, row.error.as_ref(), row.returned.as_ref());
+    let (error, attempt_error) = errors(row.state, row.error.as_ref(), row.returned.as_ref(), job_error);
     let time = TimeOfDay(row.clock_offset);
     v1::Job {
         id: spec.id.to_string(),
@@ -249,11 +258,20 @@ pub(crate) fn id(id: Option<JobId>) -> String {
     id.map(|id| id.to_string()).unwrap_or_default()
 }
 
-/// A failure.
+/// A failure with its stack trace.
+pub(crate) fn detailed_error(error: &JobError) -> v1::JobError {
+    v1::JobError {
+        details: error.details.to_string(),
+        ..job_error(error)
+    }
+}
+
+/// A failure without its stack trace.
 pub(crate) fn job_error(error: &JobError) -> v1::JobError {
     v1::JobError {
         class: error.class.to_string(),
         message: error.message.to_string(),
+        details: String::new(),
     }
 }
 
@@ -262,12 +280,13 @@ fn errors(
     state: JobState,
     failure: Option<&JobError>,
     returned: Option<&Returned>,
+    convert: fn(&JobError) -> v1::JobError,
 ) -> (Option<v1::JobError>, Option<v1::JobError>) {
-    let failure = failure.map(job_error);
+    let failure = failure.map(convert);
     if state == JobState::Succeeded {
         return (None, failure);
     }
-    let returned = returned.map(|returned| job_error(&returned.why));
+    let returned = returned.map(|returned| convert(&returned.why));
     (failure.clone(), returned.or(failure))
 }
 
@@ -731,6 +750,7 @@ mod tests {
         let error = |class: &str| JobError {
             class: class.into(),
             message: "why".into(),
+            details: "".into(),
         };
         let (failed, returned) = (error("Timeout"), error("http_429"));
         let returned = Returned {
@@ -749,7 +769,7 @@ mod tests {
             ),
             (JobState::Available, None, None, ["", ""]),
         ] {
-            let (own, of_attempt) = errors(state, failure, returned);
+            let (own, of_attempt) = errors(state, failure, returned, job_error);
             let classes = [own, of_attempt].map(|error| error.unwrap_or_default().class);
             assert_eq!(classes, expected, "{state:?}");
         }

@@ -12,9 +12,9 @@ use super::field;
 use super::limit::limit_key;
 use super::log::new_lines;
 use crate::bounds::{
-    CHECKPOINT_BYTES_MAX, CREDITS_MAX, ERROR_CLASS_BYTES_MAX, ERROR_MESSAGE_BYTES_MAX, FETCH_SLOTS_MAX,
-    MESSAGE_BYTES_MAX, PROGRESS_MESSAGE_BYTES_MAX, PROGRESS_UNIT_BYTES_MAX, RESULT_BYTES_MAX, SESSION_TTL_DEFAULT,
-    SESSION_TTL_MAX, SESSION_TTL_MIN, SPAN_MAX, WORKER_KINDS_MAX, WORKER_MESSAGE_BYTES_DEFAULT,
+    CHECKPOINT_BYTES_MAX, CREDITS_MAX, ERROR_CLASS_BYTES_MAX, ERROR_DETAILS_BYTES_MAX, ERROR_MESSAGE_BYTES_MAX,
+    FETCH_SLOTS_MAX, MESSAGE_BYTES_MAX, PROGRESS_MESSAGE_BYTES_MAX, PROGRESS_UNIT_BYTES_MAX, RESULT_BYTES_MAX,
+    SESSION_TTL_DEFAULT, SESSION_TTL_MAX, SESSION_TTL_MIN, SPAN_MAX, WORKER_KINDS_MAX, WORKER_MESSAGE_BYTES_DEFAULT,
     WORKER_MESSAGE_BYTES_MIN, WORKER_NAME_BYTES_MAX, WORKER_NAMES_MAX,
 };
 use crate::errors::Violation;
@@ -218,6 +218,7 @@ fn invalid(violation: &Violation, retryable: bool) -> AttemptOutcome {
         error: JobError {
             class: "ReportInvalid".into(),
             message: format!("the worker's report was not valid: {violation}").into(),
+            details: "".into(),
         },
         retryable,
         retry_after: 0,
@@ -305,6 +306,7 @@ fn job_error(error: Option<v1::JobError>) -> JobError {
     JobError {
         class: Name::from(field::cut(&error.class, ERROR_CLASS_BYTES_MAX)),
         message: Name::from(field::cut(&error.message, ERROR_MESSAGE_BYTES_MAX)),
+        details: Name::from(field::cut(&error.details, ERROR_DETAILS_BYTES_MAX)),
     }
 }
 

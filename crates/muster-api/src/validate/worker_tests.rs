@@ -212,6 +212,7 @@ fn long_errors_are_cut() {
     let error = v1::JobError {
         class: "c".repeat(200),
         message: "m".repeat(5_000),
+        details: String::new(),
     };
     let failed = v1::Failed {
         error: Some(error),
@@ -230,6 +231,7 @@ fn a_failure_keeps_its_error_whatever_its_time() {
         error: Some(v1::JobError {
             class: "Mail".into(),
             message: "no such address".into(),
+            details: String::new(),
         }),
         not_retryable: true,
         retry_after: seconds(-1),

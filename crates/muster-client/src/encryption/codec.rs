@@ -10,9 +10,12 @@ use muster_proto::v1;
 use crate::encryption::keyring::Keyring;
 use crate::encryption::marker;
 use crate::error::{Error, Result};
+use crate::truncate::truncate_middle;
 
 /// Longest text of an error. Encrypted it has to fit into the 4 KiB that the cluster keeps.
 const TEXT_BYTES_MAX: usize = 2_900;
+/// The longest stack trace that fits into 16 KiB once it is encrypted.
+const DETAILS_BYTES_MAX: usize = 12_000;
 
 /// What is encrypted, and whose it is. It cannot be passed off as something else.
 #[derive(Clone, Copy, Debug)]
@@ -161,10 +164,21 @@ impl Codec {
 
     /// Encrypts the text of an error. Equal texts of a tenant and kind look equal, so that dead jobs can be grouped.
     pub(crate) fn seal_error(&self, tenant: &str, kind: &str, mut text: String) -> String {
+        if self.encrypts() {
+            text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
+        }
+        self.seal_text(tenant, kind, text)
+    }
+
+    /// Encrypts the stack trace of an error.
+    pub(crate) fn seal_details(&self, tenant: &str, kind: &str, details: String) -> String {
+        self.seal_text(tenant, kind, truncate_middle(details, DETAILS_BYTES_MAX))
+    }
+
+    fn seal_text(&self, tenant: &str, kind: &str, text: String) -> String {
         let Some(keyring) = self.0.as_ref().filter(|_| !text.is_empty()) else {
             return text;
         };
-        text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
         let what = What::Error;
         let sealed = keyring.seal(Owner { what, tenant, kind }, "", text.into_bytes());
         let content = BASE64_STANDARD.encode(sealed.map(|sealed| sealed.bytes).unwrap_or_default());
@@ -214,7 +228,11 @@ impl Codec {
         }
         let errors = job.error.iter_mut().chain(&mut job.attempt_error).chain(failures);
         let progress = job.progress.as_mut().map(|progress| &mut progress.message);
-        for text in errors.map(|error| &mut error.message).chain(progress).chain(lines) {
+        for text in errors
+            .flat_map(|error| [&mut error.message, &mut error.details])
+            .chain(progress)
+            .chain(lines)
+        {
             if let Some((key, content)) = marker::text(text)
                 && let Ok(content) = BASE64_STANDARD.decode(content)
                 && let Ok(plain) = self.open(owner(What::Error), key, &content)
@@ -349,6 +367,7 @@ mod tests {
             error: Some(v1::JobError {
                 class: "Refused".into(),
                 message,
+                details: String::new(),
             }),
             ..v1::Job::default()
         };

@@ -308,6 +308,21 @@ impl Client {
         Ok(self.read_job(id, Consistency::Linearizable).await?.0)
     }
 
+    /// Returns the stack trace or other details of the job's most recent error, or `None` if that error has none.
+    pub async fn error_details(&self, id: JobId) -> Result<Option<String>> {
+        let message = v1::GetJobRequest {
+            id: id.to_string(),
+            ..v1::GetJobRequest::default()
+        };
+        let response = self.read(Consistency::Linearizable, rpc!(JobServiceClient::get_job), message);
+        let mut job = response.await?.job.unwrap_or_default();
+        self.codec().open_job(&mut job);
+        Ok(job
+            .attempt_error
+            .map(|error| error.details)
+            .filter(|details| !details.is_empty()))
+    }
+
     pub(crate) async fn read_job(&self, id: JobId, consistency: Consistency) -> Result<Answer<JobInfo>> {
         let message = v1::GetJobRequest {
             id: id.to_string(),

@@ -1,5 +1,6 @@
 //! The error type that handlers return.
 
+use crate::truncate::truncate_middle;
 use std::error::Error;
 use std::fmt;
 use std::io;
@@ -11,6 +12,7 @@ use muster_proto::v1::attempt_report::Outcome;
 /// Bounds of the protocol; longer texts and times are cut.
 const CLASS_MAX: usize = 128;
 const MESSAGE_MAX: usize = 4 << 10;
+const DETAILS_MAX: usize = 16 << 10;
 const WAIT_MAX: Duration = Duration::from_hours(31 * 24);
 
 /// An error from a handler, which also determines what happens to the job next.
@@ -23,6 +25,7 @@ pub struct JobError {
     fate: Fate,
     class: String,
     message: String,
+    details: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +43,7 @@ impl JobError {
             fate,
             class: class.to_owned(),
             message: message.into(),
+            details: String::new(),
         }
     }
 
@@ -88,6 +92,18 @@ impl JobError {
         self
     }
 
+    /// Attaches a stack trace or other long diagnostic text, which the dashboard and `muster job get --details` show. Text longer
+    /// than 16 KiB (12,000 bytes for an encrypted job) is truncated in the middle. It does not affect the grouping of dead jobs.
+    pub fn with_details(mut self, details: impl Into<String>) -> Self {
+        self.details = details.into();
+        self
+    }
+
+    /// Returns the text that was set with [`Self::with_details`].
+    pub fn details(&self) -> &str {
+        &self.details
+    }
+
     /// Returns the error class.
     pub fn class(&self) -> &str {
         &self.class
@@ -120,6 +136,7 @@ impl JobError {
         let error = Some(v1::JobError {
             class: cut(self.class, CLASS_MAX),
             message: cut(message, MESSAGE_MAX),
+            details: truncate_middle(self.details, DETAILS_MAX),
         });
         let failed = |not_retryable, retry_after| v1::Failed {
             error: error.clone(),
@@ -150,7 +167,7 @@ impl fmt::Debug for JobError {
             .field("fate", &self.fate)
             .field("class", &self.class)
             .field("message", &self.message)
-            .finish()
+            .finish_non_exhaustive()
     }
 }
 

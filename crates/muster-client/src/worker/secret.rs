@@ -20,6 +20,7 @@ pub(super) fn seal(codec: &Codec, of: (&str, &str), limit_keys: &[String], job: 
     let hide = |error: Option<v1::JobError>| {
         error.map(|error| v1::JobError {
             message: codec.seal_error(tenant, kind, error.message),
+            details: codec.seal_details(tenant, kind, error.details),
             ..error
         })
     };

@@ -58,6 +58,7 @@ fn refused(at: usize, refusal: &Refusal) -> Ending {
     let error = JobError {
         class: CHILD_REFUSED.into(),
         message: format!("children[{at}]: {refusal}").into(),
+        details: "".into(),
     };
     let retryable = match refusal {
         // No fault of the job, which starts again when its tenant goes on.

@@ -152,5 +152,6 @@ fn error(class: &str, message: Name) -> JobError {
     JobError {
         class: class.into(),
         message,
+        details: "".into(),
     }
 }

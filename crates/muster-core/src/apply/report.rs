@@ -57,6 +57,7 @@ fn unasked() -> JobError {
     JobError {
         class: "cancelled".into(),
         message: "stopped without a cancel being asked for".into(),
+        details: "".into(),
     }
 }
 

@@ -165,6 +165,7 @@ pub(super) fn crashed(crashes: u32) -> JobError {
     JobError {
         class: "crashed".into(),
         message: format!("the worker vanished during {crashes} attempts").into(),
+        details: "".into(),
     }
 }
 

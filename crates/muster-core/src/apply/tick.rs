@@ -84,6 +84,7 @@ impl Core {
         let error = JobError {
             class: "timeout".into(),
             message: message.into(),
+            details: "".into(),
         };
         self.end_attempt(
             number,

@@ -9,6 +9,8 @@ use crate::job::JobError;
 const KEPT_MAX: usize = 21;
 /// Bytes of what went wrong in them.
 const TEXT_MAX: usize = 16 << 10;
+/// The total size of the stack traces in them. The most recent ones are retained.
+const DETAILS_MAX: usize = 16 << 10;
 /// Memory of an attempt besides its texts.
 const ATTEMPT_MEMORY: usize = 96;
 
@@ -111,6 +113,13 @@ impl Attempts {
         while self.kept.len() > KEPT_MAX || (self.kept.len() > 2 && self.text_bytes() > TEXT_MAX) {
             self.leave_out();
         }
+        let mut newer = 0;
+        for error in self.kept.iter_mut().rev().map(|attempt| &mut attempt.error) {
+            newer += error.details.len();
+            if newer > DETAILS_MAX {
+                error.details = Name::default();
+            }
+        }
     }
 
     /// Takes out the second.
@@ -134,7 +143,8 @@ impl Attempts {
     /// Bytes of memory, about.
     pub(crate) fn memory(&self) -> usize {
         let workers: usize = self.kept.iter().map(|attempt| attempt.worker.len()).sum();
-        self.kept.len() * ATTEMPT_MEMORY + workers + self.text_bytes()
+        let errors: usize = self.kept.iter().map(|attempt| attempt.error.bytes()).sum();
+        self.kept.len() * ATTEMPT_MEMORY + workers + errors
     }
 
     pub(crate) fn check(&self) -> Result<(), String> {
@@ -146,5 +156,35 @@ impl Attempts {
         } else {
             Err(format!("attempts: {self:?}"))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_stack_traces_are_dropped_but_their_attempts_stay() {
+        let mut attempts = Attempts::default();
+        for (number, letter) in (1..).zip(["a", "b", "c", "d", "d"]) {
+            attempts.push(Attempt {
+                number,
+                lease: LeaseId::from_fence(number.into()),
+                worker: "worker".into(),
+                node: 1,
+                started_at: 0,
+                ended_at: 0,
+                end: AttemptEnd::Failed,
+                error: JobError {
+                    class: "Error".into(),
+                    message: "failed".into(),
+                    details: letter.repeat(6_000).into(),
+                },
+                again: false,
+            });
+        }
+        let traces: Vec<_> = attempts.iter().map(|(_, error)| error.details.chars().next()).collect();
+        assert_eq!(traces, [None, None, Some('c'), Some('d'), Some('d')]);
+        assert!(attempts.iter().all(|(_, error)| &*error.message == "failed"));
     }
 }

@@ -15,6 +15,7 @@ fn failed_with(message: &str) -> AttemptOutcome {
     let error = JobError {
         class: "oops".into(),
         message: message.into(),
+        details: "".into(),
     };
     AttemptOutcome::Failed {
         error,

@@ -122,6 +122,7 @@ mod tests {
         let error = JobError {
             class: "Refused".into(),
             message: message.into(),
+            details: "".into(),
         };
         let outcome = AttemptOutcome::Failed {
             error,

@@ -236,6 +236,7 @@ impl Core {
         let error = JobError {
             class: "event".into(),
             message: format!("no event {} within {} ms", wait.name, wait.timeout).into(),
+            details: "".into(),
         };
         self.set_error(number, error);
         self.end_job(number, JobState::Expired, Bytes::new(), None);

@@ -101,5 +101,6 @@ fn too_late(deadline: Millis) -> JobError {
     JobError {
         class: "deadline".into(),
         message: format!("not done within {deadline} ms of its acceptance").into(),
+        details: "".into(),
     }
 }

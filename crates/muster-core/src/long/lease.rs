@@ -168,6 +168,7 @@ impl Core {
             let why = JobError {
                 class: "preempted".into(),
                 message: "no worker received it".into(),
+                details: "".into(),
             };
             self.came_back(number, why);
         }

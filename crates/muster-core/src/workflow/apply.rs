@@ -202,7 +202,7 @@ impl Core {
                 state: end.state,
                 result: end.result,
                 left_out: false,
-                error: end.error,
+                error: end.error.map(JobError::without_details),
             },
         });
         self.release_parents(member);
@@ -242,6 +242,7 @@ impl Core {
         let why = JobError {
             class: "parent".into(),
             message: format!("{} ended as {}", parent.name, format!("{state:?}").to_lowercase()).into(),
+            details: "".into(),
         };
         self.set_error(number, why);
         self.end_job(number, JobState::Cancelled, Bytes::new(), None);

@@ -526,6 +526,7 @@ fn errors_of_parents_count_like_their_results() {
     let error = JobError {
         class: "Down".into(),
         message: "x".repeat(4_096).as_str().into(),
+        details: "".into(),
     };
     let died = AttemptOutcome::Failed {
         error,

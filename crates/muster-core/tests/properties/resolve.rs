@@ -158,6 +158,7 @@ fn outcome(end: &End) -> AttemptOutcome {
             error: JobError {
                 class: name("Oops"),
                 message: name("it broke"),
+                details: "".into(),
             },
             retryable: *retryable,
             retry_after: *retry_after,

@@ -61,6 +61,7 @@ impl HandlerError {
             error: JobError {
                 class: class.into(),
                 message: message.into(),
+                details: "".into(),
             },
             retryable: true,
             retry_after: Duration::ZERO,
@@ -73,6 +74,7 @@ impl HandlerError {
             error: JobError {
                 class: class.into(),
                 message: message.into(),
+                details: "".into(),
             },
             retryable: false,
             retry_after: Duration::ZERO,

@@ -37,6 +37,7 @@ pub(super) fn judge(answer: Answer, job: &JobSpec, attempt: u32, now: SystemTime
     let error = JobError {
         class: format!("http_{}", status.as_u16()).into(),
         message: describe(status, body.as_deref()).into(),
+        details: "".into(),
     };
     if let (StatusCode::TOO_MANY_REQUESTS, Some(wait)) = (status, wait) {
         return match throttled_key(&headers, &job.options.limits.keys) {
@@ -228,6 +229,7 @@ mod tests {
             let why = JobError {
                 class: "http_429".into(),
                 message: "answered 429 Too Many Requests: why".into(),
+                details: "".into(),
             };
             let wanted = match expected {
                 Some(key) => AttemptOutcome::Throttled {

@@ -49,6 +49,7 @@ pub(super) fn not_here(job: &Assignment, fault: PayloadFault) -> AttemptReport {
     let error = |message: String| JobError {
         class: "PayloadNotHere".into(),
         message: message.into(),
+        details: "".into(),
     };
     let outcome = match fault {
         PayloadFault::Lost(why) => AttemptOutcome::Failed {

@@ -56,6 +56,7 @@ pub(super) fn too_large(job: &Assignment, bytes_max: usize) -> AttemptReport {
             error: JobError {
                 class: "MessageTooLarge".into(),
                 message: message.into(),
+                details: "".into(),
             },
             // The next attempt may go to a worker that takes it.
             retryable: true,

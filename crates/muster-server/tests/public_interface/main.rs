@@ -38,6 +38,7 @@ fn fatal(message: &str) -> Outcome {
     let error = v1::JobError {
         class: "test".to_owned(),
         message: message.to_owned(),
+        details: String::new(),
     };
     Outcome::Failed(v1::Failed {
         error: Some(error),

@@ -575,6 +575,7 @@ fn outcome(rng: &mut Rng, run: &Run) -> AttemptOutcome {
         error: JobError {
             class: "Oops".into(),
             message: "it broke".into(),
+            details: "".into(),
         },
         retryable,
         retry_after,

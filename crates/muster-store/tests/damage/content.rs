@@ -150,6 +150,7 @@ impl Builder<'_> {
                     error: JobError {
                         class: "oops".into(),
                         message: "it broke".into(),
+                        details: "".into(),
                     },
                     retryable: job.0.is_multiple_of(2),
                     retry_after: 0,

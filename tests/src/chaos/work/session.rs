@@ -107,6 +107,7 @@ pub(super) fn report(job: Id, fence: u64, how: How) -> v1::AttemptReport {
             error: Some(v1::JobError {
                 class: "Planned".into(),
                 message: "as planned".into(),
+                details: String::new(),
             }),
             not_retryable,
             retry_after: (after > 0)

@@ -55,6 +55,7 @@ fn shown((id, group): (GroupId, DeadGroup)) -> v1::DeadGroup {
         error: Some(v1::JobError {
             class: group.class.to_string(),
             message: group.message.to_string(),
+            details: String::new(),
         }),
         last_job_id: group.last.to_string(),
     }

@@ -115,6 +115,7 @@ fn refused(error: &Error) -> AttemptOutcome {
     let why = JobError {
         class: CHILD_REFUSED.into(),
         message: error.to_string().into(),
+        details: "".into(),
     };
     match error {
         // The next attempt would bring the same.

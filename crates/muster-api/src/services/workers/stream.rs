@@ -13,6 +13,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::has_error;
 use crate::api::{Api, WeakApi};
 use crate::bounds::MESSAGE_BYTES_MAX;
 use crate::caller::access::Access;
@@ -167,6 +168,10 @@ async fn read(
                 return;
             }
         };
+        if input.reports.iter().any(has_error) {
+            let Some(api) = api.upgrade() else { return };
+            api.remove_unsupported_details(&mut input.reports);
+        }
         if !children.is_empty() {
             let Some(api) = api.upgrade() else { return };
             api.add_all_children(&access, &mut input.reports, children).await;

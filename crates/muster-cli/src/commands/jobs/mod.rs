@@ -52,6 +52,9 @@ pub enum Verb {
         /// Write its result to standard output, byte for byte, and nothing else
         #[arg(long)]
         result: bool,
+        /// Print only the stack trace of its most recent error
+        #[arg(long, conflicts_with_all = ["payload", "result", "stale"])]
+        details: bool,
         #[command(flatten)]
         stale: Stale,
     },
@@ -318,11 +321,20 @@ pub struct EnqueueArgs {
 pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     match verb {
         Verb::Enqueue(args) => enqueue(run, *args).await,
+        Verb::Get { id, details: true, .. } => {
+            let details = run.client.error_details(id).await;
+            let details = details.map_err(|error| Failure::new(format!("get job {id}"), error))?;
+            let text = details.as_deref().unwrap_or("The job has no error with a stack trace.");
+            run.output
+                .text(serde_json::json!({ "details": details }), text.trim_end());
+            Ok(())
+        }
         Verb::Get {
             id,
             payload,
             result,
             stale,
+            details: false,
         } => {
             let failed = |error| Failure::new(format!("get job {id}"), error);
             let (job, stale) = if stale.stale {

@@ -70,6 +70,7 @@ fn what_came_back_is_kept_until_an_attempt_has_a_result() {
     let why = JobError {
         class: "http_429".into(),
         message: "answered 429 Too Many Requests".into(),
+        details: "".into(),
     };
     let returned = |bed: &Bed| bed.row(1).returned.map(|returned| (returned.times, returned.why.class));
     bed.end(
