@@ -35,6 +35,7 @@ pub use dev::dev;
 pub use dump::{DumpArgs, dump};
 pub use error::Error;
 pub use fsck::{FsckArgs, fsck};
+pub use logs::{Logs, start as start_logs};
 /// Ranges of settings, for a command line that names them before it asks a server.
 pub use muster_core::ranges;
 pub use rebuild::{RebuildArgs, rebuild};

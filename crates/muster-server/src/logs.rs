@@ -9,10 +9,10 @@ use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, reload};
 use crate::LogFormat;
 
 /// Lines of a process that may be about to stop.
-pub(crate) struct Logs(reload::Handle<EnvFilter, Registry>);
+pub struct Logs(reload::Handle<EnvFilter, Registry>);
 
 /// Starts logging. The filter is `RUST_LOG`, else `default`. A second call changes nothing.
-pub(crate) fn start(format: LogFormat, default: &str) -> Logs {
+pub fn start(format: LogFormat, default: &str) -> Logs {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(default));
     let (filter, handle) = reload::Layer::new(filter);
     let lines = fmt::layer()

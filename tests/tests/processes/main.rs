@@ -40,4 +40,5 @@ mod story;
 mod tenants;
 mod unique;
 mod upgrade;
+mod worker_run;
 mod workflows;

@@ -1,0 +1,216 @@
+//! `muster worker …`
+
+mod process;
+mod run;
+
+use std::time::{Duration, SystemTime};
+
+use clap::Subcommand;
+use muster_client::{Enqueue, FetchJobs, FetchedJob, JobError, JobId, JobState, NewJob, ParentResult};
+use serde_json::{Value, json};
+
+use crate::commands::jobs::operate;
+use crate::commands::{Run, Stale};
+use crate::exit;
+use crate::failure::Failure;
+use crate::input::parse;
+use crate::input::payload;
+use crate::output::human;
+use crate::output::json;
+use crate::output::json::Json;
+use crate::views::events;
+use crate::views::jobs;
+use crate::views::workers;
+
+/// Longest payload in a table.
+const PAYLOAD_CHARS: usize = 200;
+const FETCHED: [&str; 5] = ["ID", "FENCE", "KIND", "ATTEMPT", "PAYLOAD"];
+
+/// What to do with workers.
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// List connected workers
+    List {
+        #[command(flatten)]
+        stale: Stale,
+    },
+    /// Run a command for each job of a kind
+    ///
+    /// The command receives the payload on standard input and the job's attributes in MUSTER_JOB_* variables. Its standard output
+    /// becomes the result, and its standard error becomes the job's log. Exit code 0 means success, 65 means permanent failure, and
+    /// any other code or a signal means that the job is retried.
+    Run(run::RunArgs),
+    /// Take a job to run it by hand or in a script; say how it ended with `worker report`
+    Fetch {
+        /// Kinds of jobs
+        #[arg(required = true)]
+        kinds: Vec<String>,
+        /// Only jobs of this queue; repeat it for several
+        #[arg(long)]
+        queue: Vec<String>,
+        /// Wait at most this long for a job, up to 1m [default: 20s]
+        #[arg(long, value_parser = parse::duration)]
+        wait: Option<Duration>,
+        /// Give the job to another worker after this time [default: when its attempt times out]
+        #[arg(long, value_parser = parse::duration)]
+        lease_for: Option<Duration>,
+    },
+    /// Say how a job ended that `worker fetch` gave
+    Report {
+        /// The job
+        id: JobId,
+        /// Its fence
+        #[arg(long)]
+        fence: u64,
+        /// It succeeded, with this result: JSON text or @FILE
+        #[arg(long, value_name = "JSON|@FILE", conflicts_with = "error")]
+        result: Option<String>,
+        /// It failed, for this reason
+        #[arg(long, value_name = "MESSAGE")]
+        error: Option<String>,
+        /// Do not retry it
+        #[arg(long, requires = "error")]
+        dead: bool,
+        /// Enqueue this job with the success, in the same queue; repeat it for several
+        #[arg(long, value_name = "KIND[=JSON|@FILE]", conflicts_with = "error")]
+        child: Vec<String>,
+    },
+    /// Send a worker no more jobs; it finishes those that it has, and its program is told
+    Drain {
+        /// The session of the worker, or its name if no other has it
+        worker: String,
+    },
+}
+
+pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
+    let stale = match verb {
+        Verb::List { stale } => stale,
+        Verb::Run(args) => return run::run(run, args).await,
+        Verb::Drain { worker } => return operate::drain(run, &worker).await,
+        Verb::Fetch {
+            kinds,
+            queue,
+            wait,
+            lease_for,
+        } => {
+            let wanted = FetchJobs {
+                kinds,
+                queues: queue,
+                wait,
+                lease_for,
+                name: "muster worker fetch".to_owned(),
+                ..FetchJobs::default()
+            };
+            return fetch(run, &wanted).await;
+        }
+        Verb::Report {
+            id,
+            fence,
+            result,
+            error,
+            dead,
+            child,
+        } => {
+            let ended = match error {
+                Some(message) if dead => Err(JobError::permanent(message)),
+                Some(message) => Err(JobError::retry(message)),
+                None => Ok(payload::read("result", result.as_deref(), None)?.payload.to_vec()),
+            };
+            return report(run, id, fence, ended, &child).await;
+        }
+    };
+    let failed = |error| Failure::new("list the workers", error);
+    let (workers, stale) = if stale.stale {
+        let (workers, stale) = run.client.stale().workers().await.map_err(failed)?.split();
+        (workers, Some(stale))
+    } else {
+        (run.client.workers().await.map_err(failed)?, None)
+    };
+    let now = SystemTime::now();
+    let rows = workers.iter().map(|worker| workers::row(worker, now)).collect();
+    let value = workers.iter().map(workers::json).collect::<Value>();
+    run.output.rows_of(value, &workers::HEADINGS, rows, stale.as_ref());
+    Ok(())
+}
+
+fn parent(end: &ParentResult) -> Json {
+    let told = json!({ "name": end.name, "job": end.job, "state": end.state.as_str(), "left_out": end.left_out });
+    Json::from(told).with("result", json::bytes(&end.result))
+}
+
+async fn fetch(run: &Run, wanted: &FetchJobs) -> Result<(), Failure> {
+    let failed = |error| Failure::new("fetch a job", error);
+    let jobs = run.client.fetch_jobs(wanted).await.map_err(failed)?;
+    let value = |job: &FetchedJob| {
+        let told = Json::from(json!({
+            "id": job.id,
+            "fence": job.fence,
+            "queue": job.queue,
+            "kind": job.kind,
+            "attempt": job.attempt,
+            "metadata": job.metadata,
+            "content_type": job.content_type,
+            "batch": job.batch,
+        }));
+        told.with("payload", json::bytes(&job.payload))
+            .with("parents", job.parents.iter().map(parent).collect::<Json>())
+            .with("event", events::received_json(job.event.as_ref()))
+    };
+    let row = |job: &FetchedJob| {
+        let payload = String::from_utf8_lossy(&job.payload);
+        vec![
+            job.id.clone(),
+            job.fence.to_string(),
+            job.kind.clone(),
+            job.attempt.to_string(),
+            human::shorten(&payload, PAYLOAD_CHARS),
+        ]
+    };
+    let rows = jobs.iter().map(row).collect();
+    run.output
+        .rows(jobs.iter().map(value).collect::<Json>(), &FETCHED, rows);
+    Ok(())
+}
+
+async fn report(
+    run: &Run,
+    id: JobId,
+    fence: u64,
+    ended: Result<Vec<u8>, JobError>,
+    children: &[String],
+) -> Result<(), Failure> {
+    let failed = |error| Failure::new(format!("report job {id}"), error).if_unknown("repeating the command is safe");
+    // Encryption goes by the kind.
+    let job = run.client.get(id).await.map_err(failed)?;
+    let child = |text: &String| {
+        let (kind, given) = text
+            .split_once('=')
+            .map_or((&**text, None), |(kind, given)| (kind, Some(given)));
+        NewJob::raw(payload::read(kind, given, None)?, Enqueue::new().queue(&job.queue)).map_err(failed)
+    };
+    let children = children.iter().map(child).collect::<Result<Vec<_>, _>>()?;
+    let job = FetchedJob {
+        id: job.id,
+        tenant: job.tenant,
+        kind: job.kind,
+        fence,
+        ..FetchedJob::default()
+    };
+    let state = match ended {
+        Ok(result) => run.client.report_with_children(&job, result, children).await,
+        Err(_) => run.client.report(&job, ended).await.map(|()| None),
+    };
+    let refused = state.map_err(failed)?.is_some_and(|state| state != JobState::Succeeded);
+    let job = run.client.get(id).await.map_err(failed)?;
+    if refused {
+        let why = job.attempt_failure.map(|why| why.to_string()).unwrap_or_default();
+        return Err(Failure::local(
+            format!("complete job {id}, which is {}", job.state),
+            why,
+            exit::FAILED,
+        ));
+    }
+    run.output
+        .text(jobs::json(&job, false), &format!("job {id} is {}", job.state));
+    Ok(())
+}

@@ -1,0 +1,137 @@
+//! `muster worker run`: a command per job.
+
+#![allow(clippy::unwrap_used, reason = "test helpers")]
+
+use std::path::Path;
+use std::time::Duration;
+
+use muster_client::{Client, Enqueue, JobId, JobState, RawJob};
+use muster_tests::{Cluster, Running, eventually};
+
+const LONG: Duration = Duration::from_secs(60);
+
+/// Does what its payload says. A process that `hang` starts records its id in a file named after the job.
+const SCRIPT: &str = r#"
+payload=$(cat)
+case $payload in
+  retry) [ "$MUSTER_JOB_ATTEMPT" = 2 ] || exit 1 ;;
+  reject) printf 'line 1 of the trace\nno such order\n' >&2; exit 65 ;;
+  flood) head -c 300000 /dev/zero ;;
+  hang) tail -f /dev/null & echo $! > "$1/$MUSTER_JOB_ID"; wait ;;
+  gate) echo started >&2; cat "$1/gate" ;;
+  *) echo "working on $MUSTER_JOB_KIND" >&2; printf '%s' "$payload" ;;
+esac
+"#;
+
+fn start_worker(cluster: &Cluster) -> Running {
+    let dir = cluster.path().display();
+    std::fs::write(cluster.path().join("job.sh"), SCRIPT).unwrap();
+    cluster.begin(&format!("worker run script --concurrency 4 -- sh {dir}/job.sh {dir}"))
+}
+
+async fn enqueue(client: &Client, payload: &'static str, options: Enqueue) -> JobId {
+    let job = RawJob::new("script", payload);
+    client.enqueue_raw(job, options).await.unwrap().id
+}
+
+async fn grandchild(dir: &Path, job: JobId) -> u32 {
+    let read = async || {
+        std::fs::read_to_string(dir.join(job.to_string()))
+            .ok()?
+            .trim()
+            .parse()
+            .ok()
+    };
+    eventually("the command has started a process", LONG, read).await
+}
+
+async fn wait_until_killed(pid: u32) {
+    let is_gone = async || {
+        let status = std::fs::read_to_string(format!("/proc/{pid}/stat"));
+        (!status.is_ok_and(|status| !status.contains(") Z "))).then_some(())
+    };
+    eventually("the process is killed", LONG, is_gone).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn streams_and_exit_codes_become_results_logs_and_failures() {
+    let cluster = Cluster::start().await;
+    let client = cluster.client().await;
+    let missing = cluster.muster("worker run script -- no-such-program").await;
+    missing.bad(&["no-such-program", "not found"]);
+    let _worker = start_worker(&cluster);
+    let finish = async |payload| {
+        let id = enqueue(&client, payload, Enqueue::new()).await;
+        client.wait(id, LONG).await.unwrap()
+    };
+
+    let hostile = "$(exit 3); `exit 4` \"quoted\"";
+    let echoed = finish(hostile).await;
+    assert_eq!(
+        (echoed.state, &echoed.result[..]),
+        (JobState::Succeeded, hostile.as_bytes())
+    );
+    let logs = cluster.muster(&format!("job logs {}", echoed.id)).await.good();
+    assert!(logs.stdout.contains("working on script"), "{}", logs.stdout);
+
+    let retried = finish("retry").await;
+    assert_eq!((retried.state, retried.attempts), (JobState::Succeeded, 2));
+
+    let rejected = finish("reject").await;
+    assert_eq!((rejected.state, rejected.attempts), (JobState::Dead, 1));
+    let error = rejected.error.unwrap();
+    assert_eq!((&*error.class, &*error.message), ("Exit65", "no such order"));
+    let details = cluster.muster(&format!("job get {} --details", rejected.id)).await;
+    assert_eq!(details.good().stdout.trim(), "line 1 of the trace\nno such order");
+
+    let flooded = finish("flood").await;
+    assert_eq!(flooded.state, JobState::Dead);
+    assert!(flooded.error.unwrap().message.contains("300000 bytes"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_timeout_or_a_cancellation_kills_the_process_group() {
+    let cluster = Cluster::start().await;
+    let client = cluster.client().await;
+    let _worker = start_worker(&cluster);
+    let limited = Enqueue::new().attempt_timeout(Duration::from_secs(3)).max_attempts(1);
+    let timed_out = enqueue(&client, "hang", limited).await;
+    let cancelled = enqueue(&client, "hang", Enqueue::new()).await;
+    for (job, state) in [(cancelled, JobState::Cancelled), (timed_out, JobState::Dead)] {
+        let pid = grandchild(cluster.path(), job).await;
+        if job == cancelled {
+            client.cancel(job).await.unwrap();
+        }
+        assert_eq!(client.wait(job, LONG).await.unwrap().state, state);
+        wait_until_killed(pid).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_running_command_survives_a_failover_and_finishes_during_shutdown() {
+    let mut cluster = Cluster::start().await;
+    let client = cluster.client().await;
+    let gate = cluster.path().join("gate");
+    assert!(
+        std::process::Command::new("mkfifo")
+            .arg(&gate)
+            .status()
+            .unwrap()
+            .success()
+    );
+    let worker = start_worker(&cluster);
+    let job = enqueue(&client, "gate", Enqueue::new()).await;
+    let logs = format!("job logs {job}");
+    let has_started = async || cluster.muster(&logs).await.stdout.contains("started").then_some(());
+    eventually("the command has started", LONG, has_started).await;
+
+    let leader = cluster.leader().await;
+    cluster.kill(leader);
+    let later = enqueue(&client, "after the failover", Enqueue::new()).await;
+    assert_eq!(client.wait(later, LONG).await.unwrap().state, JobState::Succeeded);
+    worker.interrupt();
+    tokio::fs::write(&gate, "released").await.unwrap();
+    worker.end().await.good();
+    let finished = client.get(job).await.unwrap();
+    assert_eq!((&finished.result[..], finished.attempts), (&b"released"[..], 1));
+}
