@@ -120,6 +120,14 @@ def test_failures(how, error, attempts):
     assert (job.state, job.error.type, job.attempts) == ("dead", error, attempts)
 
 
+def test_stack_trace_starts_at_the_handler_and_is_truncated_in_the_middle():
+    error = jobs.fail.enqueue("long trace").wait(TIMEOUT).error
+    assert error.details.splitlines()[1].endswith("in fail")
+    assert "bytes truncated" in error.details
+    assert error.details.endswith("é end\n")
+    assert len(error.details.encode()) <= 16 << 10
+
+
 @pytest.mark.parametrize(("how", "outcome"), [("snooze", "snoozed"), ("throttle", "throttled"), ("retry", "failed")])
 def test_postponed_jobs(how, outcome):
     handle = jobs.fail.using(limit_key=how).enqueue(how)

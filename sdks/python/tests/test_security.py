@@ -41,6 +41,7 @@ def test_encrypted_jobs_are_opaque_to_the_cluster_and_readable_by_the_cli(app, c
     assert staged.result(TIMEOUT) == [1, {"word": "card 4711"}]
     assert staged.get().history[0].log == ["WARNING jobs: processing card 4711"]
     assert failed.wait(TIMEOUT).error.message == "'card 4711'"
+    assert failed.get().error.details.endswith("KeyError: 'card 4711'\n")
 
     keyless = muster.Client(address=cluster.address, timeout=TIMEOUT)
     for handle in (staged, failed):

@@ -87,8 +87,7 @@ def failure_report(context: Context, exception: BaseException) -> pb.AttemptRepo
         after = check.duration("after", exception.after)
         report.throttled.CopyFrom(pb.Throttled(key=key, retry_after=after, error=error))
     else:
-        if hasattr(error, "details"):
-            error.details = context._codec.encrypt_details(_stack_trace(exception))
+        error.details = context._codec.encrypt_details(_stack_trace(exception))
         permanent = isinstance(exception, Permanent)
         delay = (
             check.optional_duration("after", getattr(exception, "after", None))

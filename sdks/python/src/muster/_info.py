@@ -49,8 +49,7 @@ def error_info(owner: Any, codec: Codec) -> ErrorInfo | None:
     if not owner.HasField("error"):
         return None
     error = owner.error
-    details = getattr(error, "details", "")
-    return ErrorInfo(getattr(error, "class"), codec.decrypt_text(error.message), codec.decrypt_text(details))
+    return ErrorInfo(getattr(error, "class"), codec.decrypt_text(error.message), codec.decrypt_text(error.details))
 
 
 @dataclass(frozen=True)

@@ -19,6 +19,7 @@ class Role(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ROLE_TENANT_ADMIN: _ClassVar[Role]
     ROLE_CLUSTER_ADMIN: _ClassVar[Role]
     ROLE_AUDITOR: _ClassVar[Role]
+    ROLE_APPLICATION: _ClassVar[Role]
 ROLE_UNSPECIFIED: Role
 ROLE_VIEWER: Role
 ROLE_PRODUCER: Role
@@ -27,6 +28,7 @@ ROLE_OPERATOR: Role
 ROLE_TENANT_ADMIN: Role
 ROLE_CLUSTER_ADMIN: Role
 ROLE_AUDITOR: Role
+ROLE_APPLICATION: Role
 
 class Grant(_message.Message):
     __slots__ = ("tenant", "role")

@@ -637,11 +637,13 @@ class LogLine(_message.Message):
     def __init__(self, at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., text: _Optional[str] = ...) -> None: ...
 
 class JobError(_message.Message):
-    __slots__ = ("message",)
+    __slots__ = ("message", "details")
     CLASS_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    DETAILS_FIELD_NUMBER: _ClassVar[int]
     message: str
-    def __init__(self, message: _Optional[str] = ..., **kwargs) -> None: ...
+    details: str
+    def __init__(self, message: _Optional[str] = ..., details: _Optional[str] = ..., **kwargs) -> None: ...
 
 class Freshness(_message.Message):
     __slots__ = ("applied_index", "age", "applied_at", "node_id")
