@@ -995,7 +995,7 @@ export type GetCallerResponse = {
   dashboardReadOnly?: boolean;
 };
 
-export type Role = "ROLE_UNSPECIFIED" | "ROLE_VIEWER" | "ROLE_PRODUCER" | "ROLE_WORKER" | "ROLE_OPERATOR" | "ROLE_TENANT_ADMIN" | "ROLE_CLUSTER_ADMIN" | "ROLE_AUDITOR";
+export type Role = "ROLE_UNSPECIFIED" | "ROLE_VIEWER" | "ROLE_PRODUCER" | "ROLE_WORKER" | "ROLE_OPERATOR" | "ROLE_TENANT_ADMIN" | "ROLE_CLUSTER_ADMIN" | "ROLE_AUDITOR" | "ROLE_APPLICATION";
 
 export type LimitKey = {
   key?: string;

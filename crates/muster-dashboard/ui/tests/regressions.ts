@@ -233,6 +233,23 @@ scenario('progress beyond the total is not shown as a fraction above one', async
   assert.match(await page.locator('.why').innerText(), /150 rows, 100 expected \(100%\)/);
 });
 
+scenario('stack traces of the job and each attempt are collapsed until opened', async (page) => {
+  const id = await enqueue({ kind: 'trace', maxAttempts: 2 });
+  const traces = ['Traceback:\n  File "first.py", line 1, in <module>', 'Traceback:\n  File "second.py", line 2, in <module>'];
+  for (const message of ['first', 'second']) await failJob('trace', { message });
+  await page.route('**/GetJob', async (route) => {
+    const { job } = await (await route.fetch()).json();
+    for (const error of [job.error, ...job.attemptHistory.map((attempt) => attempt.error)]) error.details = traces.find((trace) => trace.includes(error.message));
+    await route.fulfill({ json: { job } });
+  });
+  await visit(page, `${cluster.url}/job?id=${id}`);
+  await page.locator('h1').getByText('dead').waitFor();
+  const visible = page.locator('.story pre:visible');
+  assert.equal(await visible.count(), 0);
+  for (const summary of await page.getByText('Stack trace').all()) await summary.click();
+  assert.deepEqual(await visible.allInnerTexts(), [traces[0], traces[1], traces[1]]);
+});
+
 scenario('buttons do not cover table columns on a phone', async (page) => {
   await call('TenantService/CreateTenant', { tenant: { name: 'tenant-with-a-rather-long-name' } });
   await page.setViewportSize({ width: 360, height: 720 });

@@ -11,7 +11,7 @@ import { changes, useLive } from '../live';
 import { Act, Bar, Card, Empty, type Fact, Facts, JobLink, Problem, State, Title, To, toneOf } from '../parts';
 import type { CallError } from '../refusal';
 import { address, param, tenant } from '../route';
-import type { Attempt, Explanation, Job, JobStep, Payload, Progress, Unique } from '../types';
+import type { Attempt, Explanation, Job, JobError, JobStep, Payload, Progress, Unique } from '../types';
 
 /** Longest text that is shown unasked. */
 const TEXT_MAX = 20_000;
@@ -67,7 +67,10 @@ interface Event extends Sentence {
   at?: string;
   tone: string;
   log?: Attempt['log'];
+  stackTrace?: string;
 }
+
+const stackTrace = (error?: JobError & { details?: string }): string | undefined => error?.details;
 
 /** What brought the job. */
 const origin = (job: Job): ComponentChildren => {
@@ -101,6 +104,7 @@ const attempt = (one: Attempt): Event => {
   return {
     at: one.startedAt,
     log: one.log,
+    stackTrace: stackTrace(one.error),
     tone,
     title: `Attempt ${one.number}${one.worker ? ` on ${one.worker}` : ''}${one.nodeId ? `, node ${one.nodeId}` : ''}`,
     more: <>{how}{took && ` after ${took}`}{error && <>: <code class="text">{error}</code></>}</>,
@@ -117,6 +121,7 @@ const end = (job: Job): Event => {
   const cause = failure(job.error) !== failure(job.attemptHistory?.at(-1)?.error) && failure(job.error);
   return {
     at: job.endedAt,
+    stackTrace: stackTrace(job.error),
     tone: toneOf(job.state),
     title: capital(plain(job.state)),
     more: (
@@ -146,6 +151,9 @@ const story = (job: Job): Event[] => {
     events.push({ tone: 'warn', title: 'Cancellation requested', more: job.cancelUntil && `If the handler does not stop, the job loses its lease ${ago(job.cancelUntil)}.` });
   }
   if (ended(job.state)) events.push(end(job));
+  else if (stackTrace(job.error) && !events.some((event) => event.stackTrace === stackTrace(job.error))) {
+    events.push({ tone: 'warn', title: 'Latest error', more: <code class="text">{failure(job.error)}</code>, stackTrace: stackTrace(job.error) });
+  }
   return events;
 };
 
@@ -168,6 +176,12 @@ const Story = ({ events }: { events: Event[] }) => (
         <div>
           <b>{step.title}</b>
           {step.more && <p>{step.more}</p>}
+          {step.stackTrace && (
+            <details>
+              <summary>Stack trace</summary>
+              <pre tabIndex={0}>{step.stackTrace}</pre>
+            </details>
+          )}
           {step.log && <Log of={step.log} open={step === events.findLast((event) => event.log)} />}
         </div>
       </li>
