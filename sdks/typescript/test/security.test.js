@@ -70,6 +70,7 @@ test("encrypted jobs are opaque to the cluster and readable by the command line"
     [info.input, info.error.message, info.progress.message, info.history[1].log[0].text],
     ["card-4711", "step card-4711, checkpoint card-4711", "progress card-4711", "log card-4711"],
   );
+  assert.match(info.error.details, /step card-4711.*\n +at /);
   const stored = await cluster.call("JobService/GetJob", { id: info.id });
   assert.doesNotMatch(
     JSON.stringify(stored) + atob(stored.job.payload.data) + atob(stored.job.steps[0].result),

@@ -106,6 +106,18 @@ describe("worker", { concurrency: 4 }, () => {
     );
   });
 
+  test("stack traces include causes, and long ones are truncated in the middle", async (t) => {
+    const job = defineJob("traces", { maxAttempts: 1 });
+    function chargeCard(length) {
+      throw new Error("é".repeat(length), { cause: new RangeError("the root cause") });
+    }
+    void run(t, worker().handle(job, chargeCard));
+    const [short, long] = await Promise.all([finish(job, 1), finish(job, 20_000)]);
+    assert.match(short.error.details, /^Error: é\n +at .*chargeCard [^]*\nCaused by: RangeError: the root cause\n/);
+    assert.match(long.error.details, /^Error: é+\n\[\.{3} \d+ bytes truncated \.{3}\]\né+\n[^]*the root cause/);
+    assert.ok(Buffer.byteLength(long.error.details) <= 16_384);
+  });
+
   test("an invalid payload or result fails only that job, permanently", async (t) => {
     const results = { large: "x".repeat(70_000), bigint: 1n, number: 1, fine: "fine" };
     const job = defineJob("invalid", { input: z.object({ result: z.string() }), output: z.string() });
