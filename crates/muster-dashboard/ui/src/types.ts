@@ -1243,6 +1243,7 @@ export type LogLine = {
 export type JobError = {
   class?: string;
   message?: string;
+  details?: string;
 };
 
 export type Freshness = {

@@ -11,7 +11,7 @@ import { changes, useLive } from '../live';
 import { Act, Bar, Card, Empty, type Fact, Facts, JobLink, Problem, State, Title, To, toneOf } from '../parts';
 import type { CallError } from '../refusal';
 import { address, param, tenant } from '../route';
-import type { Attempt, Explanation, Job, JobError, JobStep, Payload, Progress, Unique } from '../types';
+import type { Attempt, Explanation, Job, JobStep, Payload, Progress, Unique } from '../types';
 
 /** Longest text that is shown unasked. */
 const TEXT_MAX = 20_000;
@@ -70,8 +70,6 @@ interface Event extends Sentence {
   stackTrace?: string;
 }
 
-const stackTrace = (error?: JobError & { details?: string }): string | undefined => error?.details;
-
 /** What brought the job. */
 const origin = (job: Job): ComponentChildren => {
   if (job.redrivenFrom) return <>Redrive of <JobLink id={job.redrivenFrom} />.</>;
@@ -104,7 +102,7 @@ const attempt = (one: Attempt): Event => {
   return {
     at: one.startedAt,
     log: one.log,
-    stackTrace: stackTrace(one.error),
+    stackTrace: one.error?.details,
     tone,
     title: `Attempt ${one.number}${one.worker ? ` on ${one.worker}` : ''}${one.nodeId ? `, node ${one.nodeId}` : ''}`,
     more: <>{how}{took && ` after ${took}`}{error && <>: <code class="text">{error}</code></>}</>,
@@ -121,7 +119,7 @@ const end = (job: Job): Event => {
   const cause = failure(job.error) !== failure(job.attemptHistory?.at(-1)?.error) && failure(job.error);
   return {
     at: job.endedAt,
-    stackTrace: stackTrace(job.error),
+    stackTrace: job.error?.details,
     tone: toneOf(job.state),
     title: capital(plain(job.state)),
     more: (
@@ -151,8 +149,8 @@ const story = (job: Job): Event[] => {
     events.push({ tone: 'warn', title: 'Cancellation requested', more: job.cancelUntil && `If the handler does not stop, the job loses its lease ${ago(job.cancelUntil)}.` });
   }
   if (ended(job.state)) events.push(end(job));
-  else if (stackTrace(job.error) && !events.some((event) => event.stackTrace === stackTrace(job.error))) {
-    events.push({ tone: 'warn', title: 'Latest error', more: <code class="text">{failure(job.error)}</code>, stackTrace: stackTrace(job.error) });
+  else if (job.error?.details && !events.some((event) => event.stackTrace === job.error?.details)) {
+    events.push({ tone: 'warn', title: 'Latest error', more: <code class="text">{failure(job.error)}</code>, stackTrace: job.error?.details });
   }
   return events;
 };
