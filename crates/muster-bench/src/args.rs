@@ -1,4 +1,4 @@
-//! The command line.
+//! The command-line arguments of `muster bench`.
 
 use std::path::PathBuf;
 
@@ -8,37 +8,38 @@ use clap::{Args, ValueEnum};
 /// What to measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Scenario {
-    /// Callers that each await one job after the other
+    /// Enqueue throughput, with each caller waiting for one job at a time
     Enqueue,
-    /// Callers that each await one batch after the other
+    /// Enqueue throughput, with each caller waiting for one batch at a time
     Batch,
-    /// Workers that empty a queue of no-op jobs
+    /// Worker throughput while emptying a queue of no-op jobs
     Drain,
-    /// Producers and workers at once: enqueue, run, complete
+    /// End-to-end throughput, with producers and workers running concurrently
     Life,
-    /// A queue of --jobs filled and emptied: rates and memory at its beginning and at its full length
+    /// Throughput and memory use while a queue is filled to --jobs and emptied again
     Deep,
-    /// Time from enqueue to start at fixed rates, whatever becomes of earlier calls (open loop)
+    /// Latency from enqueue to start at fixed rates (open loop)
     Start,
-    /// Nodes killed and started again while --jobs are queued (with --spawn)
+    /// Time to restart killed nodes with --jobs queued (requires --spawn)
     Restart,
-    /// A snapshot sent and installed, and purges of the log, while --jobs are queued (with --spawn)
+    /// Cost of snapshot transfers and log purges with --jobs queued (requires --spawn)
     Snapshot,
-    /// Backups under load while --jobs are queued, verify, restore (with --spawn); the last one: the restored cluster stays
+    /// Backup under load, verification and restore with --jobs queued (requires --spawn); run it last, because it switches to the restored
+    /// cluster
     Backup,
-    /// Callers that each read one job time after time, linearizable and stale
+    /// Throughput and latency of linearizable and stale reads of one job
     Read,
-    /// What a quiet tenant waits beside one that enqueues 10, 100 and 1,000 times as much for the same workers
+    /// Start latency of a quiet tenant that shares workers with a tenant enqueueing 10, 100 and 1,000 times as many jobs
     Neighbour,
-    /// The leader killed under load, five times: how long nothing is acknowledged (with --spawn)
+    /// Failover time when the leader is killed under load, measured five times (requires --spawn)
     LeaderKill,
-    /// A worker killed under load, five times: how long until all that it ran runs elsewhere
+    /// Time until a killed worker's jobs run on other workers, measured five times
     WorkerKill,
-    /// CPU time of a cluster that has nothing to do (with --spawn or --server-pids)
+    /// CPU use of an idle cluster (requires --spawn or --server-pids)
     Idle,
-    /// --jobs at the last --rate while ended ones are kept for a minute: times and size of the history each --seconds (with --spawn)
+    /// Latency and history size every --seconds while --jobs run at the last --rate with one-minute retention (requires --spawn)
     Retention,
-    /// Time to find jobs among --jobs ended ones, by each sort of filter
+    /// Search latency for each type of filter over --jobs finished jobs
     Search,
 }
 
@@ -52,10 +53,10 @@ impl Scenario {
 /// Arguments of `muster bench`.
 #[derive(Clone, Debug, Args)]
 pub struct BenchArgs {
-    /// What to measure; default: enqueue, batch, drain and life
+    /// Scenarios to run [default: enqueue, batch, drain and life]
     #[arg(value_enum)]
     pub scenarios: Vec<Scenario>,
-    /// A node of the cluster; may be given several times
+    /// Address of a node; can be repeated
     #[arg(
         long,
         env = "MUSTER_ADDRESS",
@@ -63,68 +64,69 @@ pub struct BenchArgs {
         default_value = "http://127.0.0.1:7001"
     )]
     pub address: Vec<String>,
-    /// Start a cluster for the measurement, as processes on this machine, and end it afterwards
+    /// Start a temporary cluster on this machine for the benchmark
     #[arg(long)]
     pub spawn: bool,
-    /// The nodes of --spawn speak TLS and ask for keys
+    /// Enable TLS and API keys on the cluster started by --spawn
     #[arg(long, requires = "spawn")]
     pub secure: bool,
-    /// Nodes to start with --spawn, 1-7
+    /// Number of nodes to start with --spawn, 1-7
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=7))]
     pub nodes: u32,
-    /// Directory for the data of spawned nodes and for the disk probe; default: the system's temporary directory
+    /// Directory for the data of spawned nodes and for the disk probe [default: the system's temporary directory]
     #[arg(long)]
     pub dir: Option<PathBuf>,
-    /// Program to start with --spawn; default: this one
+    /// Binary to start with --spawn [default: this binary]
     #[arg(long, hide = true)]
     pub server: Option<PathBuf>,
-    /// Process ids of the servers, to measure their CPU time and memory; known with --spawn
+    /// Process ids of the servers, for measuring their CPU time and memory; not needed with --spawn
     #[arg(long, value_delimiter = ',')]
     pub server_pids: Vec<u32>,
-    /// Tenant of the jobs
+    /// Tenant that owns the jobs
     #[arg(long, default_value = "default")]
     pub tenant: String,
-    /// Numbers of callers for enqueue and read, each 1-10,000; the first one from 64 up is also that of the producers of life
+    /// Caller counts for the enqueue and read scenarios, each 1-10,000; the life scenario uses the first count of at least 64 for its
+    /// producers
     #[arg(long, value_delimiter = ',', default_values_t = [1, 64, 1_024], value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub callers: Vec<u32>,
-    /// Jobs at once for drain, life and start, 1-10,000
+    /// Number of concurrently running jobs in the drain, life and start scenarios, 1-10,000
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub workers: u32,
-    /// Jobs that workers fetch ahead beyond those they run, 0-9,000
+    /// Number of jobs that workers prefetch in addition to those running, 0-9,000
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=9_000))]
     pub prefetch: u32,
-    /// Jobs of a batch, 1-10,000
+    /// Number of jobs per batch, 1-10,000
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub batch: u32,
-    /// Callers of batch, 1-1,000
+    /// Number of callers in the batch scenario, 1-1,000
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub lanes: u32,
-    /// Jobs per second of the quiet tenant of neighbour, 1-1,000; the other one enqueues up to a thousand times as many
+    /// Jobs per second of the quiet tenant in the neighbour scenario, 1-1,000; the noisy tenant enqueues up to 1,000 times as many
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub quiet: u32,
-    /// Other tenants, 0-100,000, made first: the jobs of enqueue, batch, drain, life, deep and start are theirs in turn. Beside the two
-    /// of neighbour they enqueue a hundred jobs a second together
+    /// Number of extra tenants to create, 0-100,000. The enqueue, batch, drain, life, deep and start scenarios spread their jobs across
+    /// them; in the neighbour scenario they add 100 jobs per second in total
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=100_000))]
     pub tenants: u32,
-    /// Rates for start, in jobs per second, each 1-100,000
+    /// Rates for the start scenario, in jobs per second, each 1-100,000
     #[arg(long, value_delimiter = ',', default_values_t = [100, 2_000], value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub rate: Vec<u32>,
-    /// Most jobs of one measurement, 1-10,000,000
+    /// Maximum number of jobs per measurement, 1-10,000,000
     #[arg(long, default_value_t = 200_000, value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     pub jobs: u64,
-    /// Longest time of one measurement in seconds, 1-3,600; what it left in a queue is emptied afterwards
+    /// Maximum duration of each measurement in seconds, 1-3,600; remaining jobs are drained afterwards
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     pub seconds: u64,
-    /// Size of a payload in bytes, 32-1,048,576
+    /// Payload size in bytes, 32-1,048,576
     #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u32).range(32..=1_048_576))]
     pub payload_bytes: u32,
-    /// Folder for a report as well: table, JSON, plots (SVG)
+    /// Also write the report to this directory, as a table, JSON and SVG plots
     #[arg(long)]
     pub report: Option<PathBuf>,
     /// Print JSON instead of a table
     #[arg(long)]
     pub json: bool,
-    /// Allow a cluster on other machines: the load is meant to be as high as it can get
+    /// Allow benchmarking a cluster on other machines; the benchmark deliberately saturates the cluster
     #[arg(long)]
     pub allow_remote: bool,
 }
@@ -137,14 +139,14 @@ impl BenchArgs {
                 let host = host(address).with_context(|| format!("--address {address:?} has no host"))?;
                 ensure!(
                     is_loopback(host),
-                    "{address} is not on this machine; the load would be as high as it can get. Allow it with --allow-remote"
+                    "{address} is not on this machine, and the benchmark would saturate it; pass --allow-remote to proceed"
                 );
             }
         }
         let restarts = |scenario: &Scenario| scenario.is_upkeep() || *scenario == Scenario::LeaderKill;
         ensure!(
             !self.secure || !self.scenarios.iter().any(restarts),
-            "--secure does not go with restart, snapshot, backup and leader-kill"
+            "--secure cannot be used with the restart, snapshot, backup or leader-kill scenarios"
         );
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Ticks on time.
+//! A fixed-rate ticker that is more precise than the runtime's timers.
 
 use std::io;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A cluster of processes on this machine, for one measurement.
+//! Starts a temporary cluster of local processes for a benchmark.
 
 use std::fmt::Write;
 use std::fs::{self, File};
@@ -58,7 +58,7 @@ impl Cluster {
         let server = match server {
             // Commands run in the cluster's directory. A bare name is looked for in PATH.
             Some(server) => server.canonicalize().unwrap_or_else(|_| server.to_owned()),
-            None => std::env::current_exe().context("finding this program's own file")?,
+            None => std::env::current_exe().context("locating the current executable")?,
         };
         let dir = tempfile::Builder::new()
             .prefix("muster-bench-")
@@ -226,14 +226,14 @@ impl Cluster {
         let client = self.client().deadline(Duration::from_secs(1)).connect_lazy()?;
         loop {
             for (id, node) in (1..).zip(&mut self.nodes) {
-                if let Some(status) = node.try_wait().context("looking at a node")? {
+                if let Some(status) = node.try_wait().context("checking a node's process")? {
                     let log = fs::read_to_string(self.dir.path().join(format!("node-{id}.log"))).unwrap_or_default();
                     let lines: Vec<_> = log.lines().collect();
                     let end = lines
                         .get(lines.len().saturating_sub(LOG_LINES)..)
                         .unwrap_or_default()
                         .join("\n");
-                    bail!("node {id} ended with {status}:\n{end}");
+                    bail!("node {id} exited with {status}:\n{end}");
                 }
             }
             match client.cluster_status().await {
@@ -275,7 +275,7 @@ mod tests {
             .await
             .err()
             .expect("no cluster");
-        assert!(error.to_string().contains("node 1 ended"), "{error:#}");
+        assert!(error.to_string().contains("node 1 exited"), "{error:#}");
     }
 
     #[test]

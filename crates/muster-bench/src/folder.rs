@@ -1,4 +1,4 @@
-//! A report as files: what is printed, the same for programs, and plots.
+//! Writes a report to a directory as text, JSON and plots.
 
 use std::path::Path;
 
@@ -48,10 +48,8 @@ impl Report {
             })
         };
         [
-            plot("acknowledged.svg", "From enqueue to acknowledgement", |figures| {
-                figures.acknowledged_ms
-            }),
-            plot("started.svg", "From enqueue to start", |figures| figures.started_ms),
+            plot("acknowledged.svg", "Enqueue latency", |figures| figures.acknowledged_ms),
+            plot("started.svg", "Start latency", |figures| figures.started_ms),
         ]
         .into_iter()
         .flatten()

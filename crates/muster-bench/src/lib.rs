@@ -1,7 +1,7 @@
-//! Measures a Muster cluster from outside, through the client library alone: `muster bench`.
+//! `muster bench`: benchmarks a Muster cluster through the client library.
 //!
-//! Figures mean little without the disk they were measured on: each report names the sync rate of the disk and what an
-//! acknowledgement means, and gives CPU time per job beside the rates, which moves less from machine to machine.
+//! Results depend heavily on the disk, so each report states the disk's sync rate and the cluster's durability guarantee. It also gives CPU
+//! time per job, which varies less between machines than throughput.
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 

@@ -1,4 +1,4 @@
-//! Times and their distribution.
+//! Latency histograms and their quantiles.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ impl Times {
     /// Nothing noted yet.
     pub fn new() -> Result<Self> {
         Ok(Self(
-            Histogram::new_with_bounds(1, 3_600_000_000, 3).context("making a histogram")?,
+            Histogram::new_with_bounds(1, 3_600_000_000, 3).context("creating a histogram")?,
         ))
     }
 

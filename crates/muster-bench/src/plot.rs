@@ -1,4 +1,4 @@
-//! Line plots as SVG, small enough to be written by hand.
+//! A minimal SVG writer for line plots.
 
 use std::fmt::Write;
 

@@ -1,4 +1,4 @@
-//! How fast the disk syncs.
+//! Measures the disk's sync rate.
 
 use std::fs::OpenOptions;
 use std::io::Write;

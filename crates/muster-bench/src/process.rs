@@ -1,4 +1,4 @@
-//! CPU time and memory of processes, from `/proc`; nothing where there is none.
+//! Reads the CPU time and memory use of processes from `/proc`, where it exists.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! What is printed.
+//! The benchmark report and its text table.
 
 use std::fmt::Write;
 
@@ -154,7 +154,8 @@ impl Report {
             ]);
         }
         let mut text = format!(
-            "{} nodes, version {}, {} processors, payload {} bytes\nacknowledged means: {}\ndisk: {} syncs of 4 KiB/s in {}\nload average: {:.1} at the beginning, {:.1} at the end\n\n",
+            "{} nodes, version {}, {} processors, payload {} bytes\ndurability: {}\ndisk: {} syncs of 4 KiB/s in {}\n\
+             load average: {:.1} at the start, {:.1} at the end\n\n",
             self.nodes,
             self.version,
             self.processors,
@@ -196,7 +197,8 @@ impl Report {
             }
             text.push('\n');
         }
-        text.push_str("\nCPU: seconds per 100,000 jobs, of all servers and of each. Written: bytes per job by all servers. Memory: MiB of all servers at the end.\n");
+        text.push_str("\nCPU: seconds per 100,000 jobs, in total and per server. Written: bytes per job across all servers. Memory: \
+         MiB across all servers at the end.\n");
         text
     }
 }

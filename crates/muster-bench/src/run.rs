@@ -1,4 +1,4 @@
-//! From arguments to a report.
+//! Runs the selected scenarios and produces the report.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -53,7 +53,7 @@ pub async fn measure(args: BenchArgs) -> Result<Report> {
             let _ = done.send(result);
         })
         .context("starting a thread")?;
-    report.await.context("the measuring thread ended early")?
+    report.await.context("the benchmark thread exited early")?
 }
 
 /// Work that ends with an error at a signal to stop.
@@ -69,10 +69,10 @@ async fn on_this_thread(args: &BenchArgs) -> Result<Report> {
     let measured = unless_interrupted(scenarios(args, &mut bench, cluster.as_mut(), &mut report)).await;
     // A cluster of its own goes away with all that is in it.
     if measured.is_err() && cluster.is_none() {
-        muster_print::remark("cancelling the jobs that are left; a signal to stop leaves them there");
+        muster_print::remark("cancelling the remaining jobs; interrupt to leave them in the cluster");
         match unless_interrupted(bench.cancel_leftover()).await {
-            Ok(jobs) => muster_print::remark(format_args!("{jobs} jobs are cancelled")),
-            Err(error) => muster_print::remark(format_args!("not all jobs are cancelled: {error:#}")),
+            Ok(jobs) => muster_print::remark(format_args!("{jobs} job(s) cancelled")),
+            Err(error) => muster_print::remark(format_args!("some jobs could not be cancelled: {error:#}")),
         }
     }
     measured.map(|()| report)
@@ -101,10 +101,7 @@ async fn begin(args: &BenchArgs) -> Result<(Bench, Option<Cluster>, Report)> {
     let pids = cluster.as_ref().map_or_else(|| args.server_pids.clone(), Cluster::pids);
     let client = clients.clone().deadline(Duration::from_secs(10));
     let client = client.connect().await.context("connecting to the cluster")?;
-    let status = client
-        .cluster_status()
-        .await
-        .context("asking for the cluster's status")?;
+    let status = client.cluster_status().await.context("getting the cluster status")?;
     let report = Report {
         version: status.version,
         nodes: status.members.len(),

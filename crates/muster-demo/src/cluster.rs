@@ -1,4 +1,4 @@
-//! Three nodes as processes of the `muster` binary, from `cluster.toml`.
+//! Runs the three nodes of `cluster.toml` as processes of the `muster` binary.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -108,7 +108,7 @@ impl Cluster {
     /// Fails with the end of its log if a node has ended by itself.
     pub fn check(&mut self) -> Result<()> {
         for (id, node) in &mut self.nodes {
-            if let Some(status) = node.try_wait().context("looking at a node")? {
+            if let Some(status) = node.try_wait().context("checking a node's process")? {
                 let log = self.dir.as_ref().map(|dir| dir.path().join(format!("node-{id}.log")));
                 let log = log.and_then(|path| fs::read_to_string(path).ok()).unwrap_or_default();
                 let lines: Vec<_> = log.lines().collect();
@@ -116,7 +116,7 @@ impl Cluster {
                     .get(lines.len().saturating_sub(LOG_LINES)..)
                     .unwrap_or_default()
                     .join("\n");
-                bail!("node {id} ended with {status}:\n{end}");
+                bail!("node {id} exited with {status}:\n{end}");
             }
         }
         Ok(())
@@ -133,7 +133,7 @@ impl Cluster {
                 return Ok(leader);
             }
             if Instant::now() >= deadline {
-                bail!("the nodes found no leader within {START_TIME:?}");
+                bail!("no leader was elected within {START_TIME:?}");
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
@@ -156,7 +156,7 @@ fn adapt(text: &str, dir: &Path) -> Result<(String, BTreeMap<u64, String>)> {
     let nodes = config
         .get_mut("node")
         .and_then(toml::Value::as_array_mut)
-        .context("it has no [[node]]")?;
+        .context("the configuration has no [[node]]")?;
     let listens = |node: &toml::Value, key: &str| {
         let address = node.get(key)?.as_str()?.parse::<SocketAddr>().ok()?;
         TcpListener::bind(address).ok()

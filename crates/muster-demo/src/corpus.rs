@@ -33,7 +33,7 @@ pub fn collect(root: &Path, limit: usize) -> Result<Vec<Group>> {
         .folder(root)
         .with_context(|| format!("reading the directory {}", root.display()))?;
     if search.files == 0 {
-        bail!("there is no text file (UTF-8, at most 1 MiB) under {}", root.display());
+        bail!("no text files (UTF-8, at most 1 MiB) found under {}", root.display());
     }
     Ok(search.groups)
 }

@@ -1,4 +1,4 @@
-//! The two kinds of job, and the plain functions that do their work. The check at the end calls the same functions.
+//! The demo's job kinds and the functions that implement them. The final verification calls the same functions.
 
 use muster_client::Job;
 use serde::{Deserialize, Serialize};

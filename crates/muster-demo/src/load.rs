@@ -1,4 +1,4 @@
-//! The load: a workflow for each group of files, and the steady trickle of pulses.
+//! Generates the load: a workflow for each group of files, and a steady stream of small pulse jobs.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,6 +1,5 @@
-//! The demo: a real workload through a real three-node cluster whose leader is killed in the middle.
-//!
-//! It prints a table that says what became of every job, and ends with status 1 if anything is not as it must be.
+//! The demo runs a real workload on a three-node cluster and kills the leader midway. It prints a table that accounts for every job, and
+//! exits with status 1 if any check fails.
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 

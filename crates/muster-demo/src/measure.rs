@@ -1,4 +1,4 @@
-//! Figures out of what was seen.
+//! Computes statistics from the recorded events.
 
 use std::collections::HashMap;
 use std::time::Duration;

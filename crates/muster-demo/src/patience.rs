@@ -1,4 +1,4 @@
-//! How long the demo waits: as long as anything moves.
+//! Decides when the demo gives up: after a period without progress, or at its time limit.
 
 use std::time::{Duration, Instant};
 
@@ -32,9 +32,9 @@ impl Patience {
     /// Why there is no time left.
     pub fn why_over(&self) -> String {
         if self.end.is_some_and(|end| end <= Instant::now()) {
-            "the time given with --max-time is over".to_owned()
+            "the --max-time limit was reached".to_owned()
         } else {
-            format!("nothing has moved for {} s", STANDSTILL.as_secs())
+            format!("no progress for {} s", STANDSTILL.as_secs())
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What happened, and when: acknowledgements and executions, as this process saw them.
+//! Records acknowledgements and executions, with the times at which this process observed them.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};

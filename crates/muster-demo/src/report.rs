@@ -1,4 +1,4 @@
-//! The table at the end.
+//! Formats the final table of results.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! The course of the demo.
+//! Runs the stages of the demo and checks the outcome.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -57,7 +57,10 @@ pub async fn run(args: Args) -> Result<bool> {
         .iter()
         .map(|(id, pid)| format!("node {id} = process {pid}"))
         .collect();
-    stage(format!("three nodes run ({}), node {leader} leads", pids.join(", ")));
+    stage(format!(
+        "three nodes are running ({}); node {leader} is the leader",
+        pids.join(", ")
+    ));
 
     let ended = drive(&args, &mut cluster, &client, groups, stage).await;
     let nodes_fine = cluster.check();
@@ -70,14 +73,14 @@ pub async fn run(args: Args) -> Result<bool> {
     if (args.keep || !good)
         && let Some(kept) = cluster.keep()
     {
-        muster_print::line(format_args!("data and logs of the nodes: {}", kept.display()));
+        muster_print::line(format_args!("node data and logs: {}", kept.display()));
     }
     let report = ended?;
     muster_print::line(format_args!("\n{report}"));
     muster_print::line(if good {
-        "Everything is as it must be."
+        "All checks passed."
     } else {
-        "Something is NOT as it must be."
+        "Some checks FAILED."
     });
     Ok(good)
 }
@@ -107,7 +110,7 @@ async fn drive(
         })
     };
     stage(format!(
-        "tenants {LIBRARY} (weight {}) and {DOCS} (weight {}, at most {} starts/s, {} at once) run a workflow for each group",
+        "tenants {LIBRARY} (weight {}) and {DOCS} (weight {}, at most {} starts/s, burst {}) run a workflow for each group",
         tenants::LIBRARY_WEIGHT,
         tenants::DOCS_WEIGHT,
         args.limit,
@@ -135,15 +138,15 @@ async fn drive(
         stage,
     );
     let indexing = async {
-        let library = library.await.context("the load of a tenant panicked")??;
+        let library = library.await.context("a tenant's load task panicked")??;
         stage(format!("{LIBRARY} has all of its results"));
-        let docs = docs.await.context("the load of a tenant panicked")??;
+        let docs = docs.await.context("a tenant's load task panicked")??;
         stage(format!("{DOCS} has all of its results"));
         anyhow::Ok([library, docs])
     };
     let ((), results) = tokio::try_join!(killing, indexing)?;
     stop_pulses.cancel();
-    let wrong_pulses = pulses.await.context("the pulses panicked")??;
+    let wrong_pulses = pulses.await.context("the pulse task panicked")??;
     workers.stop().await?;
     let took = record.now();
 
@@ -151,7 +154,7 @@ async fn drive(
     let counted = count(client, &events).await?;
     let nodes = agree(cluster, client).await?;
     let limited = starts_of_limited(client).await?;
-    stage("all is in; doing it all again in one thread".to_owned());
+    stage("all results received; recomputing them in a single thread for comparison".to_owned());
     let again = Instant::now();
     let (verdict, indexed) = tokio::task::spawn_blocking(move || {
         let indexed = results
@@ -163,7 +166,7 @@ async fn drive(
     })
     .await
     .context("the comparison panicked")??;
-    stage(format!("done again in {:.1} s", again.elapsed().as_secs_f64()));
+    stage(format!("recomputed in {:.1} s", again.elapsed().as_secs_f64()));
 
     let facts = Facts {
         files,
@@ -192,7 +195,7 @@ async fn kill_leader(
 ) -> Result<()> {
     until(
         patience,
-        "a part of the work to be done",
+        "the first results",
         || results.load(Ordering::Relaxed) >= at_results,
         cluster,
     )
@@ -201,29 +204,29 @@ async fn kill_leader(
         .cluster_status()
         .await?
         .leader_id
-        .context("there is no leader to be killed")?;
+        .context("there is no leader to kill")?;
     cluster.kill(victim)?;
     let killed = record.now();
     let done = results.load(Ordering::Relaxed);
     stage(format!(
-        "node {victim}, the leader, is killed with SIGKILL; {done} results are in"
+        "killed the leader, node {victim}, with SIGKILL; {done} results received so far"
     ));
     let goes_on = || record.last_acknowledged().is_some_and(|at| at > killed);
-    until(patience, "the cluster to acknowledge again", goes_on, cluster).await?;
+    until(patience, "the cluster to acknowledge jobs again", goes_on, cluster).await?;
     stage(format!(
-        "the cluster acknowledges again, {:.2} s after the kill",
+        "the cluster is acknowledging jobs again, {:.2} s after the kill",
         record.now().saturating_sub(killed).as_secs_f64()
     ));
     sleep((killed + AWAY).saturating_sub(record.now())).await;
     cluster.start_node(victim)?;
-    stage(format!("node {victim} is started again"));
+    stage(format!("restarted node {victim}"));
     Ok(())
 }
 
 async fn until(patience: &Patience, what: &str, mut come: impl FnMut() -> bool, cluster: &mut Cluster) -> Result<()> {
     while !come() {
         if patience.left(false).is_zero() {
-            bail!("{}, while the demo waited for {what}", patience.why_over());
+            bail!("{} while waiting for {what}", patience.why_over());
         }
         cluster.check()?;
         sleep(LOOK_EVERY).await;
@@ -359,17 +362,17 @@ fn table(args: &Args, events: &Events, facts: &Facts) -> Report {
     report.judge(
         "jobs succeeded",
         counted.succeeded.to_string(),
-        "by the cluster's count",
+        "as counted by the cluster",
         counted.succeeded == acknowledged,
     );
     report.judge(
         "jobs lost",
         counted.lost.to_string(),
-        "acknowledged, not succeeded",
+        "acknowledged but did not succeed",
         counted.lost == 0,
     );
     let others = counted.live + counted.ended_otherwise;
-    report.judge("jobs left over or ended otherwise", others.to_string(), "", others == 0);
+    report.judge("jobs unfinished or unsuccessful", others.to_string(), "", others == 0);
     let again = measure::run_again(&events.executions);
     report.tell(
         "jobs run more than once",
@@ -377,9 +380,9 @@ fn table(args: &Args, events: &Events, facts: &Facts) -> Report {
         "allowed: delivery is at least once",
     );
     report.tell(
-        "enqueues repeated by the demo",
+        "enqueues retried by the demo",
         events.repeats.to_string(),
-        "under the same id",
+        "with the same id",
     );
 
     let (indexed, merged) = facts.indexed;
@@ -400,14 +403,14 @@ fn table(args: &Args, events: &Events, facts: &Facts) -> Report {
     report.judge(
         "wrong results",
         wrong.to_string(),
-        format!("against one thread without a cluster{example}"),
+        format!("compared with a single-threaded run{example}"),
         wrong == 0,
     );
 
     let shares = measure::shares(events, [LIBRARY, DOCS], i64::from(args.slots));
     let (is, expected) = (shares.first_percent(), tenants::library_percent());
     let text = format!(
-        "by weight {expected:.0} : {:.0}, over {:.1} s in which both waited",
+        "expected {expected:.0} : {:.0} by weight, over {:.1} s with both backlogged",
         100.0 - expected,
         shares.span.as_secs_f64()
     );
@@ -416,7 +419,7 @@ fn table(args: &Args, events: &Events, facts: &Facts) -> Report {
         report.tell(
             format!("worker time {LIBRARY} : {DOCS}"),
             value,
-            format!("{text}; too short to judge"),
+            format!("{text}; too short to evaluate"),
         );
     } else {
         report.judge(
@@ -428,9 +431,9 @@ fn table(args: &Args, events: &Events, facts: &Facts) -> Report {
     }
     let most = args.limit + tenants::BURST;
     let within = facts.limited <= most as usize;
-    let text = format!("at most {} + {} at once", args.limit, tenants::BURST);
+    let text = format!("limit {} + burst {}", args.limit, tenants::BURST);
     report.judge(
-        format!("most starts of {DOCS} in any second"),
+        format!("peak starts per second of {DOCS}"),
         facts.limited.to_string(),
         text,
         within,
@@ -438,7 +441,7 @@ fn table(args: &Args, events: &Events, facts: &Facts) -> Report {
 
     let (gap, at) = measure::longest_gap(&events.acknowledged);
     let text = format!(
-        "longest time without an acknowledgement, from {:.1} s on",
+        "longest time without an acknowledgement, starting at {:.1} s",
         at.as_secs_f64()
     );
     report.tell(
@@ -450,7 +453,7 @@ fn table(args: &Args, events: &Events, facts: &Facts) -> Report {
         Some((index, hash)) => ("equal".to_owned(), format!("hash {hash:016x} at log index {index}")),
         None => (
             "differ".to_owned(),
-            format!("and came no closer for {} s", CATCH_UP.as_secs()),
+            format!("no convergence for {} s", CATCH_UP.as_secs()),
         ),
     };
     report.judge("state of the three nodes", value, text, facts.nodes.is_some());
@@ -459,7 +462,7 @@ fn table(args: &Args, events: &Events, facts: &Facts) -> Report {
         "time",
         format!("{:.1} s", facts.took.as_secs_f64()),
         format!(
-            "{rate:.0} jobs/s with {} slots and {} ms of waiting in each",
+            "{rate:.0} jobs/s with {} slots and a {} ms sleep in each job",
             args.slots, args.think
         ),
     );
@@ -470,12 +473,12 @@ fn binary(args: &Args) -> Result<PathBuf> {
     let binary = match &args.muster {
         Some(binary) => binary.clone(),
         None => std::env::current_exe()
-            .context("finding this program's own file")?
+            .context("locating the current executable")?
             .with_file_name("muster"),
     };
     if !Path::new(&binary).is_file() {
         bail!(
-            "there is no {}: build it with cargo build --release -p muster, or name it with --muster",
+            "{} does not exist; build it with cargo build --release -p muster, or pass its path with --muster",
             binary.display()
         );
     }

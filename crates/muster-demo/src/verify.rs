@@ -1,4 +1,4 @@
-//! The same work again in one thread, without a cluster, and the comparison.
+//! Recomputes all results in a single thread without a cluster, and compares them with the cluster's results.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! The workers: in this process, so that each execution is seen.
+//! The demo's workers. They run in this process so that every execution can be recorded.
 
 use std::future::Future;
 use std::time::Duration;
@@ -34,7 +34,7 @@ impl Workers {
                 .name(format!("demo-{}", number + 1))
                 .concurrency(share.max(1))
                 .build()
-                .context("putting a worker together")?;
+                .context("building a worker")?;
             running.push(tokio::spawn(worker.run_until(stop.clone().cancelled_owned())));
         }
         Ok(Self { stop, running })

@@ -1,4 +1,4 @@
-//! Callers that each await the acknowledgement of one batch before they enqueue the next.
+//! The batch scenario: each caller waits for one batch to be acknowledged before it enqueues the next.
 
 use std::sync::Arc;
 

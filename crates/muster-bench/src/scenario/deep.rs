@@ -1,4 +1,4 @@
-//! A long queue: how fast it fills and empties at its beginning and at its full length, and the memory that it takes.
+//! The deep scenario: throughput and memory use while a queue is nearly empty and while it is at full length.
 
 use anyhow::Result;
 

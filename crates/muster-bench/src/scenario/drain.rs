@@ -1,4 +1,4 @@
-//! Workers that empty a queue of no-op jobs.
+//! The drain scenario: workers empty a queue of no-op jobs.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Callers that each await the acknowledgement of one job before they enqueue the next.
+//! The enqueue scenario: each caller waits for one job to be acknowledged before it enqueues the next.
 
 use std::sync::Arc;
 

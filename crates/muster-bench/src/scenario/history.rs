@@ -1,4 +1,4 @@
-//! Ended jobs: what it costs that they leave, and how fast they are found.
+//! The retention and search scenarios: the cost of deleting finished jobs, and the latency of searching them.
 
 use std::time::{Duration, SystemTime};
 
@@ -20,7 +20,7 @@ const TRIES: u64 = 21;
 pub(crate) async fn retention(bench: &mut Bench) -> Result<Vec<Figures>> {
     ensure!(
         bench.args.spawn,
-        "this scenario changes how long ended jobs are kept: it needs --spawn"
+        "this scenario changes the retention of finished jobs, so it requires --spawn"
     );
     let rule = Retention {
         time: Some(KEPT),
@@ -40,7 +40,11 @@ pub(crate) async fn retention(bench: &mut Bench) -> Result<Vec<Figures>> {
     while ended < bench.args.jobs {
         let mut row = start::run(bench, rate).await?;
         ended += row.jobs;
-        let history = bench.client.history().await.context("asking for the history's size")?;
+        let history = bench
+            .client
+            .history()
+            .await
+            .context("getting the size of the history")?;
         let (seconds, mib) = (begin.elapsed().as_secs(), history.bytes >> 20);
         row.name = format!("retention, after {seconds} s, history {mib} MiB");
         rows.push(row);

@@ -1,4 +1,4 @@
-//! What a cluster costs that has nothing to do.
+//! The idle scenario: the resource use of a cluster without work.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ const SECONDS_MIN: u64 = 10;
 pub(crate) async fn run(bench: &mut Bench) -> Result<Vec<Operation>> {
     ensure!(
         !bench.pids.is_empty(),
-        "idle looks at the processes of the servers: it needs --spawn or --server-pids"
+        "the idle scenario measures the server processes, so it requires --spawn or --server-pids"
     );
     // This program asks nothing meanwhile.
     sleep(SETTLE).await;

@@ -1,4 +1,4 @@
-//! The leader killed under load, again and again: how long nobody's job is acknowledged.
+//! The leader-kill scenario: repeatedly kills the leader under load and measures the failover time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -51,11 +51,11 @@ struct Kill {
 
 async fn kill_once(bench: &mut Bench, cluster: &mut Cluster) -> Result<Kill> {
     let queue = bench.queue();
-    let status = bench.client.cluster_status().await.context("asking for the leader")?;
-    let leader = status.leader_id.context("nobody leads")? as usize;
+    let status = bench.client.cluster_status().await.context("looking up the leader")?;
+    let leader = status.leader_id.context("the cluster has no leader")? as usize;
     ensure!(
         (1..=cluster.addresses.len()).contains(&leader),
-        "node {leader} leads, which is not ours"
+        "the leader, node {leader}, was not started by this benchmark"
     );
     let stop = Arc::new(AtomicBool::new(false));
     let begin = Instant::now();
@@ -106,7 +106,7 @@ async fn kill_once(bench: &mut Bench, cluster: &mut Cluster) -> Result<Kill> {
         .client
         .cluster_status()
         .await
-        .context("asking for the log's end")?;
+        .context("getting the last log index")?;
     until_applied(&cluster.addresses[leader - 1], status.applied_index).await?;
     Ok(kill)
 }
@@ -137,7 +137,7 @@ fn plot(acknowledged: &[Duration]) -> Plot {
     Plot {
         file: "leader-kill.svg",
         title: format!(
-            "Acknowledged jobs per second, the leader killed after {} s",
+            "Acknowledged jobs per second, with the leader killed after {} s",
             AROUND.as_secs()
         ),
         x: Scale::Linear("s"),

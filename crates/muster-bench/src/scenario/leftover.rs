@@ -1,4 +1,4 @@
-//! What a measurement that was broken off leaves behind.
+//! Cancels the jobs that an interrupted benchmark left in the cluster.
 
 use anyhow::{Context, Result};
 use muster_client::{Client, JobState, ListJobs};
@@ -39,7 +39,7 @@ async fn cancel_all(client: &Client, queue: String) -> Result<u64> {
     };
     let mut cancelled = 0;
     loop {
-        let page = client.list(&filter).await.context("listing the jobs that are left")?;
+        let page = client.list(&filter).await.context("listing the remaining jobs")?;
         let mut calls = JoinSet::new();
         for job in page.jobs {
             let (client, id) = (client.clone(), job.id.parse()?);
@@ -50,7 +50,7 @@ async fn cancel_all(client: &Client, queue: String) -> Result<u64> {
                 Ok(_) => cancelled += 1,
                 // It has ended meanwhile.
                 Err(error) if error.is_not_found() => {}
-                Err(error) => return Err(error).context("cancelling a job that is left"),
+                Err(error) => return Err(error).context("cancelling a remaining job"),
             }
         }
         match page.next {

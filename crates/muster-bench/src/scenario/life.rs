@@ -1,4 +1,4 @@
-//! Producers and workers at once: the whole life of a job, from the call to the durable end.
+//! The life scenario: producers and workers run concurrently, and jobs are measured from enqueue to durable completion.
 
 use anyhow::Result;
 use tokio::time::Instant;

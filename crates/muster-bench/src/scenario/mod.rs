@@ -1,4 +1,4 @@
-//! The measurements. Each uses a queue of its own and leaves it empty.
+//! The benchmark scenarios. Each uses its own queue and leaves it empty.
 
 pub(crate) mod batch;
 pub(crate) mod deep;
@@ -113,11 +113,7 @@ impl Bench {
 
     /// A second connection, as a worker in another process would have.
     async fn other_client(&self) -> Result<Client> {
-        self.clients
-            .clone()
-            .connect()
-            .await
-            .context("connecting for the worker")
+        self.clients.clone().connect().await.context("connecting the worker")
     }
 
     async fn meter(&self, name: String) -> Result<Meter> {
@@ -225,7 +221,7 @@ async fn log_index(client: &Client) -> Result<u64> {
     Ok(client
         .cluster_status()
         .await
-        .context("asking for the log's end")?
+        .context("getting the last log index")?
         .last_log_index)
 }
 
@@ -383,7 +379,7 @@ impl Runner {
                 bail!("only {last} of {jobs} jobs succeeded, none in the last {STALL:?}: {stats:?}");
             }
             if self.task.is_finished() {
-                bail!("the worker ended early: {stats:?}");
+                bail!("the worker exited early: {stats:?}");
             }
             tokio::time::sleep(Duration::from_millis(2)).await;
         }

@@ -1,4 +1,4 @@
-//! What the jobs of a quiet tenant wait, alone and beside a tenant that enqueues many times as much for the same workers.
+//! The neighbour scenario: the start latency of a quiet tenant, alone and while a noisy tenant shares its workers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! Tenants besides those that are measured.
+//! Background tenants that add load but are not measured.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -28,7 +28,7 @@ pub(super) async fn make_tenant(client: &Client, name: &str) -> Result<()> {
 /// Makes as many as the arguments ask for.
 pub(crate) async fn make_tenants(bench: &Bench) -> Result<()> {
     let count = bench.args.tenants;
-    let bar = bar("making tenants", u64::from(count));
+    let bar = bar("creating tenants", u64::from(count));
     let next = Arc::new(AtomicU32::new(0));
     let mut callers = JoinSet::new();
     for _ in 0..CALLERS.min(count) {

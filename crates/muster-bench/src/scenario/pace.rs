@@ -1,4 +1,4 @@
-//! Calls at a fixed rate, whatever becomes of those before: an open loop.
+//! An open-loop load generator: it makes calls at a fixed rate without waiting for earlier ones.
 
 use std::sync::Arc;
 

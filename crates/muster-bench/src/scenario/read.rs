@@ -1,4 +1,4 @@
-//! Callers that each await one read before the next: what a linearizable one costs more than a stale one.
+//! The read scenario: compares linearizable and stale reads. Each caller waits for one read before it sends the next.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,7 +50,7 @@ pub(crate) async fn run(bench: &mut Bench, callers: u32, stale: bool) -> Result<
         }
     }
     if let (0, Some(error)) = (reads, last_error) {
-        bail!("no read was answered: {error}");
+        bail!("no read succeeded: {error}");
     }
     let figures = meter.end(reads, errors, all.quantiles(), None).await?;
     bar.finish_and_clear();

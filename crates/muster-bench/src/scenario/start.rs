@@ -1,4 +1,4 @@
-//! Time from the call to the start of the handler, at a rate that the cluster can well hold.
+//! The start scenario: latency from enqueue to the start of the handler, at a rate well below saturation.
 
 use anyhow::Result;
 use tokio::time::Instant;

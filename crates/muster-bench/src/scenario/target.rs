@@ -1,4 +1,4 @@
-//! Where jobs go.
+//! Selects the queue and tenant for each job.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -1,4 +1,4 @@
-//! A worker that dies under load, again and again: how long until everything that it ran runs elsewhere.
+//! The worker-kill scenario: repeatedly kills a worker under load and measures the time until its jobs run elsewhere.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -63,7 +63,7 @@ async fn kill_once(bench: &mut Bench) -> Result<(Duration, u64)> {
             .await
         })
     };
-    until("the victim has its jobs", || count(&held) == HELD as usize).await?;
+    until("the worker to receive its jobs", || count(&held) == HELD as usize).await?;
     let others = Runner::start(bench, &queue, bench.args.workers, move |_, context| {
         again
             .lock()
@@ -73,7 +73,7 @@ async fn kill_once(bench: &mut Bench) -> Result<(Duration, u64)> {
     .await?;
     let killed = Instant::now();
     drop(victim);
-    until("all that the victim ran runs elsewhere", || count(&held) == 0).await?;
+    until("the killed worker's jobs to run elsewhere", || count(&held) == 0).await?;
     let time = killed.elapsed();
     budget.end();
     let done = load.await.context("joining the load")??;
@@ -90,7 +90,7 @@ async fn until(what: &str, reached: impl Fn() -> bool) -> Result<()> {
     let deadline = Instant::now() + PATIENCE;
     while !reached() {
         if Instant::now() > deadline {
-            bail!("waited {PATIENCE:?} until {what}");
+            bail!("timed out after {PATIENCE:?} waiting for {what}");
         }
         sleep(LOOK).await;
     }

@@ -1,4 +1,4 @@
-//! Backups under load, and the way back.
+//! The backup scenario: backups under load, followed by verification and restore.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ pub(crate) async fn run(bench: &mut Bench, cluster: Option<&mut Cluster>) -> Res
         let quiet = Instant::now();
         tokio::time::sleep(SPAN).await;
         let begun = Instant::now();
-        let backup = bench.client.create_backup(|_| ()).await.context("making a backup")?;
+        let backup = bench.client.create_backup(|_| ()).await.context("creating a backup")?;
         let ended = Instant::now();
         tokio::time::sleep(SPAN).await;
         took.values.push((ended - begun).as_secs_f64());
@@ -51,19 +51,22 @@ pub(crate) async fn run(bench: &mut Bench, cluster: Option<&mut Cluster>) -> Res
         .client
         .cluster_status()
         .await
-        .context("asking for the log's end")?;
+        .context("getting the last log index")?;
     let deadline = Instant::now() + super::BACK;
     loop {
         let archive = bench
             .client
             .backup_status()
             .await
-            .context("asking for the archive")?
+            .context("getting the archive status")?
             .archive;
         if archive.is_some_and(|archive| archive.archived_index >= status.applied_index) {
             break;
         }
-        ensure!(Instant::now() < deadline, "the log is not archived");
+        ensure!(
+            Instant::now() < deadline,
+            "timed out waiting for the log to be archived"
+        );
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     let mut verify = Operation::new("muster backup verify", "s");

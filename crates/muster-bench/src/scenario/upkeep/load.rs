@@ -1,4 +1,4 @@
-//! Calls at a fixed rate while something else happens, and how long those took that were due in a span of time.
+//! A fixed-rate background load that reports the latency of the calls due in a given period.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

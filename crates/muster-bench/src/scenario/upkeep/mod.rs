@@ -1,5 +1,4 @@
-//! What operating a cluster costs, with many jobs queued: restarts, snapshots, backups. On a cluster of our own alone,
-//! since nodes are killed.
+//! Scenarios that measure restarts, snapshots and backups with a long queue. They kill nodes, so they require a spawned cluster.
 
 pub(crate) mod backup;
 pub(crate) mod load;
@@ -38,7 +37,7 @@ impl Bench {
             .client
             .cluster_status()
             .await
-            .context("asking how many jobs wait")?;
+            .context("getting the cluster status")?;
         let missing = jobs.saturating_sub(status.available);
         let bar = bar("filling the queue", missing);
         let left = Arc::new(std::sync::atomic::AtomicU64::new(missing));
@@ -72,7 +71,7 @@ impl Bench {
 /// The cluster that these scenarios need.
 pub(crate) fn own(cluster: Option<&mut Cluster>) -> Result<&mut Cluster> {
     let Some(cluster) = cluster else {
-        bail!("this scenario kills nodes: it needs --spawn")
+        bail!("this scenario kills nodes, so it requires --spawn")
     };
     ensure!(cluster.addresses.len() >= 3, "this scenario needs at least three nodes");
     Ok(cluster)
@@ -90,7 +89,7 @@ async fn follower(bench: &Bench) -> Result<usize> {
         .client
         .cluster_status()
         .await
-        .context("asking for the leader")?
+        .context("looking up the leader")?
         .leader_id;
     Ok(usize::from(leader == Some(1)))
 }

@@ -1,4 +1,4 @@
-//! Nodes that are killed and started again with a long queue.
+//! The restart scenario: kills and restarts nodes that hold a long queue.
 
 use anyhow::{Context, Result};
 use tokio::time::Instant;
@@ -20,7 +20,7 @@ pub(crate) async fn run(bench: &mut Bench, cluster: Option<&mut Cluster>) -> Res
             .client
             .cluster_status()
             .await
-            .context("asking for the log's end")?;
+            .context("getting the last log index")?;
         cluster.kill(node)?;
         let begun = Instant::now();
         cluster.spawn(node)?;

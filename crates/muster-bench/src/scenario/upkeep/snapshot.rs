@@ -1,4 +1,4 @@
-//! A node that missed what was purged gets a snapshot, under load; and what purges do to the load.
+//! The snapshot scenario: sends a snapshot to a lagging node under load, and measures how log purges affect latency.
 
 use std::time::Duration;
 
@@ -52,7 +52,7 @@ pub(crate) async fn run(bench: &mut Bench, cluster: Option<&mut Cluster>) -> Res
             .client
             .cluster_status()
             .await
-            .context("asking how many jobs wait")?
+            .context("getting the cluster status")?
             .available;
         bench.fill(target.max(queued + BEHIND)).await?;
         let deadline = Instant::now() + super::BACK;
@@ -68,7 +68,7 @@ pub(crate) async fn run(bench: &mut Bench, cluster: Option<&mut Cluster>) -> Res
             .client
             .cluster_status()
             .await
-            .context("asking for the log's end")?;
+            .context("getting the last log index")?;
         let begun = Instant::now();
         cluster.spawn(node)?;
         until_applied(&cluster.addresses[node], status.applied_index).await?;
@@ -81,7 +81,7 @@ pub(crate) async fn run(bench: &mut Bench, cluster: Option<&mut Cluster>) -> Res
         load.stop().await;
         received += usize::from(cluster.log_text(node).contains("snapshot received"));
     }
-    ensure!(received > 0, "no node got a snapshot: none was needed");
+    ensure!(received > 0, "no node fell far enough behind to receive a snapshot");
     let purge = purge(bench, cluster).await?;
     bench.reconnect(cluster.pids()).await?;
     Ok([vec![install, before, during, after], purge].concat())
@@ -98,7 +98,7 @@ async fn purge(bench: &Bench, cluster: &Cluster) -> Result<Vec<Operation>> {
     let mut part = Operation::new("part of the time in which a node does either", "%");
     tokio::time::sleep(SPAN / 5).await;
     let anchor = (Instant::now(), Timestamp::now());
-    let bar = bar("spans of calls beside purges", SPANS.into());
+    let bar = bar("measuring latency during log purges", SPANS.into());
     for _ in 0..SPANS {
         tokio::time::sleep(SPAN).await;
         bar.inc(1);
@@ -129,9 +129,9 @@ fn purge_windows(cluster: &Cluster, anchor: (Instant, Timestamp)) -> Result<Vec<
         let text = cluster.log_text(node);
         for line in text.lines().filter(|line| line.contains(PURGED)) {
             let words: Vec<&str> = line.split_whitespace().collect();
-            let ended: Timestamp = words.first().context("a line of the log without time")?.parse()?;
+            let ended: Timestamp = words.first().context("a log line has no timestamp")?.parse()?;
             let took = words.iter().find_map(|word| word.strip_prefix("took_ms="));
-            let took: u64 = took.context("a purge that does not say how long it took")?.parse()?;
+            let took: u64 = took.context("a purge log line has no took_ms field")?.parse()?;
             // Those before the moment are of no use here.
             let Ok(after) = Duration::try_from(ended.duration_since(anchor.1)) else {
                 continue;
