@@ -1,4 +1,4 @@
-//! Exit codes, stable for scripts.
+//! Exit codes. They are stable, so scripts can rely on them.
 
 /// Done.
 pub const OK: u8 = 0;

@@ -1,4 +1,4 @@
-//! The `muster` binary with failpoints, for tests alone: `docs/internals/testing.md`.
+//! The `muster` binary with failpoints enabled, for tests only. See `docs/internals/testing.md`.
 
 use std::process::ExitCode;
 

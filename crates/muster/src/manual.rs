@@ -1,4 +1,4 @@
-//! Commands in the manual are held against the arguments of this program, so that none goes out of date.
+//! Checks the commands in the manual against this binary's argument parser, so that they stay up to date.
 
 use std::path::{Path, PathBuf};
 

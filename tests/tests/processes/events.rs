@@ -42,7 +42,7 @@ async fn a_secret_event_reaches_its_jobs_once_whoever_leads() {
     let early = wait().await;
     let explained = cluster.muster(&format!("job explain {early}")).await.good();
     assert!(
-        explained.stdout.contains(r#"event paid with the key "order-7""#),
+        explained.stdout.contains(r#"event paid with key "order-7""#),
         "{explained:?}"
     );
 

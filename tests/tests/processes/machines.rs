@@ -170,8 +170,8 @@ fn config() -> String {
 
 /// The file and the token that `muster cluster add` shows for the new machine.
 fn shown(said: &str) -> (String, String) {
-    let file = said.split_once("belongs into it as well:\n").expect("a file").1;
-    let (file, rest) = file.split_once("Start it there").expect("a command");
+    let file = said.split_once("that the existing nodes use:\n").expect("a file").1;
+    let (file, rest) = file.split_once("Then start the node").expect("a command");
     let token = rest.split_once("MUSTER_JOIN=").expect("a token").1;
     (file.to_owned(), token.split(' ').next().unwrap_or_default().to_owned())
 }

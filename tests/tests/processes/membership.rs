@@ -97,7 +97,7 @@ async fn a_node_is_added_and_a_member_is_removed() {
     let file = printed
         .lines()
         .skip_while(|line| !line.contains("cluster = "))
-        .take_while(|line| !line.starts_with("Start it"));
+        .take_while(|line| !line.starts_with("Then start the node"));
     let file = file.collect::<Vec<_>>().join("\n");
     let checked = cluster.run_to_exit_with(&file, 4, &["--check"]).await;
     assert_eq!(checked.code, Some(0), "{checked:?}");
@@ -300,7 +300,7 @@ async fn a_leader_is_removed_and_the_last_nodes_stay() {
     cluster.agree().await;
     let leader = cluster.leader().await;
     let ran = cluster.muster(&format!("cluster remove {leader}")).await.good();
-    assert!(ran.stderr.contains("2 voters are left"), "{ran:?}");
+    assert!(ran.stderr.contains("only 2 voter(s) remain"), "{ran:?}");
     assert_eq!(cluster.exit(leader).await.code, REFUSED);
     cluster.forget(leader);
     client.enqueue_raw(job("kept"), Enqueue::new()).await.unwrap();

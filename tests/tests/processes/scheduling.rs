@@ -235,7 +235,7 @@ async fn jobs_are_cancelled_by_filter() {
     worker.succeed(&leased.id, leased.fence, LONG).await;
     assert_eq!(client.get(runs).await.unwrap().state, JobState::Succeeded);
     let said = cluster.muster("job cancel --kind send").await.good();
-    assert_eq!(said.stdout.trim(), "1 jobs are cancelled");
+    assert_eq!(said.stdout.trim(), "1 job(s) cancelled");
     cluster.agree().await;
 }
 

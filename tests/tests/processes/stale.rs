@@ -83,7 +83,7 @@ async fn without_a_leader_a_node_still_says_what_it_knows() {
         ran(format!("{list} list --stale")).await.good();
     }
     let status = ran("cluster status".to_owned()).await.good();
-    assert!(status.stdout.contains("NOTHING CAN BE WRITTEN"), "{status:?}");
+    assert!(status.stdout.contains("WRITES ARE UNAVAILABLE"), "{status:?}");
     // What nobody has taken is certainly not done.
     ran("job enqueue mail --timeout 5s".to_owned()).await.bad(&["NOT_DONE"]);
 }

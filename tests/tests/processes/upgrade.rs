@@ -119,7 +119,7 @@ async fn a_rolling_upgrade_under_load_fails_no_call() {
         .muster_beside(&["cluster", "upgrade", "-a", &cluster.address(1)])
         .await;
     assert_eq!(switched.code, Some(0), "{switched:?}");
-    let in_force = format!("feature level {LEVEL_MAX} is in force; it was 1");
+    let in_force = format!("feature level {LEVEL_MAX} is now active (previously 1)");
     assert!(switched.stdout.contains(&in_force), "{switched:?}");
     load.go_on(50).await;
     let again = client.upgrade(None).await.unwrap();

@@ -1,4 +1,4 @@
-//! `muster admin …`: on a node's machine, through the socket in its data directory.
+//! `muster admin …`: commands that run on a node's machine and use the socket in its data directory.
 
 use std::path::PathBuf;
 
@@ -13,10 +13,10 @@ use crate::failure::Failure;
 use crate::input::global::Global;
 use crate::output::Output;
 
-/// What an administrator does on a node's machine.
+/// Subcommands that run on a node's machine.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Make the first key of an administrator and print it; needs no key itself. Also when all keys are lost
+    /// Create and print an administrator key without authenticating; use it for the first key, or if all keys are lost
     Init(InitArgs),
 }
 
@@ -25,15 +25,15 @@ pub enum Verb {
 pub struct InitArgs {
     #[command(flatten)]
     config: ConfigFile,
-    /// The node on this machine [default: the first one that runs here]
+    /// Id of the node on this machine [default: the first one that is running]
     #[arg(long)]
     node: Option<u64>,
-    /// Whose key it is, for people; at most 128 bytes
+    /// A descriptive name for the key, such as its owner; at most 128 bytes
     #[arg(long, default_value = "admin")]
     name: String,
 }
 
-const ACTION: &str = "make the first key";
+const ACTION: &str = "create an administrator key";
 
 pub(super) async fn run(global: Global, verb: Verb) -> Result<(), Failure> {
     let Verb::Init(args) = verb;
@@ -69,7 +69,7 @@ fn socket(args: &InitArgs) -> Result<PathBuf, Failure> {
     open.cloned().ok_or_else(|| {
         let places: Vec<String> = sockets.iter().map(|socket| socket.display().to_string()).collect();
         let message = format!(
-            "no node answers at {}: start one on this machine, and run this as its user or as root",
+            "no node is listening on {}: start a node on this machine, and run this command as the node's user or as root",
             if places.is_empty() {
                 "any socket".to_owned()
             } else {

@@ -16,63 +16,63 @@ use crate::output::lines::Lines;
 /// Records per call while all are read.
 const PAGE: u32 = 1_000;
 
-/// What to do with the audit log.
+/// Subcommands for the audit log.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// List who did what, the newest first: settings, cancels, redrives, purges, payloads shown, and calls that were denied
+    /// List audit records, newest first: setting changes, cancellations, redrives, purges, payload reads and denied calls
     List {
         #[command(flatten)]
         which: Which,
-        /// At most so many
+        /// Maximum number of records to list
         #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
         limit: u32,
     },
-    /// Write all of it down, the oldest first
+    /// Export the audit log, oldest record first
     Export {
-        /// A new file [default: standard output]
+        /// File to create [default: standard output]
         file: Option<PathBuf>,
         #[command(flatten)]
         which: Which,
-        /// Lines of JSON, or a table for spreadsheets
+        /// Export format: JSON Lines, or CSV for spreadsheets
         #[arg(long, value_enum, default_value = "jsonl")]
         format: ExportFormat,
     },
-    /// Check that no record was changed or taken out
+    /// Verify that no record has been modified or removed
     Verify {
-        /// A record that was written down elsewhere: its number and hash, as an earlier `verify` printed them
+        /// Also check a record that you saved earlier: its number and hash, as printed by `verify`
         #[arg(long, value_parser = known, value_name = "NUMBER:HASH")]
         known: Option<(u64, String)>,
     },
-    /// Which records there are, and how long they are kept
+    /// Show the size and retention of the audit log
     Show,
-    /// Change how long records are kept, e.g. --keep 365d; what is not given stays
+    /// Set the retention of the audit log, e.g. --keep 365d; omitted options are unchanged
     #[command(group(clap::ArgGroup::new("change").required(true).multiple(true).args(["keep", "bytes_max"])))]
     Set {
-        /// 1d to 3650d
+        /// How long to retain records, from 1d to 3650d
         #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
         keep: Option<Duration>,
-        /// The oldest ones leave when there are more, e.g. 2GiB
+        /// Maximum size of the log, e.g. 2GiB; the oldest records are deleted first
         #[arg(long, allow_negative_numbers = true, value_parser = parse::bytes, value_name = "SIZE")]
         bytes_max: Option<u64>,
     },
 }
 
-/// Some records. With --tenant: those about that tenant.
+/// A filter for audit records. `--tenant` restricts it to records about that tenant.
 #[derive(Args, Debug)]
 pub struct Which {
-    /// By this key, by its name or id
+    /// Only calls made with this API key, given by name or id
     #[arg(long, value_name = "KEY")]
     by: Option<String>,
-    /// Of this call, e.g. PauseQueue
+    /// Only calls of this API method, e.g. PauseQueue
     #[arg(long, value_name = "CALL")]
     action: Option<String>,
-    /// About this queue, kind, job, node …
+    /// Only records about this object, such as a queue, kind, job or node
     #[arg(long)]
     object: Option<String>,
-    /// From an instant on, like 2026-01-31T08:00:00Z, or so long ago, e.g. 2h
+    /// Only records at or after this time: a timestamp such as 2026-01-31T08:00:00Z, or an age such as 2h
     #[arg(long, value_parser = parse::past)]
     after: Option<SystemTime>,
-    /// Before an instant, likewise
+    /// Only records before this time: a timestamp or an age
     #[arg(long, value_parser = parse::past)]
     before: Option<SystemTime>,
 }
@@ -91,12 +91,12 @@ impl Which {
     }
 }
 
-/// How records are written down.
+/// The file format of an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum ExportFormat {
-    /// An object a line.
+    /// One JSON object per line.
     Jsonl,
-    /// A record a line.
+    /// One comma-separated record per line.
     Csv,
 }
 
@@ -108,7 +108,7 @@ fn known(text: &str) -> Result<(u64, String), String> {
             hash.to_ascii_lowercase(),
         ))
     });
-    parts.ok_or_else(|| "allowed is the number of a record, a colon, and its 64 digits".to_owned())
+    parts.ok_or_else(|| "expected a record number, a colon and a hash of 64 hexadecimal digits".to_owned())
 }
 
 pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
@@ -127,7 +127,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         }
         Verb::Set { keep, bytes_max } => {
             let info = run.client.set_audit(keep, bytes_max).await.map_err(|error| {
-                Failure::new("change how long the audit log is kept", error).if_unknown("repeating the command is safe")
+                Failure::new("set the audit log retention", error).if_unknown("it is safe to retry the command")
             });
             show(run, &info?);
             Ok(())
@@ -200,10 +200,14 @@ async fn verify(run: &Run, known: Option<(u64, String)>) -> Result<(), Failure> 
         let found = run.client.audit(&search).await.map_err(failed)?.records.pop();
         match found.filter(|record| record.number == known) {
             Some(record) if record.hash == expected => {}
-            Some(_) => return Err(wrong(format!("record {known} is not the one that you know"))),
+            Some(_) => {
+                return Err(wrong(format!(
+                    "record {known} does not match the hash given with --known"
+                )));
+            }
             None => {
                 return Err(wrong(format!(
-                    "record {known} is not there; the oldest one is {}",
+                    "record {known} was not found; the oldest retained record is {}",
                     info.first
                 )));
             }
@@ -212,7 +216,7 @@ async fn verify(run: &Run, known: Option<(u64, String)>) -> Result<(), Failure> 
     let count = (number + 1).saturating_sub(info.first);
     let value = json!({ "records": count, "last": number, "hash": hash });
     let text = format!(
-        "{} records follow on each other. Write down the last one elsewhere:\n{number}:{hash}",
+        "Verified the hash chain of {} record(s). Store the last record's number and hash outside the cluster:\n{number}:{hash}",
         human::count(count)
     );
     run.output.text(value, &text);
@@ -230,7 +234,7 @@ fn show(run: &Run, info: &AuditInfo) {
         "bytes": info.bytes,
     });
     let text = format!(
-        "records    {}, up to number {}\nkeep       {}\nbytes max  {}\nbytes      {}",
+        "records    {}, up to number {}\nretention  {}\nmax size   {}\nsize       {}",
         human::count((info.last + 1).saturating_sub(info.first)),
         info.last,
         human::duration(keep),

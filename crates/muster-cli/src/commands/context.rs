@@ -1,4 +1,4 @@
-//! `muster context …`: clusters by name.
+//! `muster context …`: manages named connection settings for clusters.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::output::Output;
 /// `muster context …`
 #[derive(Args, Debug)]
 pub struct ContextArgs {
-    /// A table for people, or JSON for scripts
+    /// Output format
     #[arg(
         long,
         short = 'o',
@@ -29,53 +29,53 @@ pub struct ContextArgs {
     verb: Verb,
 }
 
-/// What to do with contexts.
+/// Subcommands for contexts.
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Keep where a cluster is under a name; what is not given stays as it is
+    /// Create or update a context; omitted options are unchanged
     Set {
-        /// The name; of letters, digits and . _ -
+        /// Context name, consisting of letters, digits and . _ -
         #[arg(value_parser = crate::input::parse::file_name)]
         name: String,
         #[command(flatten)]
         options: Options,
     },
-    /// Have commands use it that name neither an address nor a context
+    /// Set the current context, which commands use when given neither --address nor --context
     Use {
-        /// The name
+        /// Context name
         name: String,
     },
-    /// All of them, without keys
+    /// List contexts, without their keys
     List,
-    /// Forget one; files that it names stay
+    /// Remove a context; the files that it refers to are not deleted
     Remove {
-        /// The name
+        /// Context name
         name: String,
     },
 }
 
-/// As the options of all client commands; none of it comes from the environment.
+/// The connection options of a context. Unlike the global options, they are never read from the environment.
 #[derive(Args, Debug)]
 struct Options {
-    /// A node of the cluster; repeat it or separate with commas
+    /// Address of a node; can be repeated or comma-separated
     #[arg(long, short = 'a', value_delimiter = ',', value_name = "URL")]
     address: Vec<String>,
-    /// The tenant to act for
+    /// The tenant to use
     #[arg(long, short = 't', value_name = "NAME")]
     tenant: Option<String>,
-    /// Certificates of the authority that the nodes have theirs from
+    /// Certificate of the CA that signed the nodes' certificates
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// File with the key that says who you are; `muster login` asks for the key instead
+    /// File that contains your API key; alternatively, `muster login` prompts for the key
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// Your own certificate, for clusters that want one
+    /// Client certificate, for clusters that require one
     #[arg(long, value_name = "FILE", requires = "certificate_key")]
     certificate: Option<PathBuf>,
-    /// Its key
+    /// Private key of the client certificate
     #[arg(long, value_name = "FILE", requires = "certificate")]
     certificate_key: Option<PathBuf>,
-    /// Keys that encrypt the jobs you enqueue and decrypt those you look at
+    /// Keyring file for encrypting the jobs that you enqueue and decrypting the jobs that you read
     #[arg(long, value_name = "FILE")]
     keyring: Option<PathBuf>,
 }
@@ -87,28 +87,28 @@ fn failed(action: &str) -> impl Fn(String) -> Failure + '_ {
 pub(super) fn run(args: ContextArgs) -> Result<(), Failure> {
     let output = Output::new(args.output);
     let mut contexts = Contexts::read().map_err(failed("read the contexts"))?;
-    let action = "keep the contexts";
+    let action = "save the contexts";
     match args.verb {
         Verb::Set { name, options } => {
             set(&mut contexts, &name, options)?;
             contexts.write().map_err(failed(action))?;
             let text = if contexts.current.as_ref() == Some(&name) {
-                format!("context {name} is kept")
+                format!("context {name} saved")
             } else {
-                format!("context {name} is kept; for all commands from now on: muster context use {name}")
+                format!("context {name} saved; to make it the current context: muster context use {name}")
             };
             output.text(json!({ "context": name }), &text);
         }
         Verb::Use { name } => {
             let context = contexts.get(&name).map_err(|error| Failure::usage(action, error))?;
-            let text = format!("commands go to {} from now on", context.address.join(", "));
+            let text = format!("commands now connect to {}", context.address.join(", "));
             contexts.current = Some(name.clone());
             contexts.write().map_err(failed(action))?;
             output.text(json!({ "context": name }), &text);
             for variable in ["MUSTER_ADDRESS", "MUSTER_CONTEXT", "MUSTER_KEY"] {
                 if std::env::var_os(variable).is_some_and(|value| !value.is_empty()) {
                     output.remark(&format!(
-                        "{variable} is set and goes before the context: unset {variable}"
+                        "{variable} is set and overrides the context; to use the context: unset {variable}"
                     ));
                 }
             }
@@ -131,14 +131,11 @@ pub(super) fn run(args: ContextArgs) -> Result<(), Failure> {
             let was_current = contexts.current.take_if(|current| *current == name).is_some();
             contexts.write().map_err(failed(action))?;
             let more = if was_current {
-                "; commands go to this machine again, until you choose another one: muster context use NAME"
+                "; commands connect to localhost until you select another context with: muster context use NAME"
             } else {
                 ""
             };
-            output.text(
-                json!({ "context": name }),
-                &format!("context {name} is forgotten{more}"),
-            );
+            output.text(json!({ "context": name }), &format!("context {name} removed{more}"));
         }
     }
     Ok(())
@@ -163,7 +160,7 @@ fn set(contexts: &mut Contexts, name: &str, options: Options) -> Result<(), Fail
     let given = paths().map_err(|error| Failure::usage(&action, error.to_string()))?;
     let context = given.or(contexts.named.get(name).cloned().unwrap_or_default());
     if context.address.is_empty() {
-        return Err(Failure::usage(&action, "--address is missing: where is the cluster?"));
+        return Err(Failure::usage(&action, "--address is required for a new context"));
     }
     // What no client could use is refused now.
     Access(context.clone()).client(Duration::ZERO)?;
@@ -180,7 +177,7 @@ fn row(contexts: &Contexts, name: &str, context: &Context) -> Vec<String> {
         context.tenant.clone().unwrap_or_default(),
         path(&context.ca),
         path(&context.key_file.clone().or_else(|| context.login.clone())),
-        if is_current { "in use" } else { "" }.to_owned(),
+        if is_current { "current" } else { "" }.to_owned(),
     ]
 }
 

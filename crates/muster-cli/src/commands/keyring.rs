@@ -1,4 +1,4 @@
-//! `muster keyring …`: keys for secret payloads, in files on this machine.
+//! `muster keyring …`: manages local files of payload encryption keys.
 
 use std::path::PathBuf;
 
@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::failure::Failure;
 use crate::output::Output;
 
-/// What to do with a keyring.
+/// Subcommands for a keyring.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// Create a keyring file with one key

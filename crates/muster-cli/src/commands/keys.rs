@@ -11,36 +11,36 @@ use crate::failure::Failure;
 use crate::input::parse;
 use crate::output::human;
 
-/// What to do with API keys.
+/// Subcommands for API keys.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Make a key and print it: it is shown this once
+    /// Create an API key and print it; the key cannot be shown again
     Create {
         /// The key's role in the tenant: application, viewer, producer, worker, operator, tenant-admin, auditor; or cluster-admin
         #[arg(long, value_parser = role, required_unless_present = "grant")]
         role: Option<Role>,
-        /// In all tenants, those to come as well
+        /// Grant the role in all current and future tenants
         #[arg(long, requires = "role")]
         all_tenants: bool,
-        /// A role in one tenant, e.g. shop=producer; repeat it for several tenants
+        /// Grant a role in one tenant, e.g. shop=producer; can be repeated
         #[arg(long, value_parser = grant, value_name = "TENANT=ROLE", conflicts_with = "role")]
         grant: Vec<Grant>,
-        /// Whose key it is, for people; at most 128 bytes
+        /// A descriptive name for the key, such as its owner; at most 128 bytes
         #[arg(long)]
         name: Option<String>,
-        /// When it becomes useless, e.g. 90d [default: never]
+        /// How long the key is valid, e.g. 90d [default: no expiry]
         #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
         expires: Option<Duration>,
     },
-    /// Keys with a role in the tenant, without their secrets
+    /// List the keys that have a role in the tenant, without their secrets
     List {
-        /// Of all tenants
+        /// List the keys of all tenants
         #[arg(long)]
         all_tenants: bool,
     },
-    /// Make a key useless at once
+    /// Revoke a key immediately
     Revoke {
-        /// Its id, as `muster key list` shows it
+        /// Key id, as shown by `muster key list`
         id: String,
     },
 }
@@ -52,7 +52,7 @@ fn role(text: &str) -> Result<Role, String> {
 }
 
 fn grant(text: &str) -> Result<Grant, String> {
-    let (tenant, named) = text.split_once('=').ok_or("allowed is TENANT=ROLE")?;
+    let (tenant, named) = text.split_once('=').ok_or("expected TENANT=ROLE")?;
     Ok(Grant {
         tenant: tenant.to_owned(),
         role: Some(role(named)?),
@@ -85,8 +85,9 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         }
         Verb::Revoke { id } => {
             let revoked = run.client.revoke_key(&id).await;
-            revoked.map_err(|error| Failure::new("revoke a key", error).if_unknown("repeating the command is safe"))?;
-            run.output.text(json!({ "id": id }), &format!("key {id} is revoked"));
+            revoked
+                .map_err(|error| Failure::new("revoke a key", error).if_unknown("it is safe to retry the command"))?;
+            run.output.text(json!({ "id": id }), &format!("key {id} revoked"));
             Ok(())
         }
     }
@@ -96,13 +97,13 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
 pub(super) async fn create(run: &Run, name: &str, grants: &[Grant], ttl: Option<Duration>) -> Result<(), Failure> {
     let made = run.client.create_key(name, grants, ttl).await;
     let (secret, info) = made.map_err(|error| {
-        Failure::new("make a key", error).if_unknown("repeating the command is safe: it makes another key")
+        Failure::new("create a key", error).if_unknown("it is safe to retry the command, which creates another key")
     })?;
     run.output.text(json!({ "secret": secret, "key": info }), &secret);
     Ok(())
 }
 
-const KEYS: [&str; 6] = ["ID", "NAME", "ROLES", "CREATED", "EXPIRES", "USED"];
+const KEYS: [&str; 6] = ["ID", "NAME", "ROLES", "CREATED", "EXPIRES", "LAST USED"];
 
 fn row(key: &KeyInfo, now: SystemTime) -> Vec<String> {
     let role = |grant: &Grant| format!("{}={}", grant.tenant, grant.role.map_or("?", Role::as_str));

@@ -10,32 +10,32 @@ use crate::input::defaults::{self, DefaultsArgs};
 use crate::output::table;
 use crate::views::kinds;
 
-/// What to do with kinds of jobs.
+/// Subcommands for kinds of jobs.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// List the tenant's kinds that have had jobs or have settings
+    /// List the tenant's job kinds that have settings or have had jobs
     List,
-    /// Start no more jobs of a kind, in any queue; running ones finish
+    /// Stop starting jobs of a kind in all queues; running jobs continue
     Pause {
-        /// The kind; need not have jobs
+        /// Kind name; it does not need to have jobs yet
         kind: String,
-        /// Why, for the next operator; at most 1 KiB
+        /// The reason, shown to other operators; at most 1 KiB
         #[arg(long, default_value = "")]
         note: String,
     },
-    /// Start jobs of a paused kind again
+    /// Resume a paused kind
     Resume {
-        /// The kind
+        /// Kind name
         kind: String,
     },
-    /// Show a kind with the options that it gives to its jobs
+    /// Show a kind and its default job options
     Get {
-        /// The kind; need not have jobs
+        /// Kind name; it does not need to have jobs yet
         kind: String,
     },
-    /// Set options for jobs that do not say them themselves, in any queue
+    /// Set default options for jobs of a kind in all queues
     Set {
-        /// The kind; need not have jobs
+        /// Kind name; it does not need to have jobs yet
         kind: String,
         #[command(flatten)]
         defaults: Box<DefaultsArgs>,
@@ -59,7 +59,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 .map_err(|error| again(action, error))?;
             run.output.text(
                 json!({ "name": kind, "paused": true, "note": note }),
-                &format!("kind {kind} is paused"),
+                &format!("kind {kind} paused"),
             );
             names::tell_if_unused(run, LimitLevel::Kind, &kind).await;
         }
@@ -71,7 +71,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 .map_err(|error| again(action, error))?;
             run.output.text(
                 json!({ "name": kind, "paused": false }),
-                &format!("kind {kind} is open"),
+                &format!("kind {kind} resumed"),
             );
             names::tell_if_unused(run, LimitLevel::Kind, &kind).await;
         }
@@ -88,7 +88,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         }
         Verb::Set { kind, defaults } => {
             let (set, clear) = defaults.split();
-            let action = format!("set what kind {kind:?} gives its jobs");
+            let action = format!("set the defaults of kind {kind:?}");
             let defaults = run.client.set_kind_defaults(&kind, &set, &clear).await;
             let defaults = defaults.map_err(|error| again(action, error))?;
             let text = defaults::told(&format!("kind {kind}"), &defaults);
@@ -101,5 +101,5 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
 }
 
 fn again(action: String, error: muster_client::Error) -> Failure {
-    Failure::new(action, error).if_unknown("repeating the command is safe")
+    Failure::new(action, error).if_unknown("it is safe to retry the command")
 }

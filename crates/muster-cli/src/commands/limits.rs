@@ -12,30 +12,30 @@ use crate::failure::Failure;
 use crate::input::parse;
 use crate::views::limits;
 
-/// What to do with limits.
+/// Subcommands for limits.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Set a rule, or replace the one with the same level and patterns; it applies at once
+    /// Create a limit, or replace the one with the same level and patterns; it takes effect immediately
     ///
-    /// Every name that the rule matches has a limiter of its own: `limit set key '*' --concurrency 5` lets five jobs of
-    /// each key run. Of the rules that match a name the most specific one applies, and it alone.
+    /// The limit applies separately to each name that it matches: `limit set key '*' --concurrency 5` allows five running jobs per key. If
+    /// several limits match a name, only the most specific one applies.
     Set {
         #[command(flatten)]
         what: What,
         #[command(flatten)]
         limits: Limits,
     },
-    /// List the limits that apply to the tenant, and how far each is used
+    /// List the limits that apply to the tenant, with their current usage
     List {
         /// List the limits of all tenants
         #[arg(long)]
         all_tenants: bool,
     },
-    /// Show which limit applies to a name, what is left of it, which jobs run and wait, and when the next may start
+    /// Show the limit that applies to a name, its remaining capacity, its running and waiting jobs, and when the next job can start
     Explain {
         /// cluster, tenant, queue, kind or key
         level: LimitLevel,
-        /// The queue, kind or key; none for cluster and tenant
+        /// Name of the queue, kind or key; omit it for the cluster and tenant levels
         #[arg(required_if_eq_any([("level", "queue"), ("level", "kind"), ("level", "key")]))]
         name: Option<String>,
     },
@@ -44,22 +44,22 @@ pub enum Verb {
         #[command(flatten)]
         what: What,
     },
-    /// Open a limit key that workers reported as throttled, before its time
+    /// Stop throttling a limit key before the delay that a worker reported has passed
     Open {
-        /// The key
+        /// The limit key
         key: String,
     },
 }
 
-/// What a rule is for.
+/// The scope of a limit.
 #[derive(Args, Debug)]
 pub struct What {
     /// cluster, tenant, queue, kind or key
     level: LimitLevel,
-    /// A queue, kind or key, or the beginning of some and a `*`; none for cluster and tenant
+    /// Name of a queue, kind or key, or a prefix followed by `*`; omit it for the cluster and tenant levels
     #[arg(required_if_eq_any([("level", "queue"), ("level", "kind"), ("level", "key")]))]
     names: Option<String>,
-    /// For these tenants: a name, or the beginning of names and a `*` [default: --tenant]
+    /// The tenants that the limit applies to: a name, or a prefix followed by `*` [default: --tenant]
     #[arg(long, value_name = "PATTERN")]
     tenants: Option<String>,
 }
@@ -78,20 +78,20 @@ impl What {
 #[derive(Args, Debug)]
 #[group(required = true, multiple = true)]
 pub struct Limits {
-    /// Most tokens per period, e.g. 100/s, 30/m, 5/10s; a job takes one unless it says otherwise
+    /// Maximum tokens per period, e.g. 100/s, 30/m or 5/10s; each job start uses one token unless the job sets a cost
     #[arg(long, allow_hyphen_values = true, value_parser = parse::rate, value_name = "COUNT/PERIOD")]
     rate: Option<RateLimit>,
-    /// Tokens at once after a quiet time [default: the count of --rate]
+    /// Maximum tokens that can accumulate while idle [default: the count of --rate]
     #[arg(long, requires = "rate", allow_negative_numbers = true)]
     #[arg(value_parser = parse::number(ranges::RATE_COUNT))]
     burst: Option<u32>,
-    /// Most jobs running at once, up to 1,000,000
+    /// Maximum number of running jobs, up to 1,000,000
     #[arg(long, allow_negative_numbers = true, value_parser = parse::number(ranges::CONCURRENCY))]
     concurrency: Option<u32>,
-    /// No limit: exempts what the rule matches from broader rules
+    /// Exempt the matching names from less specific limits
     #[arg(long, conflicts_with_all = ["rate", "concurrency"])]
     unlimited: bool,
-    /// Why, for the next operator; at most 1 KiB
+    /// The reason, shown to other operators; at most 1 KiB
     #[arg(long, default_value = "")]
     note: String,
 }
@@ -131,12 +131,13 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             let what = limits::selector(&selector);
             let action = format!("delete the limit of {what}");
             run.client.delete_limit(&selector).await.map_err(|error| {
-                Failure::new(action, error)
-                    .if_unknown("repeat the command: \"there is no limit\" then means that it was done")
+                Failure::new(action, error).if_unknown(
+                    "retry the command; the error \"there is no limit\" means that the first call succeeded",
+                )
             })?;
             run.output.text(
                 json!({ "deleted": limits::selector_json(&selector) }),
-                &format!("the limit of {what} is gone"),
+                &format!("deleted the limit of {what}"),
             );
             Ok(())
         }
@@ -145,12 +146,14 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 .open_limit_key(&key)
                 .await
                 .map_err(|error| again(format!("open limit key {key:?}"), error))?;
-            run.output
-                .text(json!({ "key": key, "open": true }), &format!("limit key {key} is open"));
+            run.output.text(
+                json!({ "key": key, "open": true }),
+                &format!("limit key {key} is no longer throttled"),
+            );
             let limiter = run.client.explain_limit(LimitLevel::Key, &key).await;
             if limiter.is_ok_and(|limiter| limiter.running + limiter.waiting == 0) {
                 run.output
-                    .remark(&format!("no job with limit key {key} runs or could start now"));
+                    .remark(&format!("no job with limit key {key} is running or ready to start"));
             }
             Ok(())
         }
@@ -189,7 +192,7 @@ async fn set(run: &Run, what: What, given: Limits) -> Result<(), Failure> {
         {
             names::tell_if_unused(run, level, &limit.selector.names).await;
         }
-        _ if unused => run.output.remark("it applies to no jobs now"),
+        _ if unused => run.output.remark("the limit currently matches no jobs"),
         _ => {}
     }
     Ok(())
@@ -209,5 +212,5 @@ fn named(level: LimitLevel, name: &str) -> String {
 }
 
 fn again(action: String, error: muster_client::Error) -> Failure {
-    Failure::new(action, error).if_unknown("repeating the command is safe")
+    Failure::new(action, error).if_unknown("it is safe to retry the command")
 }

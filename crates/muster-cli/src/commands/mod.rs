@@ -1,4 +1,4 @@
-//! The commands: a file per noun.
+//! The client commands, with one module per top-level command.
 
 mod admin;
 mod audit;
@@ -42,57 +42,57 @@ pub use top::TopArgs;
 /// The client commands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Enqueue, show, explain, wait for, cancel and retry jobs
+    /// Enqueue, inspect, cancel and redrive jobs
     Job(JobArgs),
-    /// See what jobs died of; retry or delete them by the group
+    /// List dead jobs grouped by error, and redrive or delete a group
     Dead(DeadArgs),
-    /// List, pause, resume and weight queues; release ordering keys that a dead job holds
+    /// List, pause, resume and configure queues, and release blocked ordering keys
     Queue(QueueArgs),
-    /// List, pause and resume kinds of jobs
+    /// List, pause, resume and configure job kinds
     Kind(KindArgs),
-    /// Run jobs again and again: at times of a zone's clocks, or at intervals
+    /// Manage cron and interval schedules
     Schedule(ScheduleArgs),
-    /// Run graphs of jobs: each begins when those have ended that it waits for
+    /// Run and manage workflows, which are graphs of dependent jobs
     Workflow(WorkflowArgs),
-    /// Count many jobs together, and run others when they have ended
+    /// Track a set of jobs as a batch, with callbacks when it finishes
     Batch(BatchArgs),
-    /// Publish events, and set the rules that make jobs of them
+    /// Publish events and manage the rules that enqueue jobs from them
     Event(EventArgs),
-    /// Create, list and change tenants: weights, quotas, guaranteed slots; suspend, export and purge them
+    /// Manage tenants and their weights, quotas and guaranteed slots
     Tenant(TenantArgs),
-    /// Limit how many jobs start or run at once: in the cluster, a tenant, a queue, a kind, or for a key
+    /// Manage rate and concurrency limits for the cluster, tenants, queues, kinds and keys
     Limit(LimitArgs),
-    /// Say how long ended jobs are kept; purge them
+    /// Set retention for finished jobs, or purge them
     History(HistoryArgs),
-    /// Make, list and revoke API keys
+    /// Create, list and revoke API keys
     Key(KeyArgs),
-    /// The first key of an administrator, on a node's machine
+    /// Create an administrator key on a node's machine
     Admin(AdminArgs),
-    /// Who did what: list, export and verify the audit log
+    /// List, export and verify the audit log
     Audit(AuditArgs),
-    /// Show the cluster; add, replace, remove and drain nodes; upgrade
+    /// Show the cluster status, change its membership, and finish upgrades
     Cluster(ClusterArgs),
-    /// List connected workers
+    /// List and drain workers, or run jobs from the command line
     Worker(WorkerArgs),
-    /// Make, list, verify, restore and remove backups
+    /// Create, list, verify, restore and prune backups
     Backup(BackupArgs),
-    /// What happened in the last day: throughput, failures, waits
+    /// Chart throughput, failures and wait times for the last day
     Stats(StatsArgs),
-    /// The cluster live at your terminal: what needs attention, queues, jobs, workers, tenants
+    /// Show a live view of problems, queues, jobs, workers and tenants
     Top(TopArgs),
-    /// Keep clusters by name: where they are, and for which tenant you act there
+    /// Manage named connection settings for clusters
     Context(ContextArgs),
-    /// Log in to a cluster with your key, or at its identity provider
+    /// Log in to a cluster with an API key or through its identity provider
     Login(LoginArgs),
-    /// Forget the key or the login that is kept for a cluster
+    /// Remove the saved credentials for a cluster
     Logout(LogoutArgs),
-    /// Make and rotate keys for secret payloads
+    /// Create and rotate payload encryption keys
     Keyring(KeyringArgs),
-    /// Make and show the certificates of nodes and clients
+    /// Create and inspect TLS certificates for nodes and clients
     Tls(TlsArgs),
     /// Print a completion script, e.g. `muster completion bash > /etc/bash_completion.d/muster`
     Completion {
-        /// For which shell
+        /// The shell to generate the script for
         shell: Shell,
     },
 }
@@ -210,7 +210,7 @@ noun!(
 /// For reads.
 #[derive(Args, Clone, Copy, Debug)]
 pub struct Stale {
-    /// Answer from the asked node alone, also without a leader; the answer says how old it may be
+    /// Read from the contacted node's local state, which works without a leader but may be out of date; the output includes its maximum age
     #[arg(long)]
     stale: bool,
 }
@@ -652,7 +652,7 @@ mod tests {
                 "--enqueue-burst",
                 "1..=1000000000",
             ),
-            ("tenant set docs --jobs-max -1", "--jobs-max", "a number from 1"),
+            ("tenant set docs --jobs-max -1", "--jobs-max", "a positive number"),
             ("tenant set docs --bytes-max -1", "--bytes-max", "a size like"),
             ("tenant set docs --payload-max -1", "--payload-max", "like 512KiB"),
             ("queue weight mail -1", "WEIGHT", "1..=10000"),

@@ -13,7 +13,7 @@ use crate::output::table;
 use crate::views::limits;
 use crate::views::queues;
 
-/// What to do with queues.
+/// Subcommands for queues.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// List the tenant's queues that have jobs or settings
@@ -21,51 +21,51 @@ pub enum Verb {
         #[command(flatten)]
         stale: Stale,
     },
-    /// Start no more jobs of a queue; running ones finish
+    /// Stop starting jobs from a queue; running jobs continue
     Pause {
-        /// The queue; need not have jobs
+        /// Queue name; it does not need to have jobs yet
         queue: String,
-        /// Why, for the next operator; at most 1 KiB
+        /// The reason, shown to other operators; at most 1 KiB
         #[arg(long, default_value = "")]
         note: String,
     },
-    /// Start jobs of a paused queue again
+    /// Resume a paused queue
     Resume {
-        /// The queue
+        /// Queue name
         queue: String,
     },
-    /// Give a queue a part of the tenant's worker time, or take it away
+    /// Set or remove a queue's weight, which determines its share of the tenant's worker time
     Weight {
-        /// The queue; need not have jobs
+        /// Queue name; it does not need to have jobs yet
         queue: String,
-        /// Share of the tenant's worker time relative to other queues with weights, and to 100 for all those without, 1-10,000
+        /// Weight relative to the tenant's other queues, from 1 to 10,000; all queues without a weight share a weight of 100
         #[arg(required_unless_present = "none", allow_negative_numbers = true)]
         #[arg(value_parser = parse::number(ranges::WEIGHT))]
         weight: Option<u32>,
-        /// Remove the weight: the queue shares one part with all others that have none
+        /// Remove the weight, so that the queue shares worker time with the other queues that have none
         #[arg(long, conflicts_with = "weight")]
         none: bool,
     },
-    /// Show a queue with the options that it gives to its jobs
+    /// Show a queue and its default job options
     Get {
-        /// The queue; need not have jobs
+        /// Queue name; it does not need to have jobs yet
         queue: String,
     },
-    /// Set options for jobs that do not say them themselves; those of their kind come first
+    /// Set default options for jobs in a queue; the defaults of a job's kind take precedence
     Set {
-        /// The queue; need not have jobs
+        /// Queue name; it does not need to have jobs yet
         queue: String,
         #[command(flatten)]
         defaults: Box<DefaultsArgs>,
     },
-    /// List ordering keys whose jobs wait for a dead one
+    /// List the ordering keys that are blocked by a dead job
     Held {
-        /// The queue
+        /// Queue name
         queue: String,
     },
-    /// Let the jobs of an ordering key continue without the dead job that holds them
+    /// Unblock an ordering key, so that its jobs continue without the dead job
     Release {
-        /// The queue
+        /// Queue name
         queue: String,
         /// The ordering key
         key: String,
@@ -94,7 +94,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 .map_err(|error| again(action, error))?;
             run.output.text(
                 json!({ "name": queue, "paused": true, "note": note }),
-                &format!("queue {queue} is paused"),
+                &format!("queue {queue} paused"),
             );
             names::tell_if_unused(run, LimitLevel::Queue, &queue).await;
         }
@@ -106,7 +106,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 .map_err(|error| again(action, error))?;
             run.output.text(
                 json!({ "name": queue, "paused": false }),
-                &format!("queue {queue} is open"),
+                &format!("queue {queue} resumed"),
             );
             names::tell_if_unused(run, LimitLevel::Queue, &queue).await;
         }
@@ -117,8 +117,8 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 .await
                 .map_err(|error| again(action, error))?;
             let text = match weight {
-                Some(weight) => format!("queue {queue} has weight {weight}"),
-                None => format!("queue {queue} has no weight"),
+                Some(weight) => format!("queue {queue} now has weight {weight}"),
+                None => format!("queue {queue} no longer has a weight"),
             };
             run.output.text(json!({ "name": queue, "weight": weight }), &text);
             names::tell_if_unused(run, LimitLevel::Queue, &queue).await;
@@ -137,7 +137,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         }
         Verb::Set { queue, defaults } => {
             let (set, clear) = defaults.split();
-            let action = format!("set what queue {queue:?} gives its jobs");
+            let action = format!("set the defaults of queue {queue:?}");
             let defaults = run.client.set_queue_defaults(&queue, &set, &clear).await;
             let defaults = defaults.map_err(|error| again(action, error))?;
             let text = defaults::told(&format!("queue {queue}"), &defaults);
@@ -162,12 +162,13 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         Verb::Release { queue, key } => {
             let action = format!("release ordering key {key:?} of queue {queue:?}");
             run.client.release_order(&queue, &key).await.map_err(|error| {
-                Failure::new(action, error)
-                    .if_unknown("repeat the command: \"no dead job holds up\" then means that it was done")
+                Failure::new(action, error).if_unknown(
+                    "retry the command; if it reports that no dead job blocks the key, the first call succeeded",
+                )
             })?;
             run.output.text(
                 json!({ "queue": queue, "ordering_key": key, "released": true }),
-                &format!("the jobs of ordering key {key} go on"),
+                &format!("ordering key {key} released"),
             );
         }
     }
@@ -175,5 +176,5 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
 }
 
 fn again(action: String, error: muster_client::Error) -> Failure {
-    Failure::new(action, error).if_unknown("repeating the command is safe")
+    Failure::new(action, error).if_unknown("it is safe to retry the command")
 }

@@ -15,10 +15,10 @@ use crate::views::stats;
 pub struct StatsArgs {
     #[command(flatten)]
     pub(super) global: Global,
-    /// How far back, 1m to 24h: up to 1h minute by minute, else in steps of ten minutes
+    /// The period to show, from 1m to 24h; the resolution is one minute up to 1h, and ten minutes beyond that
     #[arg(long, default_value = "24h", value_parser = parse::duration, value_name = "DURATION")]
     since: Duration,
-    /// All tenants together
+    /// Show totals across all tenants
     #[arg(long)]
     all_tenants: bool,
     #[command(flatten)]
@@ -32,7 +32,7 @@ pub(super) async fn run(run: &Run, args: &StatsArgs) -> Result<(), Failure> {
     } else {
         format!("tenant {:?}", run.client.tenant())
     };
-    let failed = |error| Failure::new(format!("show what happened in {whose}"), error);
+    let failed = |error| Failure::new(format!("get the statistics of {whose}"), error);
     let (found, stale) = if args.stale.stale {
         let (found, stale) = run.client.stale().stats(since, all).await.map_err(failed)?.split();
         (found, Some(stale))

@@ -15,7 +15,7 @@ use crate::top;
 pub struct TopArgs {
     #[command(flatten)]
     pub(super) global: Global,
-    /// Time between two looks at the cluster, 200ms to 1m; large clusters are asked less often
+    /// Refresh interval, from 200ms to 1m; large clusters are refreshed less often
     #[arg(long, default_value = "2s", value_parser = every, value_name = "DURATION")]
     every: Duration,
 }
@@ -25,7 +25,7 @@ fn every(text: &str) -> Result<Duration, String> {
     if (Duration::from_millis(200)..=Duration::from_mins(1)).contains(&every) {
         Ok(every)
     } else {
-        Err(format!("{text}: 200ms to 1m are allowed"))
+        Err(format!("{text} is out of range; expected 200ms to 1m"))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Waits between attempts, as people write them: `10s`, `linear:2s:1m`, `exponential:2s:1h:20%`.
+//! Parses and formats retry backoff policies: `10s`, `linear:2s:1m`, `exponential:2s:1h:20%`.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::output::json::millis;
 const JITTER_PERCENT: u32 = 20;
 
 pub(crate) fn parse(text: &str) -> Result<Backoff, String> {
-    let wrong = || format!("{text:?} is not a wait like 10s, linear:2s:1m or exponential:2s:1h:20%");
+    let wrong = || format!("{text:?} is not a backoff like 10s, linear:2s:1m or exponential:2s:1h:20%");
     let time = |part: &str| duration::parse(part).map_err(|_| wrong());
     let parts: Vec<&str> = text.split(':').collect();
     match parts[..] {
@@ -32,9 +32,7 @@ pub(crate) fn parse(text: &str) -> Result<Backoff, String> {
 
 fn exponential(base: Duration, cap: Duration, jitter_percent: u32) -> Result<Backoff, String> {
     if jitter_percent > 100 {
-        return Err(format!(
-            "a jitter of {jitter_percent}% was given, allowed are 0% to 100%"
-        ));
+        return Err(format!("jitter must be between 0% and 100%, but is {jitter_percent}%"));
     }
     Ok(Backoff::Exponential {
         base,

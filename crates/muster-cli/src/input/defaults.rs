@@ -1,4 +1,4 @@
-//! Options that queues and kinds give to their jobs: `--max-attempts 5 --backoff none`.
+//! Parses and formats the default job options of queues and kinds: `--max-attempts 5 --backoff none`.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -22,47 +22,47 @@ pub(crate) enum Setting<T> {
     None,
 }
 
-/// What jobs get that leave it open; `none` takes a default away.
+/// Defaults for jobs that do not set these options. The value `none` removes a default.
 #[derive(Args, Debug)]
 #[group(required = true, multiple = true)]
 pub struct DefaultsArgs {
-    /// Attempts that may fail or time out before a job is dead, up to 1,000
+    /// Maximum number of failed or timed-out attempts before a job is dead, up to 1,000
     #[arg(long, allow_negative_numbers = true, value_parser = or_none(count(ranges::ATTEMPTS)))]
     max_attempts: Option<Setting<u32>>,
-    /// Attempts that may end with a vanished worker before a job is dead, up to 100
+    /// Maximum number of attempts lost to worker crashes before a job is dead, up to 100
     #[arg(long, allow_negative_numbers = true, value_parser = or_none(count(ranges::CRASHES)))]
     max_crashes: Option<Setting<u32>>,
-    /// Wait between attempts: 10s, linear:2s:1m or exponential:2s:1h:20%
+    /// Delay between attempts: 10s, linear:2s:1m or exponential:2s:1h:20%
     #[arg(long, value_parser = or_none(backoff::parse))]
     backoff: Option<Setting<Backoff>>,
-    /// Time limit for one attempt
+    /// Time limit for each attempt
     #[arg(long, value_parser = or_none(parse::duration))]
     attempt_timeout: Option<Setting<Duration>>,
-    /// Expire jobs that have not started this long after they became available
+    /// Expire jobs that do not start within this time of becoming available
     #[arg(long, value_parser = or_none(parse::duration))]
     expires_in: Option<Setting<Duration>>,
-    /// End an attempt that gives no sign of life for this long
+    /// End an attempt if its worker sends no heartbeat for this long
     #[arg(long, value_parser = or_none(parse::duration))]
     heartbeat_timeout: Option<Setting<Duration>>,
-    /// End jobs this long after they were accepted, whatever has become of them
+    /// Time limit for the whole job, measured from when it is enqueued and including all waits and attempts
     #[arg(long, value_parser = or_none(parse::duration))]
     deadline: Option<Setting<Duration>>,
     /// critical, high, normal, low or bulk
     #[arg(long, value_parser = or_none(priority))]
     priority: Option<Setting<Priority>>,
-    /// Slots of its worker that an attempt takes, up to 256
+    /// Number of worker slots that each attempt occupies, up to 256
     #[arg(long, allow_negative_numbers = true, value_parser = or_none(count(ranges::SLOTS)))]
     slots: Option<Setting<u32>>,
-    /// A label that the worker must have, besides those of the job; repeat it for several. They take the place of all before
+    /// A label that the worker must have, in addition to the job's own; can be repeated, and replaces the previous list
     #[arg(long, value_name = "KEY=VALUE", value_parser = or_none(parse::label))]
     require: Vec<Setting<(String, String)>>,
-    /// A label that the worker should have if possible; the same
+    /// Prefer workers with this label; can be repeated, and replaces the previous list
     #[arg(long, value_name = "KEY=VALUE", value_parser = or_none(parse::label))]
     prefer: Vec<Setting<(String, String)>>,
-    /// How long a job with a unique key holds it: finished, started, or a length of time, e.g. 1h
+    /// How long a job holds its unique key: until it has finished or started, or for a duration such as 1h
     #[arg(long, value_name = "finished|started|TIME", value_parser = or_none(unique::until))]
     unique_until: Option<Setting<UniqueUntil>>,
-    /// What becomes of a job whose unique key another one holds: reject, return-existing, replace, debounce or supersede
+    /// What to do if another job holds the unique key: reject, return-existing, replace, debounce or supersede
     #[arg(long, value_name = "POLICY", value_parser = or_none(unique::on_conflict))]
     on_conflict: Option<Setting<OnConflict>>,
 }
@@ -74,7 +74,7 @@ fn or_none<T>(
         "none" => Ok(Setting::None),
         text => parse(text)
             .map(Setting::To)
-            .map_err(|error| format!("{error}, nor is it none")),
+            .map_err(|error| format!("{error}; to remove the default, use none")),
     }
 }
 
@@ -189,8 +189,8 @@ pub(crate) fn json(defaults: &JobDefaults) -> Value {
 /// After they were set: all that a queue or kind has now.
 pub(crate) fn told(what: &str, defaults: &JobDefaults) -> String {
     match text(defaults) {
-        none if none.is_empty() => format!("{what} gives its jobs nothing"),
-        some => format!("{what} gives its jobs {some}"),
+        none if none.is_empty() => format!("{what} has no defaults"),
+        some => format!("defaults of {what}: {some}"),
     }
 }
 
@@ -217,10 +217,7 @@ mod tests {
         assert_eq!(clear, [JobOption::Backoff, JobOption::PreferredLabels]);
         let expected = "max-attempts 5, attempt-timeout 2h, priority low, require gpu=a100";
         assert_eq!(text(&set), expected);
-        assert_eq!(
-            told("queue mail", &set),
-            format!("queue mail gives its jobs {expected}")
-        );
+        assert_eq!(told("queue mail", &set), format!("defaults of queue mail: {expected}"));
         assert_eq!(json(&set)["attempt_timeout_ms"], 7_200_000);
         assert_eq!(json(&JobDefaults::default()), Value::Null);
         for wrong in ["x", "x --max-attempts 0", "x --priority urgent", "x --require gpu"] {

@@ -1,4 +1,4 @@
-//! Values as people write them on a command line.
+//! Parsers for command-line values such as durations, timestamps, rates and sizes.
 
 use std::ops::RangeInclusive;
 use std::time::{Duration, SystemTime};
@@ -22,7 +22,7 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
 pub(crate) fn file_name(text: &str) -> Result<String, String> {
     let known = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '.' | '_' | '-');
     let is_name = (1..=64).contains(&text.len()) && text.chars().all(known) && !text.starts_with('.');
-    let wrong = || "must be 1 to 64 letters, digits and . _ -, and not begin with a dot".to_owned();
+    let wrong = || "must consist of 1 to 64 letters, digits and . _ -, and must not start with a dot".to_owned();
     is_name.then(|| text.to_owned()).ok_or_else(wrong)
 }
 
@@ -30,7 +30,7 @@ pub(crate) fn file_name(text: &str) -> Result<String, String> {
 pub(crate) fn instant(text: &str) -> Result<SystemTime, String> {
     text.parse::<jiff::Timestamp>()
         .and_then(SystemTime::try_from)
-        .map_err(|error| format!("{text:?} is not an instant like 2026-01-31T08:00:00Z: {error}"))
+        .map_err(|error| format!("{text:?} is not a timestamp like 2026-01-31T08:00:00Z: {error}"))
 }
 
 /// An instant of the past: as [`instant`], or how long ago.
@@ -38,8 +38,9 @@ pub(crate) fn past(text: &str) -> Result<SystemTime, String> {
     let ago = duration(text).ok().and_then(|ago| SystemTime::now().checked_sub(ago));
     ago.map_or_else(
         || {
-            instant(text)
-                .map_err(|_| format!("{text:?} is neither an instant like 2026-01-31T08:00:00Z nor a duration like 7d"))
+            instant(text).map_err(|_| {
+                format!("{text:?} is neither a timestamp like 2026-01-31T08:00:00Z nor a duration like 7d")
+            })
         },
         Ok,
     )
@@ -49,7 +50,7 @@ pub(crate) fn past(text: &str) -> Result<SystemTime, String> {
 pub(crate) fn rate(text: &str) -> Result<RateLimit, String> {
     let wrong = || {
         let (least, most) = RATE_COUNT.into_inner();
-        format!("{text:?} is not a rate of {least} to {most} a period, like 100/s, 30/m or 5/10s")
+        format!("{text:?} is not a rate like 100/s, 30/m or 5/10s with a count from {least} to {most}")
     };
     let (count, period) = text.split_once('/').ok_or_else(wrong)?;
     let count = count
@@ -89,7 +90,9 @@ pub(crate) fn limit_key(text: &str) -> Result<(String, u32), String> {
 /// A tag of a job.
 pub(crate) fn tag(text: &str) -> Result<String, String> {
     if text.trim().is_empty() || text.contains(',') {
-        return Err(format!("{text:?} is not a tag: a text without commas"));
+        return Err(format!(
+            "{text:?} is not a valid tag; a tag must not be empty or contain commas"
+        ));
     }
     Ok(text.trim().to_owned())
 }
@@ -98,7 +101,7 @@ pub(crate) fn tag(text: &str) -> Result<String, String> {
 pub(crate) fn revivable(text: &str) -> Result<JobState, String> {
     match text.parse() {
         Ok(state @ (JobState::Dead | JobState::Cancelled | JobState::Expired)) => Ok(state),
-        _ => Err(format!("{text:?} is none of dead, cancelled, expired")),
+        _ => Err(format!("expected dead, cancelled or expired, but got {text:?}")),
     }
 }
 
@@ -117,7 +120,7 @@ pub(crate) fn priority_order(text: &str) -> Result<PriorityOrder, String> {
         "fifo" => Ok(PriorityOrder::Fifo),
         text => duration(text)
             .map(PriorityOrder::Aging)
-            .map_err(|_| format!("{text:?} is neither strict nor fifo nor a duration like 30s")),
+            .map_err(|_| format!("expected strict, fifo or a duration like 30s, but got {text:?}")),
     }
 }
 
@@ -127,12 +130,12 @@ pub(crate) fn overlap(text: &str) -> Result<Overlap, String> {
     let names = || Overlap::ALL.map(|(_, name)| name).join(", ");
     known
         .map(|(overlap, _)| overlap)
-        .ok_or_else(|| format!("{text:?} is none of {}", names()))
+        .ok_or_else(|| format!("{text:?} is not one of: {}", names()))
 }
 
 /// Which missed ticks run late: `none`, `last`, `last:2h`, `all:10`.
 pub(crate) fn catch_up(text: &str) -> Result<CatchUp, String> {
-    let wrong = || format!("{text:?} is none of none, last, last:2h and all:10");
+    let wrong = || format!("expected none, last, last:DURATION or all:NUMBER, but got {text:?}");
     match text.split_once(':') {
         None if text == "none" => Ok(CatchUp::None),
         None if text == "last" => Ok(CatchUp::Last(Duration::from_hours(1))),
@@ -147,13 +150,13 @@ pub(crate) fn ordering(text: &str) -> Result<OrderingPolicy, String> {
     match text {
         "skip-dead" | "skip_dead" => Ok(OrderingPolicy::SkipDead),
         "strict" => Ok(OrderingPolicy::Strict),
-        _ => Err(format!("{text:?} is neither skip-dead nor strict")),
+        _ => Err(format!("expected skip-dead or strict, but got {text:?}")),
     }
 }
 
 /// A size in bytes: `65536`, `64KiB`, `8MiB`.
 pub(crate) fn size(text: &str) -> Result<u32, String> {
-    u32::try_from(bytes(text)?).map_err(|_| format!("{text:?} is too much, write a size like 4095MiB or less"))
+    u32::try_from(bytes(text)?).map_err(|_| format!("{text:?} is too large; use a size like 4095MiB or less"))
 }
 
 /// A size with a unit, or a bare number of bytes.
@@ -169,7 +172,7 @@ pub(crate) fn bound(text: &str) -> Result<u64, String> {
             .parse::<u64>()
             .ok()
             .filter(|bound| *bound > 0)
-            .ok_or_else(|| format!("{text:?} is neither a number from 1 nor none")),
+            .ok_or_else(|| format!("expected a positive number or none, but got {text:?}")),
     }
 }
 
@@ -181,7 +184,7 @@ pub(crate) fn bytes_bound(text: &str) -> Result<u64, String> {
     bytes(text)
         .ok()
         .filter(|bytes| *bytes > 0)
-        .ok_or_else(|| format!("{text:?} is neither a size like 512MiB or 20GiB nor none"))
+        .ok_or_else(|| format!("expected a size like 512MiB or 20GiB, or none, but got {text:?}"))
 }
 
 /// A part of a disk up to 90 %, or `none`, which is 0.
@@ -194,7 +197,7 @@ pub(crate) fn percent_bound(text: &str) -> Result<u32, String> {
         .parse()
         .ok()
         .filter(|percent| DISK_PERCENT.contains(percent));
-    percent.ok_or_else(|| format!("{text:?} is neither a number from 1 to 90 nor none"))
+    percent.ok_or_else(|| format!("expected a number from 1 to 90, or none, but got {text:?}"))
 }
 
 /// Jobs at once after a quiet time, or `none`, which is 0: as many as the rate's count.
@@ -203,7 +206,7 @@ pub(crate) fn burst_bound(text: &str) -> Result<u32, String> {
         return Ok(0);
     }
     let burst = text.trim().parse().ok().filter(|burst| RATE_COUNT.contains(burst));
-    burst.ok_or_else(|| format!("{text:?} is neither in {RATE_COUNT:?} nor none"))
+    burst.ok_or_else(|| format!("expected a number in {RATE_COUNT:?}, or none, but got {text:?}"))
 }
 
 /// A bound on a rate, or `none`, which has a count of 0.

@@ -1,4 +1,4 @@
-//! Payloads as given on the command line.
+//! Reads a payload from an argument, a file or standard input.
 
 use std::io::Read;
 
@@ -30,15 +30,16 @@ pub(crate) fn read(kind: &str, argument: Option<&str>, content_type: Option<Stri
         let named_json = path.to_ascii_lowercase().ends_with(".json");
         (
             limited(file, path)?,
-            named_json.then(|| (format!("file {path:?}"), "correct it")),
+            named_json.then(|| (format!("file {path:?}"), "fix the file")),
         )
     } else {
-        let literal = ("--payload".to_owned(), "give a file as @FILE");
+        let literal = ("--payload".to_owned(), "use @FILE to read a file");
         (argument.as_bytes().to_vec(), Some(literal))
     };
     let json = json(&data, must_be_json.is_some());
     if let (Err(error), None, Some((what, advice))) = (&json, &content_type, must_be_json) {
-        let message = format!("{what} is not JSON: {error}; {advice}, or name a --content-type to send it as it is");
+        let message =
+            format!("{what} is not JSON: {error}; {advice}, or set --content-type to send the data unchanged");
         return Err(Failure::usage(ACTION, message));
     }
     let (data, found) = match json {
@@ -61,7 +62,7 @@ fn json(data: &[u8], named_json: bool) -> Result<String, String> {
     let marked = data.starts_with(&[0xff, 0xfe]) || data.starts_with(&[0xfe, 0xff]);
     if !named_json && !marked && data.contains(&0) {
         // UTF-16 without a mark, or numbers that look like it.
-        return Err("it has bytes of value 0".to_owned());
+        return Err("it contains NUL bytes".to_owned());
     }
     let text = muster_text::file::decode(data).map_err(|error| error.to_string())?;
     match serde_json::from_str::<Value>(&text) {
@@ -80,7 +81,8 @@ fn limited(reader: impl Read, name: &str) -> Result<Vec<u8>, Failure> {
         return Err(Failure::usage(
             ACTION,
             format!(
-                "{name} is larger than 16 MiB, the largest payload there is: put it where the worker can fetch it, and enqueue its address"
+                "{name} exceeds the maximum payload size of 16 MiB; store the data where workers can fetch it, and \
+                 enqueue a reference to it"
             ),
         ));
     }

@@ -1,4 +1,4 @@
-//! How long ended jobs are kept, as people write it: `succeeded=24h`, `mail:dead=forever`.
+//! Parses and formats retention rules for finished jobs: `succeeded=24h`, `mail:dead=forever`.
 
 use std::fmt::Write;
 
@@ -13,23 +13,21 @@ const ANY: &str = "any";
 /// A rule: `[QUEUE/][KIND:]STATE=TIME`.
 pub(crate) fn rule(text: &str) -> Result<Retention, String> {
     let wrong = |why: &str| format!("{text:?} is not a rule like dead=14d or mail:any=1h: {why}");
-    let (what, time) = text.split_once('=').ok_or_else(|| wrong("there is no ="))?;
+    let (what, time) = text.split_once('=').ok_or_else(|| wrong("the = is missing"))?;
     if what.starts_with('/') {
-        return Err(wrong("there is no queue before the /"));
+        return Err(wrong("the queue name before the / is missing"));
     }
     let (queue, what) = what.split_once('/').unwrap_or(("", what));
     let (kind, state) = what.split_once(':').unwrap_or(("", what));
     if what.starts_with(':') {
-        return Err(wrong("there is no kind before the :"));
+        return Err(wrong("the kind before the : is missing"));
     }
     let state = match state {
         ANY => None,
         state => match state.parse::<JobState>() {
             Ok(state) if state.is_terminal() => Some(state),
             _ => {
-                return Err(wrong(
-                    "jobs end succeeded, dead, cancelled or expired; any is all of them",
-                ));
+                return Err(wrong("the state must be succeeded, dead, cancelled, expired or any"));
             }
         },
     };
@@ -57,7 +55,7 @@ pub(crate) fn text(rule: &Retention) -> String {
 /// The rules of a tenant.
 pub(crate) fn list(rules: &[Retention]) -> String {
     if rules.is_empty() {
-        return "as the cluster".to_owned();
+        return "cluster default".to_owned();
     }
     rules.iter().map(text).collect::<Vec<_>>().join(",")
 }
@@ -86,7 +84,7 @@ pub(crate) fn page(history: &HistoryInfo) -> String {
     if history.disk_percent > 0 {
         line(
             "disk",
-            format!("at most {} % of the smallest one", history.disk_percent),
+            format!("at most {}% of the smallest node's disk", history.disk_percent),
         );
     }
     if history.bytes_max > 0 {
@@ -96,7 +94,7 @@ pub(crate) fn page(history: &HistoryInfo) -> String {
     if let Some(since) = history.stopped_at.and_then(crate::output::json::rfc3339) {
         line(
             "stopped",
-            format!("the cluster was restored; nothing has left since {since}, until `muster history set`"),
+            format!("deletion has been suspended since the restore at {since}; run `muster history set` to resume it"),
         );
     }
     page.truncate(page.trim_end().len());
@@ -141,7 +139,7 @@ mod tests {
         history.disk_percent = 25;
         let shown = page(&history);
         assert!(
-            shown.starts_with("keep          dead=14d\ndisk          at most 25 % of the smallest one\n"),
+            shown.starts_with("keep          dead=14d\ndisk          at most 25% of the smallest node's disk\n"),
             "{shown}"
         );
     }

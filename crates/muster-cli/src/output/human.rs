@@ -1,4 +1,4 @@
-//! Numbers and times for people.
+//! Formats numbers, sizes and times in a human-readable form.
 
 use std::time::{Duration, SystemTime};
 

@@ -1,4 +1,4 @@
-//! Results for scripts: the field names of `proto/muster/v1`, RFC 3339 instants, durations in milliseconds (`…_ms`).
+//! JSON output. It uses the field names of `proto/muster/v1`, RFC 3339 timestamps, and durations in milliseconds (`…_ms`).
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -1,4 +1,4 @@
-//! Many lines into a new file that its owner alone can read, or to standard output.
+//! Writes an export line by line, either to a new file that only its owner can read or to standard output.
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufWriter, Write};

@@ -1,4 +1,4 @@
-//! What needs somebody's attention, the worst first.
+//! Finds the problems that need an operator's attention.
 
 use muster_client::{ClusterStatus, DeadGroup, KindInfo, QueueInfo, TenantInfo, UnroutableJobs};
 
@@ -29,7 +29,7 @@ pub(super) fn of_nodes(status: &ClusterStatus) -> Vec<Trouble> {
     let mut found = Vec::new();
     if status.leader_id.is_none() {
         let text = format!(
-            "node {} knows no leader: new jobs are refused, running ones go on",
+            "node {} has no leader: new jobs are rejected, but running jobs continue",
             status.node_id
         );
         found.push(trouble(true, "no leader", text));
@@ -40,7 +40,7 @@ pub(super) fn of_nodes(status: &ClusterStatus) -> Vec<Trouble> {
             .matched_index
             .map_or(0, |index| status.committed_index.saturating_sub(index));
         if member.reachable == Some(false) {
-            found.push(trouble(true, "node down", format!("{node} does not answer")));
+            found.push(trouble(true, "node down", format!("{node} is not responding")));
         } else if behind > BEHIND_MAX {
             let text = format!("{node} is {} log entries behind", human::count(behind));
             found.push(trouble(false, "behind", text));
@@ -50,12 +50,12 @@ pub(super) fn of_nodes(status: &ClusterStatus) -> Vec<Trouble> {
             found.push(trouble(
                 false,
                 "clock",
-                format!("the clock of {node} is {off} ms ahead of the others"),
+                format!("the clock of {node} differs from the others by {off} ms"),
             ));
         }
         if member.drained {
             let why = if member.drain_note.is_empty() {
-                "it takes no workers"
+                "not accepting workers"
             } else {
                 &member.drain_note
             };
@@ -68,17 +68,17 @@ pub(super) fn of_nodes(status: &ClusterStatus) -> Vec<Trouble> {
         found.push(trouble(
             true,
             "disk",
-            format!("node {} has {free} left on its disk", status.node_id),
+            format!("node {} has only {free} of free disk space", status.node_id),
         ));
     }
     if storage.refilling {
-        let text = format!("node {} fetches its data from the others", status.node_id);
+        let text = format!("node {} is rebuilding its data from the other nodes", status.node_id);
         found.push(trouble(false, "refilling", text));
     }
     let memory = status.memory;
     if memory.limit_bytes > 0 && memory.used_bytes / 9 >= memory.limit_bytes / 10 {
         let (used, limit) = (human::size(memory.used_bytes), human::size(memory.limit_bytes));
-        found.push(trouble(true, "memory", format!("live jobs take {used} of {limit}")));
+        found.push(trouble(true, "memory", format!("live jobs use {used} of {limit}")));
     }
     found
 }
@@ -86,7 +86,7 @@ pub(super) fn of_nodes(status: &ClusterStatus) -> Vec<Trouble> {
 pub(super) fn of_dead(groups: &[DeadGroup]) -> impl Iterator<Item = Trouble> {
     groups.iter().map(|group| {
         let label = format!("{} dead", human::count(group.jobs));
-        trouble(true, label, format!("{} fails with {}", group.kind, group.failure))
+        trouble(true, label, format!("{} failed with {}", group.kind, group.failure))
     })
 }
 
@@ -95,10 +95,10 @@ pub(super) fn of_unroutable(groups: &[UnroutableJobs]) -> impl Iterator<Item = T
         let (jobs, waited) = (human::count(group.jobs), human::duration(group.oldest_wait));
         let lacks = match explain::lacking(&group.workers) {
             "connection" => "is connected".to_owned(),
-            other => format!("takes this {other}"),
+            other => format!("matches the required {other}"),
         };
         let text = format!(
-            "{jobs} {} in {} wait for up to {waited}: no worker {lacks}",
+            "{jobs} {} job(s) in {} waiting for up to {waited}: no worker {lacks}",
             group.kind, group.queue
         );
         trouble(true, "no worker", text)
@@ -110,7 +110,7 @@ pub(super) fn of_tenants(tenants: &[TenantInfo], shown: &str) -> Vec<Trouble> {
     let suspended = tenants.iter().filter_map(|tenant| {
         let note = tenant.suspended.as_ref()?;
         let why = if note.is_empty() {
-            "no job is accepted or started"
+            "jobs are neither accepted nor started"
         } else {
             note
         };
@@ -140,7 +140,7 @@ pub(super) fn of_pauses(queues: &[QueueInfo], kinds: &[KindInfo]) -> Vec<Trouble
         trouble(
             false,
             "paused",
-            format!("{what} {name}, {} jobs wait{note}", human::count(waiting)),
+            format!("{what} {name}, {} job(s) waiting{note}", human::count(waiting)),
         )
     });
     told.collect()

@@ -1,7 +1,7 @@
-//! `muster top`: the cluster at a terminal, live.
+//! `muster top`: a live view of the cluster in the terminal.
 //!
-//! Two feeds ask the cluster, one for what any node can say at any time, one for what a leader must. What they bring and what is typed changes
-//! the screen, which is then drawn anew. So a change of the leader delays the second feed alone.
+//! Two feeds poll the cluster: one for data that any node can serve, and one for data that requires a leader, so an election delays only
+//! the second. Their results and key presses update the screen state, which is then redrawn.
 
 mod attention;
 mod draw;
@@ -32,21 +32,20 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// How often the thread that waits for keys looks whether it is needed.
 const LOOK: Duration = Duration::from_millis(100);
 
-const ACTION: &str = "show the cluster live";
+const ACTION: &str = "start the live view";
 
 pub(crate) async fn run(access: &Access, global: &Global, every: Duration) -> Result<(), Failure> {
     if global.output == Format::Json {
-        let message =
-            "it shows pages for people; for JSON there are `muster stats`, `muster queue list` and the other lists";
+        let message = "muster top has no JSON output; use `muster stats` or a list command such as `muster queue list`";
         return Err(Failure::usage(ACTION, message));
     }
     if !std::io::stdout().is_terminal() || !std::io::stdin().is_terminal() {
-        let message = "standard input and output must be a terminal; for scripts there are `muster stats`, `muster queue list` and the other lists";
+        let message = "standard input and output must be a terminal; in scripts, use `muster stats` or a list command such as `muster queue list`";
         return Err(Failure::usage(ACTION, message));
     }
     let patience = global.timeout.unwrap_or(PATIENCE);
     let client = access.client(patience)?;
-    let failed = |error: std::io::Error| Failure::local(ACTION, format!("the terminal: {error}"), exit::FAILED);
+    let failed = |error: std::io::Error| Failure::local(ACTION, format!("terminal error: {error}"), exit::FAILED);
     let mut terminal = ratatui::try_init().map_err(failed)?;
     let client_of = |tenant: &str| {
         let mut access = access.clone();

@@ -1,4 +1,4 @@
-//! The tables of the screen: their columns, and a row for each thing.
+//! The columns and rows of the tables on the screen.
 
 use std::cmp::Ordering;
 use std::time::{Duration, SystemTime};
@@ -165,7 +165,7 @@ pub(super) fn job(job: &JobInfo, now: SystemTime) -> Item {
                 by: Some(job.attempts.into()),
             },
             Cell {
-                text: percent.map(|percent| format!("{percent} %")).unwrap_or_default(),
+                text: percent.map(|percent| format!("{percent}%")).unwrap_or_default(),
                 by: Some(percent.unwrap_or_default()),
             },
             text(&job.queue),

@@ -1,4 +1,4 @@
-//! What is on the screen, and what keys do to it.
+//! The state of the screen and the handling of key presses.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -321,7 +321,7 @@ impl Screen {
                 };
                 self.page = Some(Page {
                     job,
-                    text: "Looking …".to_owned(),
+                    text: "Loading …".to_owned(),
                     scrolled: 0,
                 });
                 self.look()
@@ -348,25 +348,21 @@ impl Screen {
     /// What the last line says.
     pub(super) fn footer(&self) -> String {
         if let Some((queue, paused)) = &self.asked {
-            let what = if *paused {
-                "Start no more jobs of"
-            } else {
-                "Start jobs again of"
-            };
-            return format!("{what} queue {queue}? y: yes, any other key: no");
+            let what = if *paused { "Pause" } else { "Resume" };
+            return format!("{what} queue {queue}? Press y to confirm or any other key to cancel");
         }
         if !self.said.is_empty() {
             return self.said.clone();
         }
         if let Some((since, why)) = &self.silent {
-            return format!("some of this is {} old: {why}", human::duration(since.elapsed()));
+            return format!("some data is {} old: {why}", human::duration(since.elapsed()));
         }
         let keys = match (&self.page, self.tab) {
             (Some(_), _) => "esc back  ↑↓ scroll",
-            (None, Tab::Queues) => "q quit  tab next table  ↑↓ choose  s sort  enter jobs  p pause or resume",
-            (None, Tab::Jobs) => "q quit  tab next table  ↑↓ choose  s sort  enter look at the job",
-            (None, Tab::Workers) => "q quit  tab next table  ↑↓ choose  s sort",
-            (None, Tab::Tenants) => "q quit  tab next table  ↑↓ choose  s sort  enter act for it",
+            (None, Tab::Queues) => "q quit  tab next table  ↑↓ select  s sort  enter show jobs  p pause or resume",
+            (None, Tab::Jobs) => "q quit  tab next table  ↑↓ select  s sort  enter show job",
+            (None, Tab::Workers) => "q quit  tab next table  ↑↓ select  s sort",
+            (None, Tab::Tenants) => "q quit  tab next table  ↑↓ select  s sort  enter switch tenant",
         };
         keys.to_owned()
     }

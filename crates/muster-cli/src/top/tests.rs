@@ -106,7 +106,7 @@ fn a_suspended_tenant_needs_attention() {
 fn a_queue_is_paused_only_after_a_yes() {
     let mut screen = shown();
     press(&mut screen, KeyCode::Char('p'));
-    assert!(drawn(&mut screen, 80, 24).contains("Start no more jobs of queue video?"));
+    assert!(drawn(&mut screen, 80, 24).contains("Pause queue video?"));
     assert_eq!(press(&mut screen, KeyCode::Enter), Act::Nothing);
     assert_eq!(
         press(&mut screen, KeyCode::Char('y')),
@@ -175,7 +175,7 @@ fn it_fits_terminals_of_all_sizes() {
     let text = drawn(&mut screen, 80, 24);
     for part in [
         "paused",
-        "queue mail, 3 jobs wait",
+        "queue mail, 3 job(s) waiting",
         "succeeded/min",
         "1,234",
         "1m30s",

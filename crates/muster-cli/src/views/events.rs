@@ -1,4 +1,4 @@
-//! Jobs that wait for events: their options, and how they are shown.
+//! Parses and formats the options of jobs that wait for an event.
 
 use std::time::{Duration, SystemTime};
 
@@ -14,16 +14,16 @@ use crate::output::json::Json;
 /// The event that a job waits for.
 #[derive(Args, Debug)]
 pub struct WaitArgs {
-    /// The job is blocked until this event is published with this key, e.g. order.paid:order-7
+    /// Block the job until this event is published with this key, e.g. order.paid:order-7
     #[arg(long, value_name = "EVENT[:KEY]")]
     wait_for: Option<String>,
-    /// Expire the job if that event has not come after this time [default: never]
+    /// Expire the job if the event does not arrive within this time [default: never]
     #[arg(long, requires = "wait_for", value_parser = parse::duration)]
     event_timeout: Option<Duration>,
-    /// At that timeout, run the job without its event instead
+    /// When --event-timeout passes, run the job without the event instead of expiring it
     #[arg(long, requires = "event_timeout")]
     run_on_timeout: bool,
-    /// Pass over an event that came before the job
+    /// Ignore events that were published before the job was enqueued
     #[arg(long, requires = "wait_for")]
     only_new_event: bool,
 }
@@ -42,7 +42,7 @@ impl WaitArgs {
 pub(crate) fn named(wait: &WaitFor) -> String {
     match wait.key.as_str() {
         "" => format!("event {} without a key", wait.name),
-        key => format!("event {} with the key {key:?}", wait.name),
+        key => format!("event {} with key {key:?}", wait.name),
     }
 }
 
@@ -51,7 +51,7 @@ pub(crate) fn missing(wait: &WaitFor, until: Option<SystemTime>, now: SystemTime
     let then = if wait.run_on_timeout { "runs" } else { "expires" };
     match until {
         Some(_) => format!(
-            "{}; without it the job {then} {}",
+            "{}; if it does not arrive, the job {then} {}",
             named(wait),
             human::relative(until, now)
         ),

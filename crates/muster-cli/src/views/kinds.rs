@@ -1,4 +1,4 @@
-//! Kinds, and jobs that no worker accepts, for people and for scripts.
+//! Formats kinds and unroutable jobs as text and JSON.
 
 use muster_client::{KindInfo, UnroutableJobs};
 use serde_json::{Value, json};
@@ -44,7 +44,7 @@ pub(crate) const UNROUTABLE: [&str; 8] = [
     "SLOTS",
     "JOBS",
     "OLDEST WAIT",
-    "NO WORKER HAS",
+    "UNMET REQUIREMENT",
 ];
 
 pub(crate) fn unroutable_row(group: &UnroutableJobs) -> Vec<String> {

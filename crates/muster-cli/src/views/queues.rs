@@ -1,4 +1,4 @@
-//! Queues, for people and for scripts.
+//! Formats queues as text and JSON.
 
 use muster_client::QueueInfo;
 use serde_json::{Value, json};
@@ -23,7 +23,7 @@ pub(crate) const HEADINGS: [&str; 10] = [
 pub(crate) fn row(queue: &QueueInfo) -> Vec<String> {
     let unroutable = match queue.unroutable {
         0 => String::new(),
-        jobs => format!("{} without a worker that accepts them", human::count(jobs)),
+        jobs => format!("{} job(s) with no matching worker", human::count(jobs)),
     };
     vec![
         queue.name.clone(),

@@ -1,4 +1,4 @@
-//! What happened in the last day, as JSON and as a small chart.
+//! Formats recent statistics as JSON and as a small bar chart.
 
 use std::fmt::Write;
 use std::time::{Duration, SystemTime};
@@ -79,10 +79,10 @@ pub(crate) fn page(stats: &Stats, whose: &str) -> String {
     ];
     let together = stats.points.len().div_ceil(WIDTH).max(1);
     let bar = stats.step * together as u32;
-    let mut page = format!("{whose}: a bar is {}", human::duration(bar));
+    let mut page = format!("{whose}: {} per bar", human::duration(bar));
     let begun = stats.points.first().and_then(|point| point.from);
     if let Some(length) = begun.and_then(|from| SystemTime::now().duration_since(from).ok()) {
-        let _ = write!(page, ", the first one began {} ago", human::duration(length));
+        let _ = write!(page, ", starting {} ago", human::duration(length));
     }
     page.push('\n');
     for line in lines {
@@ -92,7 +92,9 @@ pub(crate) fn page(stats: &Stats, whose: &str) -> String {
         page.truncate(page.trim_end_matches(' ').len());
     }
     if stats.points.iter().any(|point| point.at_least) {
-        page.push_str("\n\nMore than 1,000 tenants did something at a time: some of what this one did may be missing.");
+        page.push_str(
+            "\n\nMore than 1,000 tenants were active in one interval, so this tenant's figures may be incomplete.",
+        );
     }
     page
 }
@@ -118,7 +120,7 @@ mod tests {
         stats.points = vec![point; 145];
         let page = page(&stats, "tenant \"shop\"");
         let lines: Vec<&str> = page.lines().collect();
-        assert_eq!(lines[0], "tenant \"shop\": a bar is 20m");
+        assert_eq!(lines[0], "tenant \"shop\": 20m per bar");
         assert!(lines[2].starts_with("enqueued        145,000  █"), "{page}");
         assert!(lines[2].chars().count() <= 100 && lines[2].ends_with('▄'), "{page}");
         assert!(lines[9].starts_with("longest wait         5s  █"), "{page}");

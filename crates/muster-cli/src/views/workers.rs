@@ -1,4 +1,4 @@
-//! Workers, for people and for scripts.
+//! Formats workers as text and JSON.
 
 use std::time::SystemTime;
 
@@ -57,7 +57,7 @@ fn free_slots(worker: &WorkerInfo) -> String {
     };
     match worker.gathers {
         0 => free,
-        slots => format!("{free}, gathers {slots}"),
+        slots => format!("{free}, reserving {slots}"),
     }
 }
 

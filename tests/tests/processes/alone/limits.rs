@@ -47,14 +47,14 @@ async fn an_operator_sets_a_limit_and_is_told_what_it_does() {
     let set = "limit set key stripe:* --concurrency 1 --note contract";
     let ran = cluster.muster(set).await.good();
     assert!(
-        ran.stdout.contains("1 at once") && ran.stderr.contains("it applies to no jobs now"),
+        ran.stdout.contains("1 at once") && ran.stderr.contains("the limit currently matches no jobs"),
         "{ran:?}"
     );
     let keyed = || Enqueue::new().limit_key("stripe:7");
     let first = client.enqueue_raw(job("charge"), keyed()).await.unwrap();
     let second = client.enqueue_raw(job("charge"), keyed()).await.unwrap();
     let ran = cluster.muster(set).await.good();
-    assert!(!ran.stderr.contains("no jobs now"), "{ran:?}");
+    assert!(!ran.stderr.contains("no jobs"), "{ran:?}");
     let mut worker = RawWorker::open(&cluster.address(cluster.follower().await), "default", "charge", LONG).await;
     worker.credit(2).await;
     let leased = worker.job(LONG).await;

@@ -1,4 +1,4 @@
-//! `muster batch add`: a job for each line of a file.
+//! `muster batch add`: enqueues one job for each line of a file.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -19,17 +19,17 @@ const AT_ONCE: usize = 5_000;
 /// Of the file. It is read whole, so that a mistake in its last line adds no job.
 const BYTES_MAX: u64 = 1 << 30;
 
-/// Jobs that differ in their payloads alone.
+/// Jobs that differ only in their payloads.
 #[derive(Args, Debug)]
 #[command(mut_args(hide_single))]
 pub struct AddArgs {
-    /// The batch
+    /// Batch id
     #[arg(value_name = "BATCH")]
     into: JobId,
     /// File with a JSON payload on each line, or - for standard input
     #[arg(long, value_name = "FILE|-", conflicts_with_all = SINGLE)]
     payloads: PathBuf,
-    /// Seal the batch when all are in
+    /// Seal the batch after adding the jobs
     #[arg(long)]
     seal: bool,
     #[command(flatten)]
@@ -55,7 +55,9 @@ fn read(path: &Path) -> std::io::Result<String> {
     };
     let mut bytes = Vec::new();
     if source.take(BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > BYTES_MAX {
-        return Err(std::io::Error::other("it is larger than 1 GiB; add it in parts"));
+        return Err(std::io::Error::other(
+            "the input is larger than 1 GiB; split it into smaller files",
+        ));
     }
     Ok(muster_text::file::decode(&bytes)
         .map_err(std::io::Error::other)?
@@ -70,7 +72,7 @@ fn payloads(text: &str) -> Result<Vec<(u64, &str)>, String> {
     let checked = lines.map(|(number, line)| match serde_json::from_str::<IgnoredAny>(line) {
         Ok(_) => Ok((number, line)),
         Err(error) => Err(format!(
-            "line {number} is not JSON, from column {}; no job was added",
+            "line {number} is not JSON (error at column {}); no jobs were added",
             error.column()
         )),
     });
@@ -103,7 +105,7 @@ pub(crate) async fn run(run: &Run, mut args: AddArgs) -> Result<(), Failure> {
             .find_map(|((number, _), outcome)| Some((number, outcome.err()?)));
         if let Some((number, error)) = refused {
             let advice = format!(
-                "{} jobs were added; the same command with --id {first} adds only the rest",
+                "{} job(s) were added; to add only the remaining ones, rerun the command with --id {first}",
                 human::count(added)
             );
             let failure = Failure::new(format!("add line {number} to batch {batch}"), error);

@@ -1,4 +1,4 @@
-//! Changes of the membership other than joins, drains, the lead.
+//! Commands for membership changes other than joins, for draining nodes, and for transferring leadership.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use super::{Run, Wait, follow, patiently};
 use crate::failure::Failure;
 
 fn failed(action: &str, error: Error) -> Failure {
-    Failure::new(action, error).if_unknown("look at `muster cluster status` before you repeat it")
+    Failure::new(action, error).if_unknown("check `muster cluster status` before you retry")
 }
 
 pub(super) async fn remove(run: &Run, node: u64, wait: Wait) -> Result<(), Failure> {
@@ -43,14 +43,14 @@ async fn follow(run: &Run, action: &str, begun: Result<u64, Error>, wait: Wait) 
         0 => run.output.text(json!({ "change_id": 0 }), "nothing to change"),
         id if wait.no_wait => run
             .output
-            .text(json!({ "change_id": id }), &format!("change {id} has begun")),
+            .text(json!({ "change_id": id }), &format!("membership change {id} started")),
         id => follow::change(run, action, id).await?,
     }
     Ok(())
 }
 
 pub(super) async fn abort(run: &Run, reason: &str, wait: Wait) -> Result<(), Failure> {
-    let action = "give up the change under way";
+    let action = "abort the membership change";
     let status = patiently(run, run.client.cluster_status()).await;
     let known = status.map_err(|error| failed(action, error))?.change;
     let id = known.map_or(0, |change| change.id);
@@ -64,7 +64,7 @@ pub(super) async fn abort(run: &Run, reason: &str, wait: Wait) -> Result<(), Fai
     if wait.no_wait || id == 0 {
         run.output.text(
             json!({ "change_id": id }),
-            "the change is to be given up; see `muster cluster status`",
+            "abort requested; see `muster cluster status`",
         );
         return Ok(());
     }
@@ -84,15 +84,15 @@ async fn abort_join(run: &Run, action: &str, no_change: Error) -> Result<(), Fai
             revoked.map_err(|error| failed(action, error))?;
             run.output.text(
                 json!({ "change_id": 0, "node_id": node }),
-                &format!("node {node} is not waited for any more: its token is revoked"),
+                &format!("cancelled the pending join of node {node} and revoked its token"),
             );
             Ok(())
         }
         _ => Err(Failure::undone(
             action,
             format!(
-                "no change is under way, and nodes {nodes:?} are waited for; say which one is not to come: muster cluster token revoke \
-                 --node ID"
+                "no membership change is in progress, but nodes {nodes:?} have join tokens; to cancel one join, run: \
+                 muster cluster token revoke --node ID"
             ),
         )),
     }
@@ -101,11 +101,13 @@ async fn abort_join(run: &Run, action: &str, no_change: Error) -> Result<(), Fai
 pub(super) async fn drain(run: &Run, node: u64, note: &str, wait: Wait) -> Result<(), Failure> {
     let action = format!("drain node {node}");
     let drained = patiently(run, run.client.drain_node(node, note)).await;
-    drained.map_err(|error| Failure::new(&action, error).if_unknown("repeating the command is safe"))?;
+    drained.map_err(|error| Failure::new(&action, error).if_unknown("it is safe to retry the command"))?;
     if !wait.no_wait {
         follow::drain(run, &action, node).await?;
     }
-    let text = format!("node {node} is drained; it votes and stores on. To end it: muster cluster undrain {node}");
+    let text = format!(
+        "node {node} is drained; it still votes and stores data. To return it to service: muster cluster undrain {node}"
+    );
     run.output
         .text(json!({ "node_id": node, "drained": true, "note": note }), &text);
     Ok(())
@@ -114,19 +116,19 @@ pub(super) async fn drain(run: &Run, node: u64, note: &str, wait: Wait) -> Resul
 pub(super) async fn undrain(run: &Run, node: u64) -> Result<(), Failure> {
     let undrained = patiently(run, run.client.undrain_node(node)).await;
     undrained.map_err(|error| {
-        Failure::new(format!("end the drain of node {node}"), error).if_unknown("repeating the command is safe")
+        Failure::new(format!("undrain node {node}"), error).if_unknown("it is safe to retry the command")
     })?;
-    let text = format!("node {node} takes worker sessions and may lead again");
+    let text = format!("node {node} accepts workers and can become the leader again");
     run.output.text(json!({ "node_id": node, "drained": false }), &text);
     Ok(())
 }
 
 pub(super) async fn transfer_leader(run: &Run, node: u64) -> Result<(), Failure> {
-    let action = format!("have node {node} take the lead");
+    let action = format!("transfer leadership to node {node}");
     let taken = patiently(run, run.client.transfer_leader(node)).await;
     taken.map_err(|error| failed(&action, error))?;
     run.output
-        .text(json!({ "leader_id": node }), &format!("node {node} leads"));
+        .text(json!({ "leader_id": node }), &format!("node {node} is now the leader"));
     Ok(())
 }
 
@@ -138,7 +140,7 @@ async fn warn_of_few(run: &Run) {
     let voters = status.members.iter().filter(|member| member.role != "learner").count();
     if voters < 3 {
         run.output.remark(&format!(
-            "{voters} voters are left: the cluster stands still when one of them fails; three survive the loss of one"
+            "only {voters} voter(s) remain, so any voter failure makes the cluster unavailable; three voters tolerate one failure"
         ));
     }
 }

@@ -9,17 +9,17 @@ use crate::commands::Run;
 use crate::failure::Failure;
 use crate::output::human;
 
-/// What to do with the cluster's clock.
+/// Subcommands for the cluster's clock.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Set the cluster's time of day to that of its nodes, if the clocks of most of them agree
+    /// Reset the cluster's clock to the nodes' system time, provided that a majority of their clocks agree
     Reset,
 }
 
 pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     let Verb::Reset = verb;
     let ahead = run.client.reset_clock().await;
-    let ahead = ahead.map_err(|error| Failure::new("set the cluster's clock", error))?;
+    let ahead = ahead.map_err(|error| Failure::new("reset the cluster's clock", error))?;
     run.output.text(json!({ "ahead_ms": ahead }), &told(ahead));
     Ok(())
 }
@@ -27,9 +27,9 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
 fn told(ahead: i64) -> String {
     let by = human::duration(Duration::from_millis(ahead.unsigned_abs()));
     match ahead {
-        0 => "the cluster's clock is right, nothing was changed\n".to_owned(),
-        1.. => format!("the cluster's clock was {by} ahead and is right now\n"),
-        _ => format!("the cluster's clock was {by} behind and is right now\n"),
+        0 => "the cluster's clock is correct; nothing was changed\n".to_owned(),
+        1.. => format!("the cluster's clock was {by} ahead and has been corrected\n"),
+        _ => format!("the cluster's clock was {by} behind and has been corrected\n"),
     }
 }
 

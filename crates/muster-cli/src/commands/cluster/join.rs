@@ -1,5 +1,5 @@
-//! `muster cluster add`, `muster cluster replace`: a token, the file and the command for the new machine, and how the node
-//! joins.
+//! `muster cluster add` and `muster cluster replace`: create a join token, print the new node's configuration and start command, and wait
+//! for it to join.
 
 use std::fmt::Write;
 
@@ -24,7 +24,7 @@ pub(super) async fn replace(run: &Run, old: u64, new: u64, joining: Joining) -> 
         replaces: Some(old),
         ..describe(&joining)
     };
-    join(run, node, joining, format!("replace node {old} by node {new}")).await
+    join(run, node, joining, format!("replace node {old} with node {new}")).await
 }
 
 fn describe(joining: &Joining) -> NewNode {
@@ -39,7 +39,7 @@ fn describe(joining: &Joining) -> NewNode {
 async fn join(run: &Run, new: NewNode, joining: Joining, action: String) -> Result<(), Failure> {
     let node = new.node_id;
     // First, so that no token is made that nobody gets to see, or that no node could use.
-    let safe = |error| Failure::new(&action, error).if_unknown("repeating the command is safe");
+    let safe = |error| Failure::new(&action, error).if_unknown("it is safe to retry the command");
     let status = patiently(run, run.client.cluster_status()).await.map_err(safe)?;
     let unusable = |reason: String| Failure::usage(&action, reason);
     free_addresses(&status.members, &new).map_err(unusable)?;
@@ -54,7 +54,7 @@ async fn join(run: &Run, new: NewNode, joining: Joining, action: String) -> Resu
     let mut file = file(&status.members, &backups, &new, &joining);
     if tls {
         file.push_str(
-            "\n  [tls]    # with all that it has in the other files; the node gets its certificate by itself\n",
+            "\n  [tls]    # copy this section from the other nodes; the node obtains its certificate automatically\n",
         );
         if run.access.0.certificate.is_some() {
             file.push_str("  client_certificates = true\n");
@@ -63,10 +63,10 @@ async fn join(run: &Run, new: NewNode, joining: Joining, action: String) -> Resu
     ServerConfig::parse(&file).map_err(unusable)?;
     let token = run.client.create_join_token(&new).await.map_err(safe)?;
     run.output.remark(&format!(
-        "On its machine, a new cluster.toml; whatever else the files of the other nodes have belongs into it as well:
+        "Create this cluster.toml on the new node's machine, and add any other settings that the existing nodes use:
 
 {file}
-Start it there with its token, which is good once:
+Then start the node with its single-use join token:
 
   MUSTER_JOIN={} muster server --config cluster.toml --node {node}
 ",
@@ -91,7 +91,8 @@ fn free_addresses(members: &[MemberInfo], new: &NewNode) -> Result<(), String> {
         for address in [&new.api_address, &new.peer_address] {
             if [&member.api_address, &member.peer_address].contains(&address) {
                 return Err(format!(
-                    "{address} is an address of node {0}; choose another, or take its place with `muster cluster replace {0} {1}`",
+                    "{address} is an address of node {0}; choose another address, or replace that node with `muster \
+                     cluster replace {0} {1}`",
                     member.node_id, new.node_id
                 ));
             }
@@ -102,7 +103,7 @@ fn free_addresses(members: &[MemberInfo], new: &NewNode) -> Result<(), String> {
 
 /// A `cluster.toml` with which the new node starts.
 fn file(members: &[MemberInfo], backups: &BackupStatus, new: &NewNode, joining: &Joining) -> String {
-    let mut file = "  cluster = \"demo\"    # the name that the other files have\n".to_owned();
+    let mut file = "  cluster = \"demo\"    # use the same name as the other nodes\n".to_owned();
     let nodes = members
         .iter()
         .filter(|member| stays(member, new) && member.reachable != Some(false))
@@ -119,19 +120,19 @@ fn file(members: &[MemberInfo], backups: &BackupStatus, new: &NewNode, joining: 
         Some(metrics) => writeln!(file, "  metrics = \"{metrics}\""),
         None => writeln!(
             file,
-            "  # metrics = \"HOST:PORT\"    # if Prometheus is to read from it"
+            "  # metrics = \"HOST:PORT\"    # uncomment to expose Prometheus metrics"
         ),
     };
     if let Some(url) = &backups.location {
         let key = match &backups.signed_by {
             Some(_) => {
-                "sign_key = \"backup.key\"    # copy this file from another node; without it this one does not start"
+                "sign_key = \"backup.key\"    # copy this file from another node; the node cannot start without it"
             }
             None => "unsigned = true",
         };
         let _ = writeln!(
             file,
-            "\n  [backup]    # with all that it has in the other files\n  url = {url:?}\n  {key}"
+            "\n  [backup]    # copy any other settings in this section from the other nodes\n  url = {url:?}\n  {key}"
         );
         // Or this node, once it leads, would archive the log in plain text.
         if let Some(key) = &backups.encrypted_to {

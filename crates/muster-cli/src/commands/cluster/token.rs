@@ -12,26 +12,26 @@ use crate::input::parse;
 use crate::output::json as show;
 use crate::views::cluster;
 
-/// What to do with join tokens.
+/// Subcommands for join tokens.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Create a token with which one new node can join, once; prints only the token
+    /// Create a single-use join token for a new node, and print only the token
     Create {
-        /// Id of the node that may join, never used before
+        /// Id of the node that may join, which must never have been used
         #[arg(long)]
         node: u64,
-        /// How long the token is valid, 1m to 24h [default: 15m]
+        /// How long the token is valid, from 1m to 24h [default: 15m]
         #[arg(long, value_parser = parse::duration)]
         ttl: Option<Duration>,
-        /// The node stays a learner
+        /// Add the node as a learner instead of a voter
         #[arg(long)]
         learner: bool,
     },
     /// List valid tokens, without their secrets
     List,
-    /// Revoke all tokens of a node
+    /// Revoke all join tokens of a node
     Revoke {
-        /// The node
+        /// Node id
         #[arg(long)]
         node: u64,
     },
@@ -48,8 +48,8 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             };
             let made = run.client.create_join_token(&new).await;
             let token = made.map_err(|error| {
-                Failure::new(format!("make a join token for node {node}"), error)
-                    .if_unknown("repeating the command is safe")
+                Failure::new(format!("create a join token for node {node}"), error)
+                    .if_unknown("it is safe to retry the command")
             })?;
             let expires_at = token.expires_at.and_then(show::rfc3339);
             run.output.text(
@@ -68,9 +68,11 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         Verb::Revoke { node } => {
             let action = format!("revoke the join tokens of node {node}");
             let revoked = run.client.revoke_join_token(node).await;
-            revoked.map_err(|error| Failure::new(action, error).if_unknown("repeating the command is safe"))?;
-            run.output
-                .text(json!({ "node_id": node }), &format!("node {node} cannot join any more"));
+            revoked.map_err(|error| Failure::new(action, error).if_unknown("it is safe to retry the command"))?;
+            run.output.text(
+                json!({ "node_id": node }),
+                &format!("revoked the join tokens of node {node}"),
+            );
         }
     }
     Ok(())

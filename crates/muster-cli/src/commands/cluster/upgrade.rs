@@ -10,10 +10,10 @@ use crate::views::cluster;
 /// Options of `upgrade`.
 #[derive(Debug, Args)]
 pub struct UpgradeArgs {
-    /// The feature level to switch to [default: the highest that all nodes understand]
+    /// The feature level to enable [default: the highest that all nodes support]
     #[arg(long, value_name = "LEVEL", value_parser = clap::value_parser!(u32).range(1..))]
     to: Option<u32>,
-    /// Show what each node understands, and change nothing
+    /// Show the feature levels that each node supports without changing anything
     #[arg(long)]
     check: bool,
 }
@@ -34,9 +34,9 @@ pub(super) async fn run(run: &Run, args: UpgradeArgs) -> Result<(), Failure> {
     }
     let (was, level) = run.client.upgrade(args.to).await.map_err(failed)?;
     let text = if was == level {
-        format!("feature level {level} is in force, as it was\n")
+        format!("feature level {level} is already active\n")
     } else {
-        format!("feature level {level} is in force; it was {was}\n")
+        format!("feature level {level} is now active (previously {was})\n")
     };
     run.output.text(cluster::scripts::upgraded(was, level), &text);
     Ok(())

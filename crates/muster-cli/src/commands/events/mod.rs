@@ -14,12 +14,12 @@ use crate::input::parse;
 use crate::input::payload;
 use crate::output::human;
 
-/// What to do with events.
+/// Subcommands for events.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Say that something has happened: rules make jobs of it, and jobs that wait for it go on
+    /// Publish an event, which triggers matching rules and unblocks the jobs that are waiting for it
     Publish(PublishArgs),
-    /// Set, list and delete the rules that make jobs of events
+    /// Manage the rules that enqueue jobs in response to events
     #[command(subcommand)]
     Rule(rules::Verb),
 }
@@ -27,12 +27,12 @@ pub enum Verb {
 /// An event as described on the command line.
 #[derive(Args, Debug)]
 pub struct PublishArgs {
-    /// What happened, e.g. order.paid
+    /// Event name, e.g. order.paid
     name: String,
-    /// To what it happened, e.g. order-7; jobs wait for a name and a key
+    /// The subject of the event, e.g. order-7; waiting jobs match on both the name and the key
     #[arg(long)]
     key: Option<String>,
-    /// Within 24 h a second event with this id does nothing [default: a new one]
+    /// Event id; another event with the same id is ignored for 24 hours [default: generated]
     #[arg(long)]
     id: Option<String>,
     /// JSON text, @FILE for a file, or - for standard input
@@ -41,10 +41,10 @@ pub struct PublishArgs {
     /// Media type of the payload [default: detected]
     #[arg(long)]
     content_type: Option<String>,
-    /// A pair that the filters of rules look at, e.g. region=eu; repeat it for several
+    /// Metadata for rule filters to match, e.g. region=eu; can be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse::label)]
     metadata: Vec<(String, String)>,
-    /// Jobs that come so much later still get it, up to 24h [default: 10m with a key, else 0s]
+    /// How long to retain the event for jobs that start waiting later, up to 24h [default: 10m with a key, otherwise 0s]
     #[arg(long, value_parser = parse::duration)]
     keep_for: Option<Duration>,
 }
@@ -71,7 +71,7 @@ async fn publish(run: &Run, args: PublishArgs) -> Result<(), Failure> {
     }
     let done = run.client.publish(event).await.map_err(|error| {
         Failure::new(format!("publish event {:?}", args.name), error)
-            .if_unknown(format!("repeat it safely with --id {id:?}"))
+            .if_unknown(format!("to retry safely, add --id {id:?}"))
     })?;
     run.output.text(json!(done), &told(&done));
     Ok(())
@@ -79,14 +79,17 @@ async fn publish(run: &Run, args: PublishArgs) -> Result<(), Failure> {
 
 fn told(done: &Published) -> String {
     if done.existed {
-        return format!("event {:?} was published before; nothing more is done", done.id);
+        return format!("event {:?} was already published; the duplicate was ignored", done.id);
     }
-    let mut lines = vec![format!("event {:?} is published", done.id)];
+    let mut lines = vec![format!("event {:?} published", done.id)];
     lines.extend(done.jobs.iter().map(|(rule, job)| format!("rule {rule}: job {job}")));
     if done.woken > 0 {
-        lines.push(format!("jobs that waited for it: {}", human::count(done.woken.into())));
+        lines.push(format!(
+            "waiting jobs that received it: {}",
+            human::count(done.woken.into())
+        ));
     } else if done.jobs.is_empty() {
-        lines.push("no rule fits it, and no job waits for it".to_owned());
+        lines.push("no rule matched the event, and no job was waiting for it".to_owned());
     }
     lines.join("\n")
 }

@@ -15,27 +15,27 @@ use crate::output::table;
 
 const HEADINGS: [&str; 7] = ["RULE", "EVENT", "FILTER", "KIND", "QUEUE", "MATCHED", "LAST"];
 
-/// What to do with rules.
+/// Subcommands for rules.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Make a rule, or replace the one of this name: each such event brings a job with the event's payload
+    /// Create or replace a rule; each matching event enqueues a job with the event's payload
     Set {
-        /// Name of the rule
+        /// Rule name
         name: String,
-        /// Name of the events, e.g. order.paid
+        /// Name of the events to match, e.g. order.paid
         #[arg(long, value_name = "EVENT")]
         on: String,
-        /// Only events with this metadata, e.g. 'region=eu-*'; repeat it for several
+        /// Match only events with this metadata, e.g. 'region=eu-*'; can be repeated
         #[arg(long, value_name = "KEY=VALUE", value_parser = parse::label)]
         filter: Vec<(String, String)>,
         #[command(flatten)]
         job: Box<EnqueueArgs>,
     },
-    /// List the tenant's rules, and how many events each has fitted
+    /// List the tenant's rules and the number of events that each has matched
     List,
-    /// Delete a rule; jobs that it has made stay
+    /// Delete a rule; jobs that it has already enqueued are not affected
     Delete {
-        /// Name of the rule
+        /// Rule name
         name: String,
     },
 }
@@ -51,7 +51,7 @@ pub(crate) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 .into_iter()
                 .fold(rule, |rule, (key, value)| rule.filter(key, value));
             run.client.set_event_rule(rule).await.map_err(failed)?;
-            run.output.text(json!({ "name": name }), &format!("rule {name} is set"));
+            run.output.text(json!({ "name": name }), &format!("rule {name} saved"));
         }
         Verb::List => {
             let rules = run
@@ -68,7 +68,7 @@ pub(crate) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 .await
                 .map_err(|error| failed(&format!("delete rule {name:?}"), error))?;
             run.output
-                .text(json!({ "name": name }), &format!("rule {name} is deleted"));
+                .text(json!({ "name": name }), &format!("rule {name} deleted"));
         }
     }
     Ok(())

@@ -18,46 +18,46 @@ use crate::output::human;
 /// Which jobs to cancel, and how.
 #[derive(Args, Debug)]
 pub struct CancelArgs {
-    /// The jobs
+    /// Job ids
     #[arg(required_unless_present_any = ["queue", "kind", "state", "tag", "correlation_id"])]
     #[arg(conflicts_with_all = ["queue", "kind", "state", "tag", "correlation_id"])]
     ids: Vec<JobId>,
-    /// All of this queue
+    /// Select jobs in this queue
     #[arg(long)]
     queue: Option<String>,
-    /// All of this kind
+    /// Select jobs of this kind
     #[arg(long)]
     kind: Option<String>,
-    /// All in one of these states, e.g. available,scheduled
+    /// Select jobs in any of these states, e.g. available,scheduled
     #[arg(long, value_delimiter = ',')]
     state: Vec<JobState>,
-    /// All with this tag
+    /// Select jobs with this tag
     #[arg(long)]
     tag: Option<String>,
-    /// All with this correlation id
+    /// Select jobs with this correlation id
     #[arg(long, value_name = "ID")]
     correlation_id: Option<String>,
-    /// Take running jobs from their workers after this time, e.g. 10s [default: as their kind or queue says, else never]
+    /// Revoke the leases of running jobs after this grace period, e.g. 10s [default: the setting of their kind or queue, otherwise never]
     #[arg(long, value_parser = parse::duration)]
     grace: Option<Duration>,
-    /// Wait until the jobs have ended, and say how it came out; exit code 7 if one has not ended within --timeout
+    /// Wait for the jobs to finish and print their outcomes; exits with 7 if --timeout expires first
     #[arg(long, requires = "ids")]
     wait: bool,
-    /// Only count the jobs
+    /// Only count the matching jobs
     #[arg(long, conflicts_with = "ids")]
     dry_run: bool,
 }
 
-/// How long running jobs of a queue or kind have after a cancel.
+/// The cancellation grace period of a queue or kind.
 #[derive(Args, Debug)]
 pub struct GraceArgs {
-    /// How long, e.g. 10s; none: as long as their attempts may take [default: show all]
+    /// The grace period, e.g. 10s, or none to let attempts run until they time out [default: list all grace periods]
     #[arg(value_parser = time_or_none, requires = "of")]
     grace: Option<Time>,
-    /// Of this queue
+    /// Set the grace period of this queue
     #[arg(long, group = "of", requires = "grace")]
     queue: Option<String>,
-    /// Of this kind; that comes before the one of its queue
+    /// Set the grace period of this kind, which overrides that of the queue
     #[arg(long, group = "of", requires = "grace")]
     kind: Option<String>,
 }
@@ -88,17 +88,17 @@ pub(crate) async fn run(run: &Run, args: CancelArgs) -> Result<(), Failure> {
     };
     let (ended, running) = (human::count(done.cancelled), human::count(done.running));
     let mut text = if args.dry_run {
-        format!("{ended} jobs would be cancelled")
+        format!("{ended} job(s) would be cancelled")
     } else {
-        format!("{ended} jobs are cancelled")
+        format!("{ended} job(s) cancelled")
     };
     if done.running > 0 {
         let told = if args.dry_run {
-            "would be told"
+            "would be asked to stop"
         } else {
-            "are being told"
+            "asked to stop"
         };
-        let _ = write!(text, "; {running} run, their workers {told}");
+        let _ = write!(text, "; {running} running job(s) {told}");
     }
     let mut value = json!({ "cancelled": done.cancelled, "running": done.running });
     if args.dry_run {
@@ -113,7 +113,7 @@ pub(crate) async fn run(run: &Run, args: CancelArgs) -> Result<(), Failure> {
         };
         names::tell_similar(run, &filter).await;
     }
-    result.map_err(|error| Failure::new("cancel jobs by filter", error).if_unknown("repeating the command is safe"))
+    result.map_err(|error| Failure::new("cancel jobs by filter", error).if_unknown("it is safe to retry the command"))
 }
 
 /// Goes through all ids, then reports the first failure.
@@ -129,7 +129,7 @@ async fn by_id(run: &Run, args: &CancelArgs) -> Result<(), Failure> {
             Ok(state) => done.push((*id, state, None)),
             Err(error) => {
                 let failure =
-                    Failure::new(format!("cancel job {id}"), error).if_unknown("repeating the command is safe");
+                    Failure::new(format!("cancel job {id}"), error).if_unknown("it is safe to retry the command");
                 first.get_or_insert(failure);
             }
         }
@@ -172,9 +172,9 @@ fn outcome_of(job: &JobInfo) -> Option<CancelOutcome> {
 
 fn note(state: JobState, outcome: Option<CancelOutcome>) -> &'static str {
     match (outcome, state) {
-        (Some(CancelOutcome::Succeeded), _) => "it was done before the cancel could stop it",
-        (Some(CancelOutcome::Unknown), _) => "nobody said how far its last attempt came: muster job get",
-        (None, JobState::Running) => "its worker is being told: muster job wait",
+        (Some(CancelOutcome::Succeeded), _) => "succeeded before the cancellation took effect",
+        (Some(CancelOutcome::Unknown), _) => "the outcome of its last attempt is unknown; see muster job get",
+        (None, JobState::Running) => "its worker was asked to stop; to wait for it: muster job wait",
         _ => "",
     }
 }
@@ -187,15 +187,15 @@ pub(crate) async fn grace(run: &Run, args: GraceArgs) -> Result<(), Failure> {
         (Some(queue), _) => (LimitLevel::Queue, queue),
         (None, kind) => (LimitLevel::Kind, kind.unwrap_or_default()),
     };
-    let action = format!("set how long running jobs of {level} {name:?} have after a cancel");
+    let action = format!("set the cancellation grace period of {level} {name:?}");
     let set = run.client.set_cancel_grace(level, &name, grace).await;
-    set.map_err(|error| Failure::new(action, error).if_unknown("repeating the command is safe"))?;
+    set.map_err(|error| Failure::new(action, error).if_unknown("it is safe to retry the command"))?;
     let text = match grace {
         Some(grace) => format!(
-            "running jobs of {level} {name} have {} after a cancel",
+            "the cancellation grace period of {level} {name} is now {}",
             human::duration(grace)
         ),
-        None => format!("{level} {name} sets no time for cancelled jobs any more"),
+        None => format!("{level} {name} no longer has a cancellation grace period"),
     };
     run.output.text(json!(row(level, &name, grace)), &text);
     names::tell_if_unused(run, level, &name).await;
@@ -204,7 +204,7 @@ pub(crate) async fn grace(run: &Run, args: GraceArgs) -> Result<(), Failure> {
 
 async fn list(run: &Run) -> Result<(), Failure> {
     let graces = run.client.cancel_graces().await;
-    let graces = graces.map_err(|error| Failure::new("list the times that cancelled jobs have", error))?;
+    let graces = graces.map_err(|error| Failure::new("list the cancellation grace periods", error))?;
     let value = graces.iter().map(|set| row(set.level, &set.name, Some(set.grace)));
     let rows = graces
         .iter()

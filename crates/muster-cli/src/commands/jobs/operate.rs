@@ -1,4 +1,4 @@
-//! What operators do by hand: `muster job run-now`, `muster job delete`, `muster job watch` of many jobs, `muster worker drain`.
+//! Manual operations: `muster job run-now`, `muster job delete`, `muster job watch` with a filter, and `muster worker drain`.
 
 use std::time::SystemTime;
 
@@ -13,22 +13,22 @@ use crate::failure::Failure;
 use crate::output::human;
 use crate::views::jobs;
 
-/// Jobs by what they have in common: all that is given must match.
+/// A job filter. A job must match every given option.
 #[derive(Args, Debug)]
 pub struct Filter {
-    /// All of this queue
+    /// Select jobs in this queue
     #[arg(long)]
     queue: Option<String>,
-    /// All of this kind
+    /// Select jobs of this kind
     #[arg(long)]
     kind: Option<String>,
-    /// All in one of these states, e.g. scheduled,retrying
+    /// Select jobs in any of these states, e.g. scheduled,retrying
     #[arg(long, value_delimiter = ',')]
     state: Vec<JobState>,
-    /// All with this tag
+    /// Select jobs with this tag
     #[arg(long)]
     tag: Option<String>,
-    /// All with this correlation id
+    /// Select jobs with this correlation id
     #[arg(long, value_name = "ID")]
     correlation_id: Option<String>,
 }
@@ -45,13 +45,13 @@ impl Filter {
 /// Which waiting jobs to run now.
 #[derive(Args, Debug)]
 pub struct RunNowArgs {
-    /// The jobs
+    /// Job ids
     #[arg(required_unless_present_any = ["queue", "kind", "state", "tag", "correlation_id"])]
     #[arg(conflicts_with_all = ["queue", "kind", "state", "tag", "correlation_id"])]
     ids: Vec<JobId>,
     #[command(flatten)]
     filter: Filter,
-    /// Only count the jobs
+    /// Only count the matching jobs
     #[arg(long, conflicts_with = "ids")]
     dry_run: bool,
 }
@@ -59,8 +59,9 @@ pub struct RunNowArgs {
 pub(crate) async fn run_now(run: &Run, args: RunNowArgs) -> Result<(), Failure> {
     if !args.ids.is_empty() {
         let done = run.client.run_now(&args.ids).await;
-        let done = done.map_err(|error| Failure::new("run jobs now", error).if_unknown("repeating it is safe"))?;
-        return told(run, "run", "may start now", done);
+        let done =
+            done.map_err(|error| Failure::new("run jobs now", error).if_unknown("it is safe to retry the command"))?;
+        return told(run, "run", "made available to run now", done);
     }
     let filter = args.filter.search();
     let mut done = ChangedJobs::default();
@@ -72,13 +73,17 @@ pub(crate) async fn run_now(run: &Run, args: RunNowArgs) -> Result<(), Failure> 
     } else {
         run.client.run_now_where(&filter, &mut done).await
     };
-    let said = if args.dry_run { "would start" } else { "may start" };
+    let said = if args.dry_run {
+        "would be made available to run"
+    } else {
+        "made available to run"
+    };
     let mut value = json!({ "changed": done.changed });
     if args.dry_run {
         value["dry_run"] = true.into();
     }
     run.output
-        .text(value, &format!("{} jobs {said} now", human::count(done.changed)));
+        .text(value, &format!("{} job(s) {said} now", human::count(done.changed)));
     if result.is_ok() && done.changed == 0 {
         let filter = ListJobs {
             queue: filter.queue,
@@ -87,13 +92,14 @@ pub(crate) async fn run_now(run: &Run, args: RunNowArgs) -> Result<(), Failure> 
         };
         names::tell_similar(run, &filter).await;
     }
-    result.map_err(|error| Failure::new("run jobs now by filter", error).if_unknown("repeating the command is safe"))
+    result.map_err(|error| Failure::new("run jobs now by filter", error).if_unknown("it is safe to retry the command"))
 }
 
 pub(crate) async fn delete(run: &Run, ids: &[JobId]) -> Result<(), Failure> {
     let done = run.client.delete_jobs(ids).await;
-    let done = done.map_err(|error| Failure::new("delete jobs", error).if_unknown("repeating the command is safe"))?;
-    told(run, "delete", "are deleted", done)
+    let done =
+        done.map_err(|error| Failure::new("delete jobs", error).if_unknown("it is safe to retry the command"))?;
+    told(run, "delete", "deleted", done)
 }
 
 /// Says what was done, and why the rest was not. The first refusal is the command's.
@@ -104,7 +110,7 @@ fn told(run: &Run, verb: &str, said: &str, done: ChangedJobs) -> Result<(), Fail
         .map(|job| json!({ "id": job.id, "reason": job.why.reason, "message": job.why.message }));
     let value = json!({ "changed": done.changed, "refused": refused.collect::<Value>() });
     run.output
-        .text(value, &format!("{} jobs {said}", human::count(done.changed)));
+        .text(value, &format!("{} job(s) {said}", human::count(done.changed)));
     let mut refused = done.refused.into_iter();
     let first = refused.next();
     for job in refused {
@@ -127,7 +133,7 @@ pub(crate) async fn watch(run: &Run, filter: Filter) -> Result<(), Failure> {
             }
             _ => run.output.text(
                 json!({ "missed": true }),
-                "some changes are missing here: muster job list shows how the jobs stand",
+                "some changes were missed; run muster job list to see the current state",
             ),
         }
         if muster_print::reader_is_gone() {
@@ -144,13 +150,17 @@ pub(crate) async fn drain(run: &Run, given: &str) -> Result<(), Failure> {
     let workers = workers.map_err(|error| Failure::new(action(), error))?;
     let worker = chosen(&workers, given).map_err(|(message, code)| Failure::local(action(), message, code))?;
     let running = run.client.drain_worker(&worker.session_id).await;
-    let running = running.map_err(|error| Failure::new(action(), error).if_unknown("repeating the command is safe"))?;
+    let running =
+        running.map_err(|error| Failure::new(action(), error).if_unknown("it is safe to retry the command"))?;
     let value = json!({ "session_id": worker.session_id, "name": worker.name, "running": running });
     let text = match running {
-        0 => format!("worker {} gets no more jobs", worker.name),
-        1 => format!("worker {} gets no more jobs; 1 still runs", worker.name),
+        0 => format!("worker {} is draining and receives no new jobs", worker.name),
+        1 => format!(
+            "worker {} is draining and receives no new jobs; 1 job is still running",
+            worker.name
+        ),
         more => format!(
-            "worker {} gets no more jobs; {} still run",
+            "worker {} is draining and receives no new jobs; {} jobs are still running",
             worker.name,
             human::count(more.into())
         ),
@@ -166,14 +176,14 @@ fn chosen<'a>(workers: &'a [WorkerInfo], given: &str) -> Result<&'a WorkerInfo, 
     match (by_session, named.next(), named.next()) {
         (Some(worker), ..) | (None, Some(worker), None) => Ok(worker),
         (None, None, _) => Err((
-            "no connected worker has this name or session: muster worker list".to_owned(),
+            "no connected worker has this name or session id; see muster worker list".to_owned(),
             exit::NOT_FOUND,
         )),
         (None, Some(_), Some(_)) => {
             let all = workers.iter().filter(|worker| worker.name == given);
             let sessions: Vec<_> = all.map(|worker| worker.session_id.as_str()).collect();
             let message = format!(
-                "several workers have this name; give the session of one: {}",
+                "several workers have this name; specify one of these session ids: {}",
                 sessions.join(", ")
             );
             Err((message, exit::USAGE))

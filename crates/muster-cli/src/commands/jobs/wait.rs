@@ -1,4 +1,4 @@
-//! Waiting for the end of a job, with a word about why it takes long.
+//! Waits for a job to finish, and explains the delay if it takes long.
 
 use std::convert::Infallible;
 use std::time::{Duration, SystemTime};

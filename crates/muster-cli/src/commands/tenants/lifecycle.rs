@@ -37,7 +37,7 @@ pub(crate) async fn resume(run: &Run, name: &str) -> Result<(), Failure> {
 }
 
 fn shown(run: &Run, action: &str, done: Result<TenantInfo, Error>) -> Result<(), Failure> {
-    let tenant = done.map_err(|error| Failure::new(action, error).if_unknown("repeating the command is safe"))?;
+    let tenant = done.map_err(|error| Failure::new(action, error).if_unknown("it is safe to retry the command"))?;
     run.output.text(tenants::json(&tenant), &tenants::page(&tenant));
     Ok(())
 }
@@ -48,13 +48,15 @@ pub(crate) async fn purge(run: &Run, name: &str, yes: bool) -> Result<(), Failur
         confirm(&action, name)?;
     }
     let told = |left| {
-        run.output.remark(&format!("{} live jobs are left", human::count(left)));
+        run.output
+            .remark(&format!("{} live job(s) remaining", human::count(left)));
     };
     let receipt = run.client.purge_tenant(name, told).await.map_err(|error| {
-        Failure::new(&action, error).if_unknown("repeat the command: \"does not exist\" then means that it was done")
+        Failure::new(&action, error)
+            .if_unknown("retry the command; if it reports that the tenant does not exist, the first call succeeded")
     })?;
     let text = format!(
-        "tenant {name} is purged: {} live jobs, {} ended jobs, {} keys, {} limits\nrecord {}:{}",
+        "tenant {name} purged: {} live jobs, {} finished jobs, {} keys, {} limits\nrecord {}:{}",
         human::count(receipt.live_jobs),
         human::count(receipt.ended_jobs),
         human::count(receipt.keys),
@@ -70,16 +72,19 @@ pub(crate) async fn purge(run: &Run, name: &str, yes: bool) -> Result<(), Failur
 fn confirm(action: &str, name: &str) -> Result<(), Failure> {
     let input = std::io::stdin();
     if !input.is_terminal() {
-        return Err(Failure::usage(action, "nobody can confirm it: add --yes"));
+        return Err(Failure::usage(
+            action,
+            "confirmation is required, but standard input is not a terminal; add --yes",
+        ));
     }
     muster_print::remark(format!(
-        "This removes all jobs, history, keys, limits and settings of tenant {name}. Type its name to go on:"
+        "This permanently deletes all jobs, history, keys, limits and settings of tenant {name}. Type the tenant's name to confirm:"
     ));
     let mut typed = String::new();
     let read = input.lock().read_line(&mut typed);
     match read {
         Ok(_) if typed.trim() == name => Ok(()),
-        _ => Err(Failure::usage(action, "that is not its name; nothing is done")),
+        _ => Err(Failure::usage(action, "the name does not match; nothing was deleted")),
     }
 }
 
@@ -148,7 +153,8 @@ pub(crate) async fn export(run: &Run, name: &str, file: &Path, payloads: bool) -
         for job in found.into_iter().flatten() {
             if payloads && (job.data_withheld || (job.payload_stored > 0 && job.payload.is_empty())) {
                 let why = format!(
-                    "the payload of job {} is withheld, or its object store does not answer; --without-payloads leaves all out",
+                    "the payload of job {} is withheld, or its object store is not responding; use --without-payloads \
+                     to export without payloads",
                     job.id
                 );
                 return Err(Failure::undone(format!("export tenant {name:?}"), why));
@@ -162,7 +168,7 @@ pub(crate) async fn export(run: &Run, name: &str, file: &Path, payloads: bool) -
         }
     }
     lines.finish()?;
-    let text = format!("{} jobs of tenant {name} are written", human::count(jobs));
+    let text = format!("exported {} job(s) of tenant {name}", human::count(jobs));
     run.output.remark(&text);
     Ok(())
 }

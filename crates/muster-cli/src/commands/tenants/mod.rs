@@ -15,78 +15,78 @@ use crate::input::parse;
 use crate::input::retention;
 use crate::views::tenants;
 
-/// What to do with tenants.
+/// Subcommands for tenants.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Create a tenant; what is not given has its default
+    /// Create a tenant
     Create {
-        /// [A-Za-z0-9._-]{1,128}; not beginning with `_`
+        /// Tenant name, matching [A-Za-z0-9._-]{1,128} and not starting with `_`
         name: String,
         #[command(flatten)]
         settings: Settings,
     },
-    /// List all tenants, those with the most bytes of live jobs first
+    /// List all tenants, ordered by the size of their live jobs
     List {
         #[command(flatten)]
         stale: Stale,
     },
-    /// Show a tenant's settings, counts, and how full its quota is
+    /// Show a tenant's settings, job counts and quota usage
     Show {
-        /// The tenant
+        /// Tenant name
         name: String,
         #[command(flatten)]
         stale: Stale,
     },
-    /// Say how long the tenant's ended jobs are kept, instead of `muster history set`; it counts for jobs that end from now on
+    /// Set the retention of a tenant's finished jobs, overriding `muster history set`. It applies to jobs that finish from now on
     Keep {
-        /// The tenant
+        /// Tenant name
         name: String,
-        /// All rules: [QUEUE/][KIND:]STATE=TIME, e.g. succeeded=1h mail:any=7d; none: the cluster's rules count again
+        /// The complete list of rules, each [QUEUE/][KIND:]STATE=TIME, e.g. succeeded=1h mail:any=7d; omit them to use the cluster's rules
         #[arg(value_parser = retention::rule)]
         rules: Vec<Retention>,
     },
-    /// Accept and start nothing for a tenant any more; what runs goes on
+    /// Suspend a tenant: reject its new jobs and stop starting its waiting jobs; running jobs continue
     Suspend {
-        /// The tenant
+        /// Tenant name
         name: String,
-        /// Why; its callers are told
+        /// The reason, which is included in errors returned to the tenant's clients
         #[arg(long, default_value = "")]
         note: String,
         /// Ask running jobs to stop
         #[arg(long)]
         cancel_running: bool,
     },
-    /// Let a suspended tenant go on
+    /// Resume a suspended tenant
     Resume {
-        /// The tenant
+        /// Tenant name
         name: String,
     },
-    /// Write down all that a tenant has: settings, queues, limits, and each job, live or ended, a line each
+    /// Export a tenant's settings, queues, limits, and live and finished jobs as JSON Lines
     Export {
-        /// The tenant
+        /// Tenant name
         name: String,
-        /// A new file, which its owner alone can read, or - for standard output
+        /// File to create, readable only by its owner, or - for standard output
         file: std::path::PathBuf,
-        /// Leave payloads and results out
+        /// Omit payloads and results
         #[arg(long)]
         without_payloads: bool,
     },
-    /// Remove a suspended tenant with its jobs, history, keys, limits and settings; this cannot be undone
+    /// Delete a suspended tenant with its jobs, history, keys, limits and settings; this cannot be undone
     Purge {
-        /// The tenant
+        /// Tenant name
         name: String,
-        /// Do not ask
+        /// Do not ask for confirmation
         #[arg(long)]
         yes: bool,
     },
-    /// Change a tenant's settings; what is not given stays
+    /// Change a tenant's settings; omitted options are unchanged
     ///
-    /// A quota bounds what the tenant enqueues. A job over it is refused, with the time after which it may fit; jobs that are
-    /// there already stay. To bound running jobs, use a limit: `muster limit set tenant --concurrency 50 --tenant NAME`.
+    /// A quota restricts what the tenant can enqueue. A job that exceeds it is rejected with a suggested retry delay; existing jobs are not
+    /// affected. To restrict running jobs, use a limit: `muster limit set tenant --concurrency 50 --tenant NAME`.
     #[command(group(ArgGroup::new("change").required(true).multiple(true)
         .args(["weight", "payload_max", "jobs_max", "bytes_max", "enqueue_rate", "priority_order", "guaranteed_slots", "schedules_max"])))]
     Set {
-        /// The tenant
+        /// Tenant name
         name: String,
         #[command(flatten)]
         settings: Settings,
@@ -96,33 +96,32 @@ pub enum Verb {
 /// Settings of a tenant.
 #[derive(Args, Debug)]
 pub struct Settings {
-    /// Share relative to other tenants, 1-10,000 [default: 100]
+    /// Share of worker time relative to other tenants, from 1 to 10,000 [default: 100]
     #[arg(long, allow_negative_numbers = true, value_parser = parse::number(ranges::WEIGHT))]
     weight: Option<u32>,
-    /// Largest payload, up to 8MiB [default: 1MiB]
+    /// Maximum payload size, up to 8MiB [default: 1MiB]
     #[arg(long, allow_negative_numbers = true, value_parser = parse::size, value_name = "SIZE")]
     payload_max: Option<u32>,
-    /// Quota: most live jobs, or none [default: none]
+    /// Quota: maximum number of live jobs, or none [default: none]
     #[arg(long, allow_negative_numbers = true, value_parser = parse::bound, value_name = "JOBS")]
     jobs_max: Option<u64>,
-    /// Quota: most bytes of live jobs, e.g. 512MiB, or none [default: none]
+    /// Quota: maximum total size of live jobs, e.g. 512MiB, or none [default: none]
     #[arg(long, allow_negative_numbers = true, value_parser = parse::bytes_bound, value_name = "SIZE")]
     bytes_max: Option<u64>,
-    /// Quota: most jobs accepted per period, e.g. 100/s, or none [default: none]
+    /// Quota: maximum enqueue rate, e.g. 100/s, or none [default: none]
     #[arg(long, allow_hyphen_values = true, value_parser = parse::rate_bound, value_name = "COUNT/PERIOD")]
     enqueue_rate: Option<RateLimit>,
-    /// Jobs accepted at once after a quiet time, or none [default: the count of --enqueue-rate]
+    /// Maximum number of jobs accepted in a burst after an idle period, or none [default: the count of --enqueue-rate]
     #[arg(long, requires = "enqueue_rate", allow_negative_numbers = true, value_parser = parse::burst_bound, value_name = "JOBS")]
     enqueue_burst: Option<u32>,
-    /// How jobs are ordered: strict, fifo, or how much waiting one priority level is worth [default: 30s]
+    /// How priority affects job order: strict, fifo, or the waiting time that equals one priority level [default: 30s]
     #[arg(long, value_parser = parse::priority_order, value_name = "strict|fifo|DURATION")]
     priority_order: Option<PriorityOrder>,
-    /// Slots of workers that it gets before all others while it has jobs for them, up to 1,000,000; 0 is none
-    /// [default: 0]
+    /// Worker slots that the tenant receives ahead of other tenants while it has jobs waiting, up to 1,000,000 [default: 0]
     #[arg(long, allow_negative_numbers = true, value_name = "SLOTS")]
     #[arg(value_parser = parse::number(ranges::GUARANTEED_SLOTS))]
     guaranteed_slots: Option<u32>,
-    /// Quota: most schedules, up to 1,000,000 [default: 10,000]
+    /// Quota: maximum number of schedules, up to 1,000,000 [default: 10,000]
     #[arg(long, allow_negative_numbers = true, value_parser = parse::number(ranges::SCHEDULES), value_name = "SCHEDULES")]
     schedules_max: Option<u32>,
 }
@@ -141,8 +140,8 @@ async fn bound_schedules(run: &Run, tenant: &str, most: Option<u32>) -> Result<(
     let Some(most) = most else { return Ok(()) };
     let set = run.client.set_tenant_schedules_max(tenant, most).await;
     set.map_err(|error| {
-        Failure::new(format!("bound the schedules of tenant {tenant:?}"), error)
-            .if_unknown("repeating the command is safe")
+        Failure::new(format!("set the schedule quota of tenant {tenant:?}"), error)
+            .if_unknown("it is safe to retry the command")
     })
 }
 
@@ -164,8 +163,9 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 guaranteed_slots: settings.guaranteed_slots.unwrap_or(0),
             };
             let tenant = run.client.create_tenant(tenant).await.map_err(|error| {
-                Failure::new(action, error)
-                    .if_unknown("repeat the command: \"exists already\" then means that it was done")
+                Failure::new(action, error).if_unknown(
+                    "retry the command; if it reports that the tenant already exists, the first call succeeded",
+                )
             })?;
             bound_schedules(run, &created, schedules_max).await?;
             show(run, tenants::json(&tenant), &[tenant]);
@@ -182,7 +182,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 guaranteed_slots: settings.guaranteed_slots,
             };
             let tenant = run.client.update_tenant(&name, change).await.map_err(|error| {
-                Failure::new(format!("change tenant {name:?}"), error).if_unknown("repeating the command is safe")
+                Failure::new(format!("update tenant {name:?}"), error).if_unknown("it is safe to retry the command")
             })?;
             show(run, tenants::json(&tenant), &[tenant]);
         }
@@ -201,8 +201,8 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         Verb::Keep { name, rules } => {
             let changed = run.client.set_tenant_retention(&name, &rules).await;
             let tenant = changed.map_err(|error| {
-                Failure::new(format!("change how long tenant {name:?} keeps ended jobs"), error)
-                    .if_unknown("repeating the command is safe")
+                Failure::new(format!("set the retention of tenant {name:?}"), error)
+                    .if_unknown("it is safe to retry the command")
             })?;
             run.output.text(tenants::json(&tenant), &tenants::page(&tenant));
         }

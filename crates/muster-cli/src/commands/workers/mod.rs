@@ -26,10 +26,10 @@ use crate::views::workers;
 const PAYLOAD_CHARS: usize = 200;
 const FETCHED: [&str; 5] = ["ID", "FENCE", "KIND", "ATTEMPT", "PAYLOAD"];
 
-/// What to do with workers.
+/// Subcommands for workers.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// List connected workers
+    /// List and drain workers, or run jobs from the command line
     List {
         #[command(flatten)]
         stale: Stale,
@@ -40,44 +40,44 @@ pub enum Verb {
     /// becomes the result, and its standard error becomes the job's log. Exit code 0 means success, 65 means permanent failure, and
     /// any other code or a signal means that the job is retried.
     Run(run::RunArgs),
-    /// Take a job to run it by hand or in a script; say how it ended with `worker report`
+    /// Lease a job to run it manually or in a script; report the outcome with `worker report`
     Fetch {
-        /// Kinds of jobs
+        /// Job kinds to accept
         #[arg(required = true)]
         kinds: Vec<String>,
-        /// Only jobs of this queue; repeat it for several
+        /// Only jobs in this queue; can be repeated
         #[arg(long)]
         queue: Vec<String>,
-        /// Wait at most this long for a job, up to 1m [default: 20s]
+        /// How long to wait for a job, up to 1m [default: 20s]
         #[arg(long, value_parser = parse::duration)]
         wait: Option<Duration>,
-        /// Give the job to another worker after this time [default: when its attempt times out]
+        /// Lease duration, after which another worker can receive the job [default: until the attempt times out]
         #[arg(long, value_parser = parse::duration)]
         lease_for: Option<Duration>,
     },
-    /// Say how a job ended that `worker fetch` gave
+    /// Report the outcome of a job leased with `worker fetch`
     Report {
-        /// The job
+        /// Job id
         id: JobId,
-        /// Its fence
+        /// The fencing token that `worker fetch` printed
         #[arg(long)]
         fence: u64,
-        /// It succeeded, with this result: JSON text or @FILE
+        /// Report success with this result: JSON text or @FILE
         #[arg(long, value_name = "JSON|@FILE", conflicts_with = "error")]
         result: Option<String>,
-        /// It failed, for this reason
+        /// Report failure with this error message
         #[arg(long, value_name = "MESSAGE")]
         error: Option<String>,
-        /// Do not retry it
+        /// Mark the job as dead instead of retrying it
         #[arg(long, requires = "error")]
         dead: bool,
-        /// Enqueue this job with the success, in the same queue; repeat it for several
+        /// Enqueue this child job in the same queue, atomically with the success; can be repeated
         #[arg(long, value_name = "KIND[=JSON|@FILE]", conflicts_with = "error")]
         child: Vec<String>,
     },
-    /// Send a worker no more jobs; it finishes those that it has, and its program is told
+    /// Stop sending new jobs to a worker; the worker is notified and finishes its running jobs
     Drain {
-        /// The session of the worker, or its name if no other has it
+        /// The worker's session id, or its name if that is unique
         worker: String,
     },
 }
@@ -179,7 +179,7 @@ async fn report(
     ended: Result<Vec<u8>, JobError>,
     children: &[String],
 ) -> Result<(), Failure> {
-    let failed = |error| Failure::new(format!("report job {id}"), error).if_unknown("repeating the command is safe");
+    let failed = |error| Failure::new(format!("report job {id}"), error).if_unknown("it is safe to retry the command");
     // Encryption goes by the kind.
     let job = run.client.get(id).await.map_err(failed)?;
     let child = |text: &String| {

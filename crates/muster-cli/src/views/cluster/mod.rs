@@ -1,4 +1,4 @@
-//! The cluster for people: its status, members, tokens and feature levels.
+//! Formats the cluster's status, members, join tokens and feature levels as text.
 
 pub(crate) mod scripts;
 
@@ -12,7 +12,7 @@ use crate::output::human;
 /// A clock that is off by less is right, in milliseconds.
 const CLOCK_OFF_MS: u64 = 1_000;
 
-pub(crate) const TOKENS: [&str; 4] = ["NODE", "EXPIRES", "AS", "REPLACES"];
+pub(crate) const TOKENS: [&str; 4] = ["NODE", "EXPIRES", "ROLE", "REPLACES"];
 
 pub(crate) fn token(token: &JoinTokenInfo, now: SystemTime) -> Vec<String> {
     vec![
@@ -56,12 +56,12 @@ pub(crate) fn members(status: &ClusterStatus) -> Vec<Vec<String>> {
     status.members.iter().map(row).collect()
 }
 
-pub(crate) const LEVELS: [&str; 4] = ["NODE", "VERSION", "UNDERSTANDS", "IN FORCE"];
+pub(crate) const LEVELS: [&str; 4] = ["NODE", "VERSION", "SUPPORTS", "ACTIVE LEVEL"];
 
 pub(crate) fn levels(info: &UpgradeInfo) -> Vec<Vec<String>> {
     let row = |member: &MemberLevel| {
         let (version, level) = member.understands.as_ref().map_or_else(
-            || ("?".to_owned(), "not heard of lately".to_owned()),
+            || ("?".to_owned(), "no recent contact".to_owned()),
             |(version, level)| (version.clone(), format!("levels up to {level}")),
         );
         vec![member.node_id.to_string(), version, level, info.level.to_string()]
@@ -74,9 +74,9 @@ pub(crate) fn status(status: &ClusterStatus) -> String {
     let mut lines = vec![
         ("cluster", status.cluster_id.clone()),
         ("leader", leader(status)),
-        ("to do", without_majority(status)),
+        ("next step", without_majority(status)),
         (
-            "answered by",
+            "reported by",
             format!("node {}, version {}", status.node_id, status.version),
         ),
         (
@@ -107,7 +107,7 @@ pub(crate) fn status(status: &ClusterStatus) -> String {
     if status.storage.refilling {
         lines.push((
             "data",
-            "was damaged, is being got anew from the other nodes; this node does not vote".to_owned(),
+            "corrupt; this node does not vote until it has rebuilt its data from the other nodes".to_owned(),
         ));
     }
     if let Some(change) = &status.change {
@@ -115,7 +115,7 @@ pub(crate) fn status(status: &ClusterStatus) -> String {
     } else if status.joint {
         lines.push((
             "change",
-            "the membership is half-way; the next leader completes it".to_owned(),
+            "a membership change is partly applied; the next leader will complete it".to_owned(),
         ));
     }
     if let Some(change) = &status.last_change {
@@ -143,7 +143,7 @@ fn without_majority(status: &ClusterStatus) -> String {
     }
     let silent: Vec<_> = silent.iter().map(|member| member.node_id.to_string()).collect();
     format!(
-        "start nodes {}. If their disks are gone for good, `muster cluster recover` makes a cluster of what is left",
+        "start nodes {}. If their data is permanently lost, use `muster cluster recover` to create a cluster from a surviving node",
         silent.join(", ")
     )
 }
@@ -151,14 +151,14 @@ fn without_majority(status: &ClusterStatus) -> String {
 fn leader(status: &ClusterStatus) -> String {
     let Some(id) = status.leader_id else {
         return format!(
-            "none known in term {}: NOTHING CAN BE WRITTEN until a majority of the nodes runs",
+            "none in term {}: WRITES ARE UNAVAILABLE until a majority of the nodes are running",
             status.term
         );
     };
     let voters = status.members.iter().filter(|member| member.role != "learner");
     let (answer, silent): (Vec<_>, Vec<_>) = voters.partition(|member| member.reachable != Some(false));
     let warning = if silent.len() >= answer.len() {
-        ": NO MAJORITY ANSWERS, nothing can be written"
+        ": NO QUORUM, writes are unavailable"
     } else {
         ""
     };
@@ -168,13 +168,13 @@ fn leader(status: &ClusterStatus) -> String {
 fn disk(status: &ClusterStatus) -> String {
     let storage = &status.storage;
     format!(
-        "{} free of node {}, {} in reserve{}",
+        "{} free on node {}, {} reserved{}",
         human::size(storage.disk_free_bytes),
         status.node_id,
         human::size(storage.disk_reserve_bytes),
         match storage.room {
             "low" => ": NEARLY FULL",
-            "out" => ": FULL, it accepts no entries",
+            "out" => ": FULL, the node rejects new log entries",
             _ => "",
         }
     )
@@ -189,13 +189,13 @@ fn clocks(status: &ClusterStatus) -> String {
     };
     let clocks = status.members.iter();
     let mut lines: Vec<String> = clocks
-        .filter_map(|member| off(format!("that of node {}", member.node_id), member.clock_ahead_ms))
+        .filter_map(|member| off(format!("node {}", member.node_id), member.clock_ahead_ms))
         .collect();
     lines.extend(off("the cluster's time".to_owned(), status.time_ahead_ms));
     match (lines.is_empty(), status.time_ahead_ms) {
         (false, _) => lines.join(", "),
         (true, Some(_)) => "agree".to_owned(),
-        (true, None) => "not known: the nodes have not heard of each other yet".to_owned(),
+        (true, None) => "unknown: the nodes have not exchanged their times yet".to_owned(),
     }
 }
 
@@ -206,7 +206,7 @@ fn memory(memory: &JobsMemory) -> String {
         limit_bytes,
     } = *memory;
     if limit_bytes == 0 {
-        return format!("{} of live jobs, not bounded", human::size(used_bytes));
+        return format!("{} used by live jobs, no limit", human::size(used_bytes));
     }
     let part = u128::from(used_bytes) * 100 / u128::from(limit_bytes);
     format!(
@@ -214,8 +214,8 @@ fn memory(memory: &JobsMemory) -> String {
         human::size(used_bytes),
         human::size(limit_bytes),
         match part {
-            100.. => ": FULL, new jobs are refused",
-            80.. => ": NEARLY FULL, the greediest tenants are refused",
+            100.. => ": FULL, new jobs are rejected",
+            80.. => ": NEARLY FULL, new jobs from the largest tenants are rejected",
             _ => "",
         }
     )
@@ -227,7 +227,7 @@ fn under_way(change: &MembershipChange, joint: bool) -> String {
         let _ = write!(text, ", {}", change.stage);
     }
     if joint {
-        text.push_str(", half-way");
+        text.push_str(", partly applied");
     }
     text
 }
@@ -246,10 +246,10 @@ mod tests {
                 limit_bytes,
             })
         };
-        assert_eq!(say(512, 0), "512 B of live jobs, not bounded");
+        assert_eq!(say(512, 0), "512 B used by live jobs, no limit");
         assert_eq!(say(1 << 30, 4 << 30), "1 GiB of 4 GiB for live jobs, 25%");
-        assert!(say(82, 100).ends_with("82%: NEARLY FULL, the greediest tenants are refused"));
-        assert!(say(100, 100).ends_with("100%: FULL, new jobs are refused"));
+        assert!(say(82, 100).ends_with("82%: NEARLY FULL, new jobs from the largest tenants are rejected"));
+        assert!(say(100, 100).ends_with("100%: FULL, new jobs are rejected"));
     }
 
     #[test]
@@ -274,7 +274,7 @@ mod tests {
             ),
             "{text}"
         );
-        assert!(status(&status_with("", true)).contains("add node 4: under way, half-way\n"));
+        assert!(status(&status_with("", true)).contains("add node 4: under way, partly applied\n"));
     }
 
     #[test]
@@ -292,10 +292,10 @@ mod tests {
         };
         let text = status(&status_with(&[2, 3]));
         assert!(
-            text.contains("to do       start nodes 2, 3.") && text.contains("muster cluster recover"),
+            text.contains("next step   start nodes 2, 3.") && text.contains("muster cluster recover"),
             "{text}"
         );
-        assert!(!status(&status_with(&[3])).contains("to do"));
+        assert!(!status(&status_with(&[3])).contains("next step"));
     }
 
     #[test]
@@ -317,12 +317,12 @@ mod tests {
         check(
             None,
             [None, None],
-            "not known: the nodes have not heard of each other yet",
+            "unknown: the nodes have not exchanged their times yet",
         );
         check(
             Some(90_000),
             [Some(-3_600_000), None],
-            "that of node 1 is 1h BEHIND, the cluster's time is 1m30s AHEAD",
+            "node 1 is 1h BEHIND, the cluster's time is 1m30s AHEAD",
         );
     }
 

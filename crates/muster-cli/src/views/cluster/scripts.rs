@@ -1,4 +1,4 @@
-//! The cluster for scripts.
+//! Formats the cluster's status, members, join tokens and feature levels as JSON.
 
 use muster_client::{ClusterStatus, JoinTokenInfo, MemberLevel, MembershipChange, UpgradeInfo};
 use serde_json::{Value, json};

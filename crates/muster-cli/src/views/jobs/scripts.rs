@@ -1,4 +1,4 @@
-//! Jobs for scripts.
+//! Formats jobs as JSON.
 
 use muster_client::{CancelOutcome, Enqueued, JobFailure, JobInfo, NextJob, OrderingPolicy};
 use serde_json::{Value, json};
