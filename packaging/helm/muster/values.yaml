@@ -1,0 +1,64 @@
+# See docs/operations/kubernetes.md.
+
+image:
+  # Required: the repository to which you pushed the image that scripts/package built.
+  repository: ""
+  # Defaults to the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# The pods run the node ids from firstNode to firstNode + replicas - 1. After the installation, change these two values only
+# together with `muster cluster add`, `replace` or `remove`.
+replicas: 3
+firstNode: 1
+# OnDelete stops Kubernetes from restarting pods while you change the membership.
+updateStrategy: RollingUpdate
+
+# Set either existingSecret or certManager.enabled.
+tls:
+  # A Secret with ca.pem, and with node-ID.pem and node-ID.key for each node.
+  existingSecret: ""
+  certManager:
+    enabled: false
+    # An issuer that writes ca.crt, such as {name: internal, kind: ClusterIssuer}. By default, the chart creates a private CA.
+    issuerRef: {}
+    # Further names at which clients reach the nodes. `kubectl port-forward` needs localhost.
+    extraDnsNames: [localhost]
+
+resources:
+  requests:
+    cpu: "1"
+  limits:
+    # Required. Kubernetes also uses it as the memory request.
+    memory: 4Gi
+# The node's memory_limit, as a percentage of resources.limits.memory. The remainder is headroom and page cache.
+memoryLimitPercent: 75
+
+storage:
+  size: 50Gi
+  # Defaults to the cluster's default storage class.
+  className: ""
+
+# TOML that is merged into the generated cluster.toml.
+config: ""
+
+service:
+  type: ClusterIP
+  annotations: {}
+
+# The DNS domain of the Kubernetes cluster.
+clusterDomain: cluster.local
+# Use "[::]" if pods have IPv6 addresses.
+listenAddress: 0.0.0.0
+
+# `required` schedules each pod on a different machine. `preferred` also works with fewer machines than pods.
+antiAffinity: required
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+serviceAccountName: ""
+podAnnotations: {}
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
