@@ -1,0 +1,112 @@
+"""Checks what the Helm chart renders."""
+
+import tomllib
+from typing import Any
+
+import kubernetes_validate
+import pytest
+
+from chart import CERT_MANAGER, CHART, EXISTING_SECRET, find, render, template
+from processes import run
+
+EVERY_OPTION = {
+    "image": {"repository": "localhost/muster", "tag": "1.0", "pullSecrets": [{"name": "registry"}]},
+    "tls": {"certManager": {"enabled": True, "issuerRef": {"name": "internal", "kind": "ClusterIssuer"}}},
+    "replicas": 5,
+    "firstNode": 3,
+    "updateStrategy": "OnDelete",
+    "storage": {"className": "fast"},
+    "config": "[server]\nsessions_max = 20000\n[raft]\nlag_max = '2s'\n[tls]\nmetrics = true",
+    "service": {"type": "LoadBalancer", "annotations": {"note": "a: b"}},
+    "listenAddress": "[::]",
+    "antiAffinity": "preferred",
+    "nodeSelector": {"disk": "ssd"},
+    "tolerations": [{"key": "jobs", "operator": "Exists"}],
+    "priorityClassName": "high",
+    "serviceAccountName": "backups",
+    "podAnnotations": {"note": "true"},
+    "extraEnv": [{"name": "RUST_LOG", "value": "debug"}],
+    "extraVolumes": [{"name": "keys", "secret": {"secretName": "keys"}}],
+    "extraVolumeMounts": [{"name": "keys", "mountPath": "/keys"}],
+}
+
+
+def configuration(objects: list[Any]) -> dict[str, Any]:
+    return tomllib.loads(find(objects, "Secret", "muster-config")["stringData"]["cluster.toml"])
+
+
+def with_memory(limit: object) -> dict[str, Any]:
+    return {**CERT_MANAGER, "resources": {"limits": {"memory": limit}}}
+
+
+def test_helm_lint() -> None:
+    run("helm", "lint", "--strict", CHART, "--set", "image.repository=muster,tls.certManager.enabled=true")
+
+
+@pytest.mark.parametrize(
+    ("values", "version"), [(CERT_MANAGER, "1.28"), (EXISTING_SECRET, "1.37"), (EVERY_OPTION, "1.37")]
+)
+def test_objects_match_the_kubernetes_schemas(values: Any, version: str) -> None:
+    objects = [item for item in render(values) if item["apiVersion"] != "cert-manager.io/v1"]
+    assert len(objects) == 5
+    for item in objects:
+        kubernetes_validate.validate(item, version, strict=True)
+
+
+def test_schema_validation_rejects_a_misspelled_field() -> None:
+    budget = find(render(CERT_MANAGER), "PodDisruptionBudget")
+    budget["spec"]["maxUnavailible"] = 1
+    with pytest.raises(kubernetes_validate.ValidationError):
+        kubernetes_validate.validate(budget, "1.37", strict=True)
+
+
+def test_pods_can_form_a_cluster_and_keep_a_quorum() -> None:
+    objects = render(CERT_MANAGER)
+    spec = find(objects, "StatefulSet")["spec"]
+    headless = find(objects, "Service", spec["serviceName"])["spec"]
+    budget = find(objects, "PodDisruptionBudget")["spec"]
+    [apart] = spec["template"]["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+    assert spec["podManagementPolicy"] == "Parallel"
+    assert (headless["clusterIP"], headless["publishNotReadyAddresses"]) == ("None", True)
+    assert (budget["maxUnavailable"], apart["topologyKey"]) == (1, "kubernetes.io/hostname")
+    selectors = [headless["selector"], find(objects, "Service")["spec"]["selector"]]
+    selectors += [
+        selector["matchLabels"] for selector in (spec["selector"], budget["selector"], apart["labelSelector"])
+    ]
+    assert all(selector == spec["template"]["metadata"]["labels"] for selector in selectors)
+
+
+def test_custom_settings_are_merged() -> None:
+    objects = render(EVERY_OPTION)
+    config = configuration(objects)
+    assert config["raft"] == {"lag_max": "2s", "memory_limit": "3072MiB"}
+    assert repr(config["server"]["sessions_max"]) == "20000"
+    assert [node["id"] for node in config["node"]] == [3, 4, 5, 6, 7]
+    [container] = find(objects, "StatefulSet")["spec"]["template"]["spec"]["containers"]
+    assert container["readinessProbe"]["httpGet"]["scheme"] == "HTTPS"
+    issuers = [item["spec"]["issuerRef"]["name"] for item in objects if item["apiVersion"] == "cert-manager.io/v1"]
+    assert issuers == ["internal"] * 5
+
+
+@pytest.mark.parametrize(("limit", "expected"), [("1.5Gi", "1152MiB"), ("2G", "1430MiB"), (2**33, "6144MiB")])
+def test_memory_limit_follows_the_container_limit(limit: object, expected: str) -> None:
+    assert configuration(render(with_memory(limit)))["raft"]["memory_limit"] == expected
+
+
+@pytest.mark.parametrize(
+    ("values", "message"),
+    [
+        ({**CERT_MANAGER, "image": {}}, "image.repository is required"),
+        ({**CERT_MANAGER, "tls": {}}, "set either tls.certManager.enabled=true or tls.existingSecret"),
+        ({**CERT_MANAGER, "tls": {"existingSecret": "a", "certManager": {"enabled": True}}}, "exactly one source"),
+        ({**CERT_MANAGER, "firstNode": 0}, "firstNode"),
+        ({**CERT_MANAGER, "replicaCount": 5}, "replicaCount"),
+        ({**CERT_MANAGER, "config": "[raft"}, "config is not valid TOML"),
+        (with_memory(None), "resources.limits.memory is required"),
+        (with_memory("4GB"), 'resources.limits.memory is "4GB"'),
+        (with_memory("512Mi"), "memory_limit of 384MiB, must be at least 512MiB"),
+    ],
+)
+def test_invalid_values_are_rejected(values: Any, message: str) -> None:
+    result = template(values)
+    assert result.returncode != 0 and message in result.stderr, result.stderr
