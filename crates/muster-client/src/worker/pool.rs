@@ -97,6 +97,11 @@ fn report_bytes(report: &v1::AttemptReport) -> usize {
         Some(Outcome::Succeeded(succeeded)) => {
             OTHERS + succeeded.result.len() + succeeded.children.iter().map(spec_bytes).sum::<usize>()
         }
+        Some(
+            Outcome::Failed(v1::Failed { error, .. })
+            | Outcome::Snoozed(v1::Snoozed { error, .. })
+            | Outcome::Throttled(v1::Throttled { error, .. }),
+        ) => OTHERS + error.as_ref().map_or(0, |error| error.details.len()),
         _ => OTHERS,
     }
 }

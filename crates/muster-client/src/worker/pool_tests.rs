@@ -145,3 +145,13 @@ async fn large_results_go_in_frames_that_a_node_reads() {
     }
     assert_eq!(fences, (0..400).collect::<Vec<_>>());
 }
+
+#[test]
+fn the_size_estimate_of_a_report_includes_its_stack_trace() {
+    let error = JobError::retry("m".repeat(9_000)).with_details("d".repeat(90_000));
+    let report = v1::AttemptReport {
+        outcome: Some(error.into_outcome(&[])),
+        ..v1::AttemptReport::default()
+    };
+    assert!(report_bytes(&report) > (4 + 16) << 10);
+}
