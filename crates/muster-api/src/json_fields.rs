@@ -1,31 +1,66 @@
-//! Reads the fields of a JSON object without parsing their values.
+//! Splits a JSON object or array without parsing its values.
 
 use std::fmt;
 
-use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
+use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
-/// The fields of an object in their order, with those that are there twice.
-pub(crate) struct Fields<'a>(pub(crate) Vec<(String, &'a RawValue)>);
+/// The keys and values of an object in their order, including duplicates.
+pub(crate) type Fields<'a> = Vec<(String, &'a RawValue)>;
 
-impl<'de: 'a, 'a> Deserialize<'de> for Fields<'a> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Reader;
-        impl<'de> Visitor<'de> for Reader {
-            type Value = Fields<'de>;
+/// The first `most` fields of an object; `None` for any other value.
+pub(crate) fn fields_up_to(object: &RawValue, most: usize) -> Option<Fields<'_>> {
+    let mut parts = Parts::up_to(most);
+    let read = serde_json::Deserializer::from_str(object.get()).deserialize_map(&mut parts);
+    // Stopping early is an error for the parser.
+    (read.is_ok() || parts.fields.len() == most).then_some(parts.fields)
+}
 
-            fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-                out.write_str("an object")
-            }
+/// The first `most` items of an array; `None` for any other value.
+pub(crate) fn items_up_to(array: &RawValue, most: usize) -> Option<Vec<&RawValue>> {
+    let mut parts = Parts::up_to(most);
+    let read = serde_json::Deserializer::from_str(array.get()).deserialize_seq(&mut parts);
+    (read.is_ok() || parts.items.len() == most).then_some(parts.items)
+}
 
-            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Fields<'de>, A::Error> {
-                let mut fields = Vec::new();
-                while let Some(field) = map.next_entry()? {
-                    fields.push(field);
-                }
-                Ok(Fields(fields))
-            }
+struct Parts<'a> {
+    most: usize,
+    fields: Fields<'a>,
+    items: Vec<&'a RawValue>,
+}
+
+impl Parts<'_> {
+    fn up_to(most: usize) -> Self {
+        Self {
+            most,
+            fields: Vec::new(),
+            items: Vec::new(),
         }
-        deserializer.deserialize_map(Reader)
+    }
+}
+
+impl<'de> Visitor<'de> for &mut Parts<'de> {
+    type Value = ();
+
+    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("an object or an array")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
+        while self.fields.len() < self.most
+            && let Some(field) = map.next_entry()?
+        {
+            self.fields.push(field);
+        }
+        Ok(())
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
+        while self.items.len() < self.most
+            && let Some(item) = items.next_element()?
+        {
+            self.items.push(item);
+        }
+        Ok(())
     }
 }

@@ -1,6 +1,7 @@
 //! How the services of `muster.v1` are served.
 
 pub(crate) mod auth;
+mod decoded_size;
 pub(crate) mod health;
 pub(crate) mod inbound;
 pub(crate) mod json;
@@ -187,8 +188,9 @@ impl Services {
             .add_service(Reasoned(limit!(BatchServiceServer)))
             .add_service(Reasoned(limit!(EventServiceServer)))
             .add_service(Reasoned(limit!(StatsServiceServer)));
+        let routes = routes.into_axum_router().layer(decoded_size::layer(json.descriptors()));
         Ok(Self {
-            routes: routes.into_axum_router().layer(json.clone()),
+            routes: routes.layer(json.clone()),
             json,
             guard,
             writer,

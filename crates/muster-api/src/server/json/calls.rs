@@ -10,13 +10,11 @@ use serde_json::value::RawValue;
 
 use super::parse::parse;
 use super::payload::{self, Way};
-use crate::errors::reason::Reason;
-use crate::errors::{Error, Violation};
+
+use crate::errors::Error;
 
 /// The services that are for the public.
 const PACKAGE: &str = "muster.v1";
-/// Longest text of a request without its payloads: each of its fields takes some 60 times its length while it is read.
-const FIELDS_MAX: usize = 1 << 20;
 /// Up to this length an error is looked for in the text as it was sent, so that line and column are right.
 const EXACT_MAX: usize = 64 << 10;
 
@@ -79,13 +77,7 @@ impl Calls {
         let text = if text.trim().is_empty() { "{}" } else { text };
         let whole: &RawValue = serde_json::from_str(text).map_err(|error| Error::Unreadable(error.to_string()))?;
         let moved = payload::walk(&self.holders, Way::In, kind, whole)?;
-        let fields = moved.text.len() - moved.payloads;
-        if fields > FIELDS_MAX {
-            let allowed = format!("at most {FIELDS_MAX} bytes besides payloads; larger calls go over gRPC");
-            let value = format!("{fields} bytes long without its payloads");
-            return Err(Violation::new(Reason::RequestTooLarge, "request", value, allowed).into());
-        }
-        let message = parse(kind, &moved.text).map_err(|error| {
+        let message = parse(kind, &moved).map_err(|error| {
             let as_sent = (text.len() <= EXACT_MAX).then(|| parse(kind, text).err()).flatten();
             as_sent.unwrap_or(error)
         })?;
@@ -98,7 +90,7 @@ impl Calls {
             |error: &dyn std::error::Error| Error::Internal(format!("the answer cannot be written as JSON: {error}"));
         let message = DynamicMessage::decode(kind.clone(), message).map_err(|error| failed(&error))?;
         let text = serde_json::value::to_raw_value(&message).map_err(|error| failed(&error))?;
-        Ok(payload::walk(&self.holders, Way::Out, kind, &text)?.text)
+        payload::walk(&self.holders, Way::Out, kind, &text)
     }
 }
 

@@ -7,6 +7,8 @@
 mod answer;
 mod ask;
 mod calls;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzz;
 mod host;
 mod openapi;
 mod parse;
@@ -23,7 +25,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use futures::future::{BoxFuture, Either};
-use prost_reflect::{DescriptorError, MessageDescriptor};
+use prost_reflect::{DescriptorError, DescriptorPool, MessageDescriptor};
 use tonic::Status;
 use tonic::codegen::http::{Request, Response, header};
 use tower::{Layer, Service, ServiceExt};
@@ -74,6 +76,11 @@ impl JsonLayer {
     /// What the request of a call consists of, by its path. `None`: a stream, or no call of ours.
     pub(crate) fn request_of(&self, path: &str) -> Option<MessageDescriptor> {
         Some(self.0.calls.get(path)?.input.clone())
+    }
+
+    /// The descriptors of all messages and services.
+    pub(crate) fn descriptors(&self) -> &DescriptorPool {
+        &self.0.calls.pool
     }
 
     /// What a caller is told that is not let in.

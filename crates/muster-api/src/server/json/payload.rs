@@ -3,15 +3,27 @@
 //! Their text is moved as it stands, so that no digit changes, large numbers stay whole, and a large payload is never taken apart.
 
 use std::collections::HashSet;
+use std::fmt;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
+use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
 use crate::errors::reason::Reason;
 use crate::errors::{Error, Violation};
-use crate::json_fields::Fields;
+use crate::json_fields::{fields_up_to, items_up_to};
+
+/// Maximum length of a request without its payloads. Parsing a field takes about 60 times its length in memory.
+const REQUEST_BYTES_MAX: usize = 1 << 20;
+/// Maximum nesting of messages that contain payloads. The API needs seven levels, and each level scans its text again.
+const DEPTH_MAX: usize = 12;
+/// Maximum number of keys in one object of a request. The largest message has fewer than 100 fields.
+const KEYS_MAX: usize = 256;
+/// Maximum nesting of a payload that a response includes as JSON. With the response around it, this stays below the default
+/// limits of common parsers (64 in .NET, 100 in Ruby).
+const INLINE_DEPTH_MAX: usize = 48;
 
 /// Bytes that are shown as JSON where they are JSON.
 struct Shown {
@@ -61,14 +73,6 @@ pub(super) enum Way {
     Out,
 }
 
-/// A text whose payloads were moved.
-#[derive(Default)]
-pub(super) struct Moved {
-    pub(super) text: String,
-    /// Length of the payloads in it.
-    pub(super) payloads: usize,
-}
-
 /// Names of the messages that lead to bytes which are shown. Maps have none.
 pub(super) fn holders(pool: &DescriptorPool) -> HashSet<String> {
     let mut found: HashSet<String> = SHOWN.iter().map(|shown| shown.message.to_owned()).collect();
@@ -95,25 +99,54 @@ pub(super) fn walk(
     way: Way,
     kind: &MessageDescriptor,
     text: &RawValue,
-) -> Result<Moved, Error> {
+) -> Result<String, Error> {
     let mut walk = Walk {
         holders,
         way,
-        moved: Moved::default(),
+        text: String::new(),
+        payload_bytes: 0,
+        depth: 0,
     };
     walk.message(kind, text)?;
-    Ok(walk.moved)
+    walk.check_length(0)?;
+    Ok(walk.text)
 }
 
 struct Walk<'a> {
     holders: &'a HashSet<String>,
     way: Way,
-    moved: Moved,
+    /// The output so far.
+    text: String,
+    /// How much of the output is payloads.
+    payload_bytes: usize,
+    /// How many messages enclose the current value.
+    depth: usize,
+}
+
+fn too_large(value: String) -> Error {
+    let allowed = format!("at most {REQUEST_BYTES_MAX} bytes besides payloads; use gRPC for larger requests");
+    Violation::new(Reason::RequestTooLarge, "request", value, allowed).into()
 }
 
 impl Walk<'_> {
     fn push(&mut self, text: &str) {
-        self.moved.text.push_str(text);
+        self.text.push_str(text);
+    }
+
+    /// Rejects a request that is too long with `more` bytes added to the output.
+    fn check_length(&self, more: usize) -> Result<(), Error> {
+        let length = (self.text.len() + more).saturating_sub(self.payload_bytes);
+        if self.way == Way::In && length > REQUEST_BYTES_MAX {
+            return Err(too_large(format!("at least {length} bytes long without its payloads")));
+        }
+        Ok(())
+    }
+
+    /// Copies a value to the output unchanged.
+    fn copy(&mut self, value: &RawValue) -> Result<(), Error> {
+        self.check_length(value.get().len())?;
+        self.push(value.get());
+        Ok(())
     }
 
     fn name(&mut self, name: &str) {
@@ -123,10 +156,24 @@ impl Walk<'_> {
 
     fn message(&mut self, kind: &MessageDescriptor, text: &RawValue) -> Result<(), Error> {
         let leads = self.holders.contains(kind.full_name());
-        let Some(Fields(fields)) = leads.then(|| serde_json::from_str(text.get()).ok()).flatten() else {
-            self.push(text.get());
-            return Ok(());
+        let Some(fields) = leads.then(|| fields_up_to(text, KEYS_MAX + 1)).flatten() else {
+            return self.copy(text);
         };
+        if fields.len() > KEYS_MAX {
+            let (value, allowed) = (
+                format!("an object with more than {KEYS_MAX} keys"),
+                format!("the fields of {}", kind.name()),
+            );
+            return Err(Violation::new(Reason::RequestTooLarge, "request", value, allowed).into());
+        }
+        if self.depth == DEPTH_MAX {
+            let (value, allowed) = (
+                format!("nested more than {DEPTH_MAX} messages deep"),
+                format!("at most {DEPTH_MAX} levels"),
+            );
+            return Err(Violation::new(Reason::RequestUnreadable, "request", value, allowed).into());
+        }
+        self.depth += 1;
         let shown = SHOWN.iter().find(|shown| shown.message == kind.full_name());
         self.push("{");
         for (number, (name, value)) in fields.iter().enumerate() {
@@ -144,29 +191,31 @@ impl Walk<'_> {
             self.name(name);
             match field {
                 Some(field) => self.field(&field, value)?,
-                None => self.push(value.get()),
+                None => self.copy(value)?,
             }
         }
         self.push("}");
-        Ok(())
+        self.depth -= 1;
+        self.check_length(0)
     }
 
     fn field(&mut self, field: &FieldDescriptor, value: &RawValue) -> Result<(), Error> {
         let Kind::Message(kind) = field.kind() else {
-            self.push(value.get());
-            return Ok(());
+            return self.copy(value);
         };
         if !field.is_list() {
             return self.message(&kind, value);
         }
-        let items: Option<Vec<&RawValue>> = self
-            .holders
-            .contains(kind.full_name())
-            .then(|| serde_json::from_str(value.get()).ok())
-            .flatten();
+        // Each item takes at least two bytes, so a request with this many fails the length check.
+        let most = if self.way == Way::In {
+            REQUEST_BYTES_MAX / 2
+        } else {
+            usize::MAX
+        };
+        let leads = self.holders.contains(kind.full_name());
+        let items = leads.then(|| items_up_to(value, most)).flatten();
         let Some(items) = items else {
-            self.push(value.get());
-            return Ok(());
+            return self.copy(value);
         };
         self.push("[");
         for (number, item) in items.into_iter().enumerate() {
@@ -208,7 +257,7 @@ impl Walk<'_> {
                 }
                 self.name(shown.bytes);
                 let data = BASE64_STANDARD.encode(value.get());
-                self.moved.payloads += data.len();
+                self.payload_bytes += data.len();
                 self.push("\"");
                 self.push(&data);
                 self.push("\"");
@@ -218,7 +267,7 @@ impl Walk<'_> {
                 Ok(true)
             }
             Way::In if field.name() == shown.bytes && value.get().starts_with('"') => {
-                self.moved.payloads += value.get().len();
+                self.payload_bytes += value.get().len();
                 Ok(false)
             }
             Way::Out if field.name() == shown.bytes => {
@@ -236,11 +285,72 @@ impl Walk<'_> {
     }
 }
 
-/// The text in bytes that are JSON, on one line.
+/// The payload on one line, if it is JSON that any client can parse.
 fn json(bytes: &RawValue) -> Option<String> {
     let data: &str = serde_json::from_str(bytes.get()).ok()?;
     let text = String::from_utf8(BASE64_STANDARD.decode(data).ok()?).ok()?;
-    serde_json::from_str::<&RawValue>(&text).ok()?;
+    let mut reader = serde_json::Deserializer::from_str(&text);
+    Portable(INLINE_DEPTH_MAX).deserialize(&mut reader).ok()?;
+    reader.end().ok()?;
     // Between its parts they mean as much as spaces, and inside of a text there are none.
     Some(text.replace(['\n', '\r'], " "))
+}
+
+/// Accepts a JSON value that is nested at most this deep. `serde_json` itself rejects unpaired surrogates and numbers beyond the
+/// range of a double, on which other parsers fail too. One such payload would make a whole response unreadable.
+#[derive(Clone, Copy)]
+struct Portable(usize);
+
+impl Portable {
+    fn inner<E: serde::de::Error>(self) -> Result<Self, E> {
+        self.0
+            .checked_sub(1)
+            .map(Self)
+            .ok_or_else(|| E::custom("nested too deeply"))
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for Portable {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        deserializer.deserialize_any(self)
+    }
+}
+
+macro_rules! accept {
+    ($($method:ident($($type:ty)?)),+) => {
+        $(fn $method<E>(self $(, _: $type)?) -> Result<(), E> {
+            Ok(())
+        })+
+    };
+}
+
+impl<'de> Visitor<'de> for Portable {
+    type Value = ();
+
+    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("a JSON value")
+    }
+
+    accept!(
+        visit_unit(),
+        visit_bool(bool),
+        visit_i64(i64),
+        visit_u64(u64),
+        visit_f64(f64),
+        visit_str(&str)
+    );
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
+        let inner = self.inner()?;
+        while items.next_element_seed(inner)?.is_some() {}
+        Ok(())
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<(), A::Error> {
+        let inner = self.inner()?;
+        while fields.next_entry_seed(inner, inner)?.is_some() {}
+        Ok(())
+    }
 }

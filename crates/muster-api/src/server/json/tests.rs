@@ -387,3 +387,58 @@ async fn read_only_holds_for_changes_by_browsers_alone() {
         assert_eq!(ask_with(&options, request).await.0, StatusCode::OK);
     }
 }
+
+#[tokio::test]
+async fn deeply_nested_messages_are_rejected() {
+    let job = [&r#"{"onCancel":"#.repeat(5_000), "{}", &"}".repeat(5_000)].concat();
+    let (status, _, reason, message) = refused(post("Enqueue", &format!(r#"{{"job":{job}}}"#))).await;
+    assert_eq!((status, &*reason), (400, "REQUEST_UNREADABLE"));
+    assert!(message.contains("at most 12 levels"), "{message}");
+}
+
+#[tokio::test]
+async fn oversized_requests_are_rejected_before_they_are_walked_to_the_end() {
+    let keys = format!(r#"{{"job":{{{}"kind":"a"}}}}"#, r#""a":1,"#.repeat(1_000));
+    let jobs = format!(r#"{{"jobs":[{}1]}}"#, "1,".repeat(700_000));
+    for (call, body, found) in [
+        ("Enqueue", keys, "more than 256 keys"),
+        ("EnqueueMany", jobs, "at least 1048577 bytes long without"),
+    ] {
+        let mut request = post(call, &body);
+        request.headers_mut().insert("content-length", body.len().into());
+        let (status, _, reason, message) = refused(request).await;
+        assert_eq!((status, &*reason), (400, "REQUEST_TOO_LARGE"));
+        assert!(message.contains(found), "{message}");
+    }
+}
+
+#[test]
+fn payloads_that_break_json_parsers_are_returned_as_data() {
+    let calls = Calls::new().expect("descriptors");
+    let kind = calls.pool.get_message_by_name("muster.v1.Payload").expect("a message");
+    let is_inlined = |text: String| {
+        let payload = v1::Payload {
+            data: text.into(),
+            ..Default::default()
+        };
+        let json = calls.write(&kind, &prost::Message::encode_to_vec(&payload));
+        json.expect("JSON").starts_with(r#"{"json":"#)
+    };
+    let nested = |depth| "[".repeat(depth) + &"]".repeat(depth);
+    for text in [
+        nested(48),
+        "9".repeat(40),
+        r#"{"\ud83d\ude00":[-1,1.5,null,true]}"#.to_owned(),
+    ] {
+        assert!(is_inlined(text.clone()), "{text}");
+    }
+    for text in [
+        nested(49),
+        nested(1_280),
+        "9".repeat(5_000),
+        r#""\ud800""#.to_owned(),
+        "1 2".to_owned(),
+    ] {
+        assert!(!is_inlined(text.clone()), "{text}");
+    }
+}

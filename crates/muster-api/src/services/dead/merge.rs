@@ -1,8 +1,10 @@
 //! Payloads merged with other JSON, as RFC 7396 describes. Text moves as it stands, so that no digit changes.
 
+use std::collections::{HashMap, HashSet};
+
 use serde_json::value::RawValue;
 
-use crate::json_fields::Fields;
+use crate::json_fields::{Fields, fields_up_to};
 
 /// Objects within objects that are merged.
 const DEPTH_MAX: usize = 32;
@@ -16,12 +18,8 @@ pub(super) fn merged(json: &[u8], changes: &[u8]) -> Option<Vec<u8>> {
     Some(text.into_bytes())
 }
 
-fn fields(json: &RawValue) -> Option<Vec<(String, &RawValue)>> {
-    let Fields(fields) = json
-        .get()
-        .starts_with('{')
-        .then(|| serde_json::from_str(json.get()).ok())??;
-    Some(fields)
+fn fields(json: &RawValue) -> Option<Fields<'_>> {
+    fields_up_to(json, usize::MAX)
 }
 
 /// Writes `json` with the changes.
@@ -32,17 +30,16 @@ fn merge(json: Option<&RawValue>, changes: &RawValue, depth: usize, text: &mut S
     };
     let depth = depth.checked_sub(1)?;
     let own = json.and_then(fields).unwrap_or_default();
-    let known = |name: &str| own.iter().any(|(own, _)| own == name);
-    let new = changes
-        .iter()
-        .filter(|(name, _)| !known(name))
-        .map(|(name, _)| (name, None));
-    let all = own.iter().map(|(name, value)| (name, Some(*value))).chain(new);
+    // Each key is written once, at its first position and with its last value. Both documents can have 100,000 keys.
+    let values: HashMap<&str, &RawValue> = own.iter().map(|(name, value)| (&**name, *value)).collect();
+    let changed: HashMap<&str, &RawValue> = changes.iter().map(|(name, value)| (&**name, *value)).collect();
+    let mut written = HashSet::new();
+    let names = own.iter().chain(&changes).map(|(name, _)| &**name);
     text.push('{');
     let mut comma = "";
-    for (name, value) in all {
-        let change = changes.iter().rfind(|(changed, _)| changed == name);
-        if change.is_some_and(|(_, change)| change.get() == "null") {
+    for name in names.filter(|name| written.insert(*name)) {
+        let (value, change) = (values.get(name).copied(), changed.get(name));
+        if change.is_some_and(|change| change.get() == "null") {
             continue;
         }
         text.push_str(comma);
@@ -50,7 +47,7 @@ fn merge(json: Option<&RawValue>, changes: &RawValue, depth: usize, text: &mut S
         text.push_str(&serde_json::to_string(name).ok()?);
         text.push(':');
         match change {
-            Some((_, change)) => merge(value, change, depth, text)?,
+            Some(change) => merge(value, change, depth, text)?,
             None => text.push_str(value?.get()),
         }
     }
