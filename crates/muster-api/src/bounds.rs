@@ -103,3 +103,5 @@ pub(crate) const EVENT_ID_BYTES_MAX: usize = 128;
 pub(crate) const EVENT_KEY_BYTES_MAX: usize = 256;
 /// How often the history is searched again for a call before its client is told to repeat it.
 pub(crate) const SEARCHES_MAX: u32 = 3;
+/// Tenants, queues or lanes that a list reads under one lock of the state.
+pub(crate) const ROWS_PER_LOCK: usize = 1_000;

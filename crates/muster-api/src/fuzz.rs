@@ -13,6 +13,7 @@ use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 
 use crate::caller::deadline;
 use crate::errors::Violation;
+use crate::server::json;
 use crate::services::jobs::list;
 use crate::validate;
 
@@ -27,6 +28,7 @@ pub const TARGETS: &[Target] = &[
     ("api-worker", worker),
     ("api-page-token", page_token),
     ("api-deadline", timeout),
+    ("api-json", json::fuzz::request),
 ];
 
 /// Wall clock of the calls.
@@ -123,6 +125,7 @@ fn accepted(command: Command) {
     let batch = CommandBatch {
         stamped_at: NOW,
         commands: vec![command],
+        memory: None,
     };
     let applied = core.apply(1, batch);
     let refused = matches!(&applied.replies[..], [Reply::Refused(Refusal::OutOfRange { .. })]);
@@ -257,7 +260,7 @@ mod tests {
             credits: 3,
             ..v1::WorkerFrame::default()
         };
-        vec![
+        let mut seeds = vec![
             ("api-job", job.encode_to_vec()),
             ("api-tenant", tenant.encode_to_vec()),
             ("api-tenant", update.encode_to_vec()),
@@ -268,6 +271,8 @@ mod tests {
             ("api-page-token", list::some_token().into_bytes()),
             ("api-deadline", b"1500m".to_vec()),
             ("api-deadline", b"99999999H".to_vec()),
-        ]
+        ];
+        seeds.extend(json::fuzz::seeds().into_iter().map(|seed| ("api-json", seed)));
+        seeds
     }
 }

@@ -183,6 +183,7 @@ impl Load {
             CommandBatch {
                 stamped_at: self.now,
                 commands,
+                memory: None,
             },
         );
         for event in applied.events {

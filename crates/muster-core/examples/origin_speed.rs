@@ -100,6 +100,7 @@ impl Log {
             CommandBatch {
                 stamped_at: self.now,
                 commands,
+                memory: None,
             },
         );
         for reply in applied.replies {

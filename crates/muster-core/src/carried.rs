@@ -7,6 +7,7 @@ use crate::command::{AttemptOutcome, Command, SessionSpec};
 use crate::history::HistoryCommand;
 use crate::ids::Name;
 use crate::job::JobSpec;
+use crate::long::LeaseCommand;
 use crate::notes::Note;
 use crate::operate::OperateCommand;
 use crate::step::Step;
@@ -60,6 +61,7 @@ impl Command {
             | Self::Tenancy(_)
             | Self::SetDefaults(_)
             | Self::Detach(_)
+            | Self::Lease(_)
             | Self::Operate(_) => &[],
         }
     }
@@ -93,6 +95,10 @@ impl Command {
                 2 * BASE + pairs_bytes(&command.set.required_labels) + pairs_bytes(&command.set.preferred_labels)
             }
             Self::Detach(detachment) => ID + detachment.leases.len() * ID,
+            Self::Lease(command) => match &**command {
+                LeaseCommand::Fetch { session, .. } => session_bytes(session),
+                _ => BASE,
+            },
             Self::Operate(command) => match &**command {
                 OperateCommand::RunNow { jobs, .. } => jobs.len() * ID,
                 OperateCommand::DrainWorker { .. } => BASE,
@@ -146,7 +152,7 @@ impl AttemptOutcome {
     }
 }
 
-fn session_bytes(spec: &SessionSpec) -> usize {
+pub(crate) fn session_bytes(spec: &SessionSpec) -> usize {
     let class = &spec.class;
     let names = class.tenants.iter().chain(&class.queues).map(|name| name.len() + 4);
     let kinds = class.kinds.iter().map(|kind| kind.kind.len() + 12);

@@ -18,7 +18,8 @@ use crate::identity::IdentityCommand;
 use crate::ids::{JobId, LeaseId, LogIndex, Millis, Name, NodeId, RequestId, SessionId, Timestamp};
 use crate::job::{JobError, JobSpec, Priority};
 use crate::limit::{LimitRule, LimitSelector, RateLimit};
-use crate::long::Detachment;
+use crate::long::{Detachment, LeaseCommand};
+use crate::memory::MemoryBudget;
 use crate::notes::Note;
 use crate::operate::OperateCommand;
 use crate::quota::Quota;
@@ -36,6 +37,8 @@ pub struct CommandBatch {
     pub stamped_at: Timestamp,
     /// In order. Each gets its own reply.
     pub commands: Vec<Command>,
+    /// The memory that the commands may use; `None`: unlimited.
+    pub memory: Option<MemoryBudget>,
 }
 
 /// One command.
@@ -285,6 +288,8 @@ pub enum Command {
     Batch(Box<BatchCommand>),
     /// About events of applications.
     Event(Box<EventCommand>),
+    /// About leases that no worker stream holds.
+    Lease(Box<LeaseCommand>),
 }
 
 impl Command {

@@ -23,6 +23,7 @@ use crate::known::Known;
 use crate::limit::LimitLevel;
 use crate::live::Job;
 use crate::long::Long;
+use crate::memory::{MemoryBudget, TenantTotals};
 use crate::notes::Notes;
 use crate::order::Order;
 use crate::query::LiveCounts;
@@ -94,6 +95,8 @@ pub struct Core {
     pub(crate) job_bytes: u64,
     /// Those of them that the shell keeps in files.
     pub(crate) paged: u64,
+    /// Memory of all lanes.
+    pub(crate) lane_memory: TenantTotals,
     pub(crate) dirty: Dirty,
     pub(crate) effects: Effects,
     pub(crate) entry: Entry,
@@ -105,6 +108,10 @@ pub struct Core {
 #[derive(Debug, Default)]
 pub(crate) struct Entry {
     pub(crate) index: LogIndex,
+    /// The memory that its commands may use; `None`: unlimited.
+    pub(crate) memory: Option<MemoryBudget>,
+    /// The jobs that are being created have already passed the memory check.
+    pub(crate) admitted: bool,
     /// Jobs accepted in it.
     pub(crate) accepted: u64,
     /// Leases granted in it.
@@ -193,6 +200,7 @@ impl Core {
             live: LiveCounts::default(),
             job_bytes: 0,
             paged: 0,
+            lane_memory: TenantTotals::default(),
             dirty: Dirty::default(),
             effects: Effects::default(),
             entry: Entry::default(),
@@ -226,7 +234,7 @@ impl Core {
             return Some(self.meta.now);
         }
         let others = self.dispatch.first_timer().into_iter().chain(self.unique.first_end());
-        let others = others.chain(self.long.first_deadline()).chain(self.waits.first_end());
+        let others = others.chain(self.long.first_timer()).chain(self.waits.first_end());
         self.timers.first().into_iter().chain(others).min()
     }
 

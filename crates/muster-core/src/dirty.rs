@@ -124,6 +124,8 @@ impl<K: Ord + Clone> RareMarks<K> {
 #[derive(Debug, Default)]
 pub(crate) struct Dirty {
     pub(crate) meta: bool,
+    /// Payload bytes that `apply` has copied into jobs since the last checkpoint.
+    pub(crate) copied: u64,
     pub(crate) jobs: Marks<JobId>,
     pub(crate) sessions: Marks<SessionId>,
     pub(crate) tenants: Vec<u32>,
@@ -277,6 +279,7 @@ impl Core {
     /// Rows changed since the last call, as of the last applied index.
     pub fn take_changes(&mut self) -> Changes {
         let mut changes = Changes::default();
+        self.dirty.copied = 0;
         if std::mem::take(&mut self.dirty.meta) {
             changes.put.push(Row::Meta(self.meta.clone()));
         }

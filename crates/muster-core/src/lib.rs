@@ -105,7 +105,8 @@ pub use crate::ids::*;
 pub use crate::job::*;
 pub use crate::level::{LEVEL_MAX, LEVEL_MIN, SECOND_RELEASE, THIRD_RELEASE, level_means};
 pub use crate::limit::*;
-pub use crate::long::{Detachment, LeaseRow};
+pub use crate::long::{Detachment, LeaseCommand, LeaseRow, OUTAGE_GRACE, poller_id};
+pub use crate::memory::{MemoryBudget, MemoryShortage};
 pub use crate::notes::{
     AttemptLog, JobCheckpointRow, JobLogRow, LOG_BYTES_MAX, Log, LogLine, NewLines, Note, NoteReply, Progress, SaidRow,
 };

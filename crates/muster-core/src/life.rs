@@ -32,18 +32,22 @@ impl Core {
         self.ended.get(number & !ENDED)
     }
 
-    /// Puts a new or restored job into every index. Its lane is taken from its description.
+    /// Stores a new job and adds it to every index.
     pub(crate) fn place_job(&mut self, tenant: u32, job: Job) -> u32 {
-        let lane = job.lane;
-        let id = job.spec.id;
+        let number = self.jobs.insert(job);
+        self.enter_job(tenant, number);
+        number
+    }
+
+    /// Adds a new or restored job to every index.
+    pub(crate) fn enter_job(&mut self, tenant: u32, number: u32) {
+        let job = &self.jobs[number];
+        let (id, lane) = (job.spec.id, job.lane);
         if let Some(key) = &job.spec.idempotency_key {
             self.keys.insert((tenant, key.clone()), id);
         }
-        let order = job.order;
-        let in_line = (order != NO_ORDER).then(|| place(&job, 0));
-        let number = self.jobs.insert(job);
-        if let Some((_, sequence, _)) = in_line {
-            self.orders[order].line.insert((0, sequence, number));
+        if job.order != NO_ORDER {
+            self.orders[job.order].line.insert(place(job, number));
         }
         self.known.insert(id, number);
         let (bytes, accepted) = (self.jobs[number].spec.bytes(), self.jobs[number].accepted());
@@ -55,7 +59,6 @@ impl Core {
         self.hold_lane(lane);
         self.index(number);
         self.add_deadline(number);
-        number
     }
 
     /// Counts the job under its state and sets what waits for it.

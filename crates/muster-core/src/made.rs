@@ -68,7 +68,7 @@ impl Core {
 
     /// Enqueues a job of several, of which it is known that none is refused.
     pub(crate) fn enqueue_admitted(&mut self, spec: JobSpec) -> Option<Enqueued> {
-        let made = self.enqueue(spec);
+        let made = self.as_admitted(|core| core.enqueue(spec));
         debug_assert!(made.is_ok(), "a job was admitted and then refused: {made:?}");
         made.ok().inspect(|made| self.tell_made(*made))
     }

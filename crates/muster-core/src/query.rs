@@ -78,6 +78,15 @@ pub struct QueueView {
     pub defaults: JobDefaults,
 }
 
+/// A list of queues that is built in several steps, so that the state is never locked for long.
+#[derive(Debug, Default)]
+pub struct QueueListing {
+    /// The queues so far, by name.
+    pub queues: Vec<QueueView>,
+    /// The first lane of the last queue that is not counted yet.
+    pub(crate) next_lane: Option<usize>,
+}
+
 /// What goes on behind a rule of the rule book, summed over the names that it applies to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LimitUse {

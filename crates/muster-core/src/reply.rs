@@ -15,6 +15,7 @@ use crate::history::Removal;
 use crate::ids::{JobId, LeaseId, LogIndex, Name, NodeId, RequestId, SessionId, TenantId, Timestamp};
 use crate::job::{JobRow, JobSpec, JobState};
 use crate::limit::LimitLevel;
+use crate::memory::MemoryShortage;
 use crate::notes::NoteReply;
 use crate::quota::Excess;
 use crate::schedule::{ScheduleId, TickRecord};
@@ -105,6 +106,11 @@ pub enum Reply {
     },
     /// To `EventCommand::Publish`. `None`: it had been published before.
     Published(Option<Arc<Published>>),
+    /// To `LeaseCommand::Fetch`.
+    Fetched {
+        /// The session holds its leases on every node that has applied this entry.
+        index: LogIndex,
+    },
 }
 
 /// A job was accepted, or had been before.
@@ -284,6 +290,9 @@ pub enum Refusal {
     /// No rule of that name in this tenant.
     #[error("event rule {0:?} does not exist")]
     UnknownEventRule(Name),
+    /// The tenant has used its share of the memory for live jobs.
+    #[error("not accepted: {0}")]
+    MemoryFull(Box<MemoryShortage>),
 }
 
 impl From<ClusterRefusal> for Refusal {

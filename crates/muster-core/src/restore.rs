@@ -28,7 +28,7 @@ struct Sorted {
     meta: Option<MetaRow>,
     tenants: Vec<TenantRow>,
     queues: Vec<QueueRow>,
-    jobs: Vec<Arc<JobRow>>,
+
     sessions: Vec<SessionRow>,
     ended: Vec<EndedRow>,
     costs: Vec<KindCostRow>,
@@ -41,11 +41,50 @@ struct Sorted {
 impl Core {
     /// The state whose rows were written at one checkpoint, in any order. No rows: the state before the first entry.
     pub fn restore(rows: impl IntoIterator<Item = Row>) -> Result<Self, RestoreError> {
+        let (jobs, others): (Vec<Row>, Vec<Row>) = rows.into_iter().partition(|row| matches!(row, Row::Job(_)));
+        Self::restore_streamed(others.into_iter().chain(jobs))
+    }
+
+    /// Like [`Core::restore`], for rows in which the jobs come last. A job's row is several times as large as the job, so each row is
+    /// dropped before the next one is read.
+    pub fn restore_streamed(rows: impl Iterator<Item = Row>) -> Result<Self, RestoreError> {
+        let mut rows = rows.peekable();
+        if rows.peek().is_none() {
+            return Ok(Self::new());
+        }
+        let mut core = Self::restore_settings(std::iter::from_fn(|| rows.next_if(|row| !matches!(row, Row::Job(_)))))?;
+        let mut jobs = Vec::new();
+        for row in rows {
+            let Row::Job(row) = row else {
+                return wrong(format!("{:?} is stored among the jobs", row.key()));
+            };
+            jobs.push(core.restore_job(Arc::unwrap_or_clone(row))?);
+        }
+        // Lanes fill fastest in the order of availability.
+        jobs.sort_by_cached_key(|number| core.jobs[*number].place(*number));
+        for number in jobs {
+            let job = &core.jobs[number];
+            if core.known_number(job.spec.id).is_some() {
+                return wrong(format!("job {} is there twice", job.spec.id));
+            }
+            core.enter_job(core.dispatch.lanes()[job.lane].tenant, number);
+            core.restore_lease(number);
+        }
+        core.restore_unique_keys()?;
+        core.restore_workflows()?;
+        core.restore_heads();
+        core.restore_notes()?;
+        core.restore_leases()?;
+        core.schedules.index().map_err(RestoreError)?;
+        Ok(core)
+    }
+
+    /// Restores everything that jobs refer to, from all rows except those of jobs.
+    fn restore_settings(rows: impl Iterator<Item = Row>) -> Result<Self, RestoreError> {
         let mut sorted = Sorted::default();
         let mut core = Self::empty();
-        let mut any = false;
+
         for row in rows {
-            any = true;
             match row {
                 Row::Meta(row) => {
                     if sorted.meta.replace(row).is_some() {
@@ -54,7 +93,7 @@ impl Core {
                 }
                 Row::Tenant(row) => sorted.tenants.push(row),
                 Row::Queue(row) => sorted.queues.push(row),
-                Row::Job(row) => sorted.jobs.push(row),
+                Row::Job(row) => return wrong(format!("job {} is stored among the other rows", row.spec.id)),
                 Row::Session(row) => sorted.sessions.push(row),
                 Row::Ended(row) => sorted.ended.push(row),
                 Row::KindCost(row) => sorted.costs.push(row),
@@ -89,9 +128,7 @@ impl Core {
                 Row::EventRule(row) => core.event_rules.restore(row).map_err(RestoreError)?,
             }
         }
-        if !any {
-            return Ok(Self::new());
-        }
+
         let Some(meta) = sorted.meta else {
             return wrong("no row of counters");
         };
@@ -114,17 +151,6 @@ impl Core {
         }
         core.restore_sessions(sorted.sessions)?;
         core.restore_ended(sorted.ended)?;
-        // Numbers follow the order of acceptance, so that the lanes are filled in order.
-        sorted.jobs.sort_by_key(|row| (row.available_at, row.sequence));
-        for row in sorted.jobs {
-            core.restore_job(&row)?;
-        }
-        core.restore_unique_keys()?;
-        core.restore_workflows()?;
-        core.restore_heads();
-        core.restore_notes()?;
-        core.restore_leases()?;
-        core.schedules.index().map_err(RestoreError)?;
         Ok(core)
     }
 
@@ -233,12 +259,11 @@ impl Core {
         Ok(())
     }
 
-    fn restore_job(&mut self, row: &JobRow) -> Result<(), RestoreError> {
+    /// Stores a job without indexing it, and returns its number.
+    fn restore_job(&mut self, row: JobRow) -> Result<u32, RestoreError> {
         let id = row.spec.id;
         let tenant = self.number_of(row.tenant, "a job")?;
-        if self.known_number(id).is_some() {
-            return wrong(format!("job {id} is there twice"));
-        }
+
         if !matches!(
             row.state,
             JobState::Scheduled | JobState::Blocked | JobState::Available | JobState::Running | JobState::Retrying
@@ -254,7 +279,7 @@ impl Core {
                 let Some(session) = self.session_of.get(&lease.session).copied() else {
                     return wrong(format!("job {id} is leased to a session that is not open"));
                 };
-                let held = self.sessions[session].leases.len() as u32;
+
                 Some(Box::new(Run {
                     lease: lease.id,
                     deadline: lease.deadline,
@@ -262,52 +287,47 @@ impl Core {
                     guaranteed: lease.guaranteed,
                     holder: lease.session,
                     session,
-                    held,
+                    held: 0,
                     until: 0,
                 }))
             }
         };
         let rare = Rare {
-            error: row.error.clone(),
+            error: row.error,
             last_report: row.last_report,
             redriven_from: row.redriven_from,
             report_digest: row.report_digest,
-            returned: row.returned.clone(),
-            past: row.past.clone(),
+            returned: row.returned,
+            past: row.past,
             cancel_until: row.cancel_until,
-            steps: row.steps.clone(),
+            steps: row.steps,
             awaits_key: row.awaits_key,
         };
         let rare = (rare != Rare::default()).then(|| Box::new(rare));
         let lane = self.lane_number(tenant, &row.spec);
-        let mut spec = Arc::clone(&row.spec);
+        let mut spec = row.spec;
         let order = self.join_order(lane, Arc::make_mut(&mut spec));
         self.share_names(tenant, lane, Arc::make_mut(&mut spec));
-        let number = self.place_job(
-            tenant,
-            Job {
-                spec,
-                fingerprint: row.fingerprint,
-                enqueued_at: row.enqueued_at,
-                available_at: row.available_at,
-                sequence: row.sequence,
-                changed_index: row.changed_index,
-                started_at: row.started_at,
-                run,
-                rare,
-                lane,
-                order,
-                attempts: row.attempts,
-                failures: row.failures,
-                crashes: row.crashes,
-                state: row.state,
-                cancel_asked: row.cancel_asked,
-                dirty: false,
-                kept: Kept::Row,
-            },
-        );
-        self.restore_lease(number);
-        Ok(())
+        Ok(self.jobs.insert(Job {
+            spec,
+            fingerprint: row.fingerprint,
+            enqueued_at: row.enqueued_at,
+            available_at: row.available_at,
+            sequence: row.sequence,
+            changed_index: row.changed_index,
+            started_at: row.started_at,
+            run,
+            rare,
+            lane,
+            order,
+            attempts: row.attempts,
+            failures: row.failures,
+            crashes: row.crashes,
+            state: row.state,
+            cancel_asked: row.cancel_asked,
+            dirty: false,
+            kept: Kept::Row,
+        }))
     }
 
     /// All rows of the state, as `restore` takes them.

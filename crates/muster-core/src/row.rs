@@ -382,6 +382,25 @@ pub struct SessionRow {
     pub detached: bool,
     /// An operator asked for the end of new leases, and its worker was told.
     pub drained: bool,
+    /// It represents a polling worker between its calls, and never has leases.
+    pub poller: bool,
+}
+
+impl SessionRow {
+    pub(crate) fn opened(spec: SessionSpec, now: Timestamp) -> Self {
+        Self {
+            spec,
+            opened_at: now,
+            vouched_at: now,
+            credit_total: 0,
+            granted_total: 0,
+            quiet: false,
+            gathers: None,
+            detached: false,
+            drained: false,
+            poller: false,
+        }
+    }
 }
 
 /// For what a session gathers free slots.

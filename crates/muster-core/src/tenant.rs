@@ -37,8 +37,7 @@ pub(crate) struct Tenant {
     pub(crate) bytes: u64,
     /// Queues with jobs or settings.
     pub(crate) queues: Few<Name, u32>,
-    /// Lanes of all its queues.
-    pub(crate) lanes: u32,
+
     /// Live jobs as they were accepted, for lists.
     pub(crate) jobs: Few<Acceptance, u32>,
     /// Where its lanes are shown, by place.
@@ -135,7 +134,7 @@ impl Tenant {
             live: LiveCounts::default(),
             bytes: 0,
             queues: Few::default(),
-            lanes: 0,
+
             jobs: Few::default(),
             places: SmallVec::new(),
             kinds: Kinds::default(),

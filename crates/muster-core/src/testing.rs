@@ -11,6 +11,8 @@ pub(crate) struct Bed {
     pub(crate) index: u64,
     pub(crate) now: u64,
     pub(crate) events: Vec<Event>,
+    /// Memory for live jobs; 0: unlimited.
+    pub(crate) memory_limit: u64,
 }
 
 impl Bed {
@@ -27,6 +29,7 @@ impl Bed {
             index: 0,
             now: 1_000_000,
             events: Vec::new(),
+            memory_limit: 0,
         }
     }
 
@@ -39,6 +42,7 @@ impl Bed {
         let batch = CommandBatch {
             stamped_at: self.now,
             commands,
+            memory: self.core.memory_budget_for_entry(self.memory_limit),
         };
         let other = twin.apply(self.index, batch.clone());
         let applied = self.core.apply(self.index, batch);
@@ -47,6 +51,10 @@ impl Bed {
         assert_eq!(applied.events, other.events);
         assert_eq!(self.core.meta(), twin.meta());
         assert_eq!(self.core.next_due(), twin.next_due());
+        assert_eq!(self.core.replicated_memory(), twin.replicated_memory());
+        for tenant in &self.core.tenants {
+            assert_eq!(self.core.memory_of(tenant.row.id), twin.memory_of(tenant.row.id));
+        }
         assert_written(before, &mut twin);
         self.events = applied.events;
         applied.replies

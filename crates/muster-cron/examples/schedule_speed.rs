@@ -76,6 +76,7 @@ impl Log {
         let batch = CommandBatch {
             stamped_at: self.now,
             commands,
+            memory: None,
         };
         drop(self.core.apply(self.index, batch));
         self.core.take_changes();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use muster_core::{Command, Core, LogIndex, Reply, SessionId, Timestamp};
+use muster_core::{Command, Core, LogIndex, NodeId, Reply, SessionId, Timestamp};
 use muster_raft::{ProposeError, Raft, Role};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -27,6 +27,12 @@ pub(crate) trait Consensus: Send + Sync + 'static {
     fn clock(&self) -> Timestamp;
     /// Whether there is room for more jobs.
     fn takes_jobs(&self) -> bool;
+    /// See [`Raft::available_since`].
+    fn available_since(&self) -> Option<Instant>;
+    /// See [`Raft::received_by`].
+    fn received_by(&self, node: NodeId) -> LogIndex;
+    /// See [`Raft::received_before_start`].
+    fn received_before_start(&self) -> LogIndex;
     /// Calls `look` once with this node's applied state.
     fn look(&self, look: &mut dyn FnMut(&Core));
 }
@@ -69,6 +75,18 @@ impl Consensus for Raft {
 
     fn takes_jobs(&self) -> bool {
         Raft::takes_jobs(self)
+    }
+
+    fn available_since(&self) -> Option<Instant> {
+        Raft::available_since(self)
+    }
+
+    fn received_by(&self, node: NodeId) -> LogIndex {
+        Raft::received_by(self, node)
+    }
+
+    fn received_before_start(&self) -> LogIndex {
+        Raft::received_before_start(self)
     }
 
     fn look(&self, look: &mut dyn FnMut(&Core)) {

@@ -3,9 +3,11 @@
 use std::fmt;
 use std::sync::Arc;
 
+use muster_core::{Command, LeaseCommand, LogIndex, SessionId, THIRD_RELEASE};
 use tokio::sync::watch;
 
 use crate::consensus::{SharedConsensus, read};
+use crate::fetch::Polls;
 use crate::hub::NodeHub;
 use crate::local::HandlerRegistry;
 use crate::notes::Notes;
@@ -18,6 +20,8 @@ pub(crate) struct Context {
     pub handlers: HandlerRegistry,
     /// What running jobs say, on its way to the log.
     pub notes: Notes,
+    /// `FetchJobs` calls that wait for jobs.
+    pub polls: Polls,
     /// Why the node cannot go on.
     pub fatal: watch::Sender<Option<String>>,
     /// True once the node was told to stop.
@@ -52,6 +56,20 @@ impl Context {
             core.node(own).is_some_and(|row| row.drained)
         });
         self.hub.set_drained(drained.unwrap_or_default());
+    }
+
+    /// Whether this feature level is active.
+    pub(crate) fn has_level(&self, level: u32) -> bool {
+        read(self.consensus.as_ref(), |core| core.level() >= level).unwrap_or_default()
+    }
+
+    /// The command that ends a session whose node failed after it had received the log up to `received`.
+    pub(crate) fn lose_with_node(&self, session: SessionId, received: LogIndex) -> Command {
+        if self.has_level(THIRD_RELEASE) {
+            LeaseCommand::LoseWithNode { session, received }.into()
+        } else {
+            Command::LoseSession { session }
+        }
     }
 
     pub(crate) fn is_stopping(&self) -> bool {

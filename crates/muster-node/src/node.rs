@@ -18,7 +18,7 @@ use crate::consensus::{SharedConsensus, read};
 use crate::context::Context;
 use crate::error::Error;
 use crate::feed::JobFeed;
-use crate::fetch::{fetch, report as report_attempt};
+use crate::fetch::{Polls, fetch, report as report_attempt};
 use crate::hub::NodeHub;
 use crate::local::HandlerRegistry;
 use crate::notes::{Hearer, Notes, say};
@@ -85,6 +85,7 @@ impl Node {
             hub,
             handlers,
             notes: Notes::default(),
+            polls: Polls::default(),
             fatal: watch::Sender::new(None),
             stopping: watch::Sender::new(false),
         });

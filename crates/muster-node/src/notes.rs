@@ -18,6 +18,8 @@ use crate::propose::{Answer, insist};
 
 /// Time between two rounds.
 const EVERY: Duration = Duration::from_secs(1);
+/// How often the pause between two rounds checks for heartbeats that cannot wait.
+const URGENT_EVERY: Duration = Duration::from_millis(100);
 /// Bytes of one command; what is left of the round follows at once.
 const COMMAND_BYTES_MAX: usize = 4 << 20;
 /// Bytes that may wait. Streams are not read further until there is room again.
@@ -56,6 +58,8 @@ pub(crate) struct Notes {
 struct State {
     waiting: BTreeMap<Attempt, Said>,
     bytes: usize,
+    /// Jobs with waiting notes whose leases have not been checked for urgency.
+    unchecked: Vec<JobId>,
     /// Where a round goes on that one command could not carry. Else those in front might say so much that the last ones are never heard.
     rest: Option<Attempt>,
     /// On their way.
@@ -112,6 +116,9 @@ pub(crate) async fn settle(context: &Context, reports: &[AttemptReport]) {
 
 impl State {
     fn put(&mut self, note: Note, hearer: Hearer) {
+        if !self.waiting.contains_key(&(note.lease, note.job)) {
+            self.unchecked.push(note.job);
+        }
         let said = self.waiting.entry((note.lease, note.job)).or_insert_with(|| Said {
             note: Note::heartbeat(note.job, note.lease),
             hearers: Vec::new(),
@@ -128,6 +135,7 @@ impl State {
     /// What goes with the next command. `None`: there is nothing, and the task may end.
     fn take(&mut self) -> Option<Vec<Said>> {
         let (mut taken, mut bytes) = (Vec::new(), 0);
+        self.unchecked.clear();
         let mut round = match self.rest {
             Some(from) => self.waiting.split_off(&from),
             None => std::mem::take(&mut self.waiting),
@@ -209,8 +217,26 @@ async fn carry(context: Arc<Context>) {
             continue;
         }
         tokio::select! {
-            () = tokio::time::sleep_until(begun + EVERY) => {}
-            () = context.notes.hurry.notified() => {}
+                    () = tokio::time::sleep_until(begun + EVERY) => {}
+        () = urgent_note(context) => {}
+                    () = context.notes.hurry.notified() => {}
+                }
+    }
+}
+
+/// Completes when a note waits whose lease could expire before the next regular round commits.
+async fn urgent_note(context: &Context) {
+    loop {
+        tokio::time::sleep(URGENT_EVERY).await;
+        let jobs = std::mem::take(&mut context.notes.state.lock().unchecked);
+        let soon = context.consensus.clock() + 2 * EVERY.as_millis() as u64;
+        let has_urgent = |jobs: &[JobId]| {
+            read(context.consensus.as_ref(), |core| {
+                jobs.iter().any(|job| (1..soon).contains(&core.lease_ends(*job)))
+            })
+        };
+        if jobs.chunks(LOOK_MAX).any(|jobs| has_urgent(jobs) == Some(true)) {
+            return;
         }
     }
 }

@@ -2,11 +2,14 @@
 //!
 //! Who gets which job is decided in `apply`, so this actor holds nothing that could be stale. It wakes for messages and
 //! for one timer, set to the earliest thing to do. On step-down it forgets everything.
+//!
+//! Workers cannot reach the cluster during an outage, so their silence does not count then. The scheduler does nothing while the
+//! leader lacks a majority. Afterwards it starts over as after an election, and extends the leases before any timer fires.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_core::{Command, SessionId, Timestamp};
+use muster_core::{Command, LeaseCommand, SessionId, THIRD_RELEASE, Timestamp};
 use muster_failpoint::failpoint;
 use muster_raft::Role;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
@@ -39,10 +42,17 @@ pub(crate) enum SchedulerMsg {
     Vouched(Vec<SessionId>),
     /// The role of this node may have changed.
     Role,
-    /// A proposal of that term is through.
-    Ticked { term: u64, done: bool },
+    /// A proposal from that period has completed.
+    Ticked { period: Period, done: bool },
     #[cfg(test)]
     Panic,
+}
+
+/// A time in which this node leads without an outage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Period {
+    term: u64,
+    since: Instant,
 }
 
 pub(crate) struct Scheduler;
@@ -55,7 +65,11 @@ pub(crate) struct SchedulerState {
 
 /// What there is only while this node leads.
 struct Reign {
-    term: u64,
+    period: Period,
+    /// The period has ended with an outage, which still lasts.
+    is_cut_off: bool,
+    /// Leases still have to be extended.
+    extend_leases: bool,
     roster: Roster,
     /// When to read the list of sessions anew.
     refresh_at: Option<Instant>,
@@ -107,8 +121,9 @@ impl Actor for Scheduler {
         match message {
             SchedulerMsg::Wake | SchedulerMsg::Role => {}
             SchedulerMsg::Vouched(sessions) => reign.roster.heard(&sessions, now),
-            SchedulerMsg::Ticked { term, done } => {
-                if term == reign.term {
+            SchedulerMsg::Ticked { period, done } => {
+                if period == reign.period {
+                    reign.extend_leases &= !done;
                     reign.tick = if done { Tick::Idle } else { Tick::Pause(now + TRY_AGAIN) };
                 }
             }
@@ -141,7 +156,12 @@ impl SchedulerState {
     /// Brings the reign into line with the role of this moment.
     fn follow(&mut self, now: Instant) {
         let term = leading(&self.context.consensus.role().borrow());
-        if term == self.reign.as_ref().map(|reign| reign.term) {
+        let since = self.context.consensus.available_since();
+        if let Some(reign) = &mut self.reign
+            && term == Some(reign.period.term)
+            && since.is_none_or(|since| since == reign.period.since)
+        {
+            reign.is_cut_off = since.is_none();
             return;
         }
         self.step_down();
@@ -158,8 +178,14 @@ impl SchedulerState {
         failpoint!("scheduler.reign.before");
         context.hub.desk.begin(replicated, next_due);
         tracing::debug!(term, sessions = known.len(), "this node schedules");
+        let has_leases = read(context.consensus.as_ref(), |core| core.live().running > 0) == Some(true);
         self.reign = Some(Reign {
-            term,
+            period: Period {
+                term,
+                since: since.unwrap_or(now),
+            },
+            is_cut_off: since.is_none(),
+            extend_leases: has_leases && context.has_level(THIRD_RELEASE),
             roster: Roster::begin(&known, now),
             refresh_at: None,
             tick: Tick::Idle,
@@ -172,7 +198,7 @@ impl SchedulerState {
     fn step_down(&mut self) {
         self.context.hub.desk.end();
         if let Some(reign) = self.reign.take() {
-            tracing::debug!(term = reign.term, "this node no longer schedules");
+            tracing::debug!(term = reign.period.term, "this node no longer schedules");
             metrics::depths(muster_core::LiveCounts::default(), 0);
         }
     }
@@ -181,6 +207,11 @@ impl SchedulerState {
 impl Reign {
     /// Does what is due and sets the timer for what comes next.
     fn act(&mut self, context: &Arc<Context>, myself: &ActorRef<SchedulerMsg>, now: Instant) {
+        if self.is_cut_off {
+            // A proposal that waits for the majority would otherwise be stamped with a time after the outage.
+            self.proposals.clear();
+            return self.wake_at(myself, now + TRY_AGAIN);
+        }
         self.proposals.retain(|proposal| !proposal.is_finished());
         self.follow_roster(context, now);
         let mut wakes = vec![now + SLEEP_MAX];
@@ -193,7 +224,10 @@ impl Reign {
             self.gauges_at = now + GAUGES_EVERY;
         }
         wakes.push(self.gauges_at);
-        let wake = wakes.into_iter().min().unwrap_or(now + SLEEP_MAX);
+        self.wake_at(myself, wakes.into_iter().min().unwrap_or(now + SLEEP_MAX));
+    }
+
+    fn wake_at(&mut self, myself: &ActorRef<SchedulerMsg>, wake: Instant) {
         let scheduler = myself.clone();
         self.timer = Some(OwnedTask::spawn(async move {
             tokio::time::sleep_until(wake).await;
@@ -217,25 +251,30 @@ impl Reign {
     /// Proposes a tick if one is due and none under way; else says when to look again.
     fn tick(&mut self, context: &Arc<Context>, myself: &ActorRef<SchedulerMsg>, now: Instant) -> Option<Instant> {
         match self.tick {
-            // Its end wakes.
-            Tick::UnderWay => return None,
+            // Its completion wakes the scheduler, but an outage does not.
+            Tick::UnderWay => return Some(now + TRY_AGAIN),
             Tick::Pause(until) if until > now => return Some(until),
             Tick::Pause(_) | Tick::Idle => self.tick = Tick::Idle,
         }
-        let due = context.hub.desk.arm()?;
+        let extend_leases = self.extend_leases;
+        let due = if extend_leases { 0 } else { context.hub.desk.arm()? };
         let wait = until_due(due, context.hub.desk.now(), context.consensus.clock());
         if wait > 0 {
             return Some(now + Duration::from_millis(wait).min(SLEEP_MAX));
         }
         failpoint!("scheduler.tick.before");
         self.tick = Tick::UnderWay;
-        let (context, scheduler, term) = (Arc::clone(context), myself.clone(), self.term);
+        let (context, scheduler, period) = (Arc::clone(context), myself.clone(), self.period);
         self.proposals.push(OwnedTask::spawn(async move {
-            let done = schedules::tick(&context, term).await;
+            let done = if extend_leases {
+                propose(&context, period.term, LeaseCommand::ExtendAfterOutage.into()).await
+            } else {
+                schedules::tick(&context, period.term).await
+            };
             failpoint!("scheduler.tick.after");
-            let _ = scheduler.cast(SchedulerMsg::Ticked { term, done });
+            let _ = scheduler.cast(SchedulerMsg::Ticked { period, done });
         }));
-        None
+        Some(now + TRY_AGAIN)
     }
 
     fn tend_sessions(&mut self, context: &Arc<Context>, now: Instant) {
@@ -249,17 +288,26 @@ impl Reign {
         for session in lost {
             failpoint!("scheduler.lost.before");
             tracing::warn!(session = %uuid::Uuid::from_u128(session.0), "worker session lost: not heard of within its ttl");
-            commands.push(Command::LoseSession { session });
+            commands.push(lose(context, session));
         }
         if commands.is_empty() {
             return;
         }
-        let (context, term) = (Arc::clone(context), self.term);
+        let (context, term) = (Arc::clone(context), self.period.term);
         self.proposals.push(OwnedTask::spawn(async move {
             // Together, so that they share an entry. One that fails comes up again by itself.
             let proposals = commands.into_iter().map(|command| propose(&context, term, command));
             futures::future::join_all(proposals).await;
         }));
+    }
+}
+
+/// A node reports its silent workers itself. If the leader has to, the session's node has failed or cannot reach the leader.
+fn lose(context: &Context, session: SessionId) -> Command {
+    let holder = read(context.consensus.as_ref(), |core| core.session_holder(session)).flatten();
+    match holder.filter(|holder| holder.node != context.options.node) {
+        Some(holder) => context.lose_with_node(session, context.consensus.received_by(holder.node)),
+        None => Command::LoseSession { session },
     }
 }
 
@@ -284,14 +332,11 @@ pub(crate) async fn propose(context: &Context, term: u64, command: Command) -> b
 }
 
 fn known_sessions(core: &muster_core::Core) -> Vec<Known> {
-    let sessions = core.sessions().into_iter();
-    sessions
-        // Nobody vouches for leases alone.
-        .filter(|view| !view.row.detached)
-        .map(|view| Known {
-            session: view.row.spec.session,
-            ttl: view.row.spec.ttl,
-            vouched_at: view.row.vouched_at.max(view.row.opened_at),
+    core.attached_sessions()
+        .map(|row| Known {
+            session: row.spec.session,
+            ttl: row.spec.ttl,
+            vouched_at: row.vouched_at.max(row.opened_at),
         })
         .collect()
 }

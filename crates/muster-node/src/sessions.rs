@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_core::{Command, SessionId};
+use muster_core::SessionId;
 use muster_failpoint::failpoint;
 use ractor::{Actor, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
 use tokio::time::Instant;
@@ -68,7 +68,7 @@ impl Actor for Sessions {
         context: Arc<Context>,
     ) -> Result<SessionsState, ActorProcessingErr> {
         context.hub.sessions.occupy(myself.clone());
-        let orphans = OwnedTask::spawn(lose_orphans(Arc::clone(&context)));
+        let orphans = OwnedTask::spawn(lose_orphans_of_last_run(Arc::clone(&context)));
         let drain = OwnedTask::spawn(follow_drain(context.hub.drained(), myself.clone()));
         Ok(SessionsState {
             context,
@@ -129,7 +129,7 @@ impl Actor for Sessions {
                 let context = Arc::clone(&state.context);
                 state.tasks.push(OwnedTask::spawn(async move {
                     reconcile(&context).await;
-                    lose_orphans(context).await;
+                    lose_orphans(&context).await;
                 }));
             }
             #[cfg(test)]
@@ -291,19 +291,28 @@ async fn vouch(context: Arc<Context>, links: Vec<Arc<SharedSession>>) {
     }
 }
 
-/// Sessions that the state says this node holds and that it does not: their streams broke when it last stopped.
-async fn lose_orphans(context: Arc<Context>) {
+/// Looks for orphans at once, and again when the log has been replayed, because its last entries may open more sessions.
+async fn lose_orphans_of_last_run(context: Arc<Context>) {
+    lose_orphans(&context).await;
+    let (mut applied, logged) = (context.consensus.applied(), context.consensus.received_before_start());
+    if applied.wait_for(|applied| *applied >= logged).await.is_ok() {
+        lose_orphans(&context).await;
+    }
+}
+
+/// Ends the sessions that the state assigns to this node but that it does not hold. Their streams broke when it last stopped.
+async fn lose_orphans(context: &Context) {
     let node = context.options.node;
     let orphans = read(context.consensus.as_ref(), |core| {
-        let sessions = core.sessions().into_iter().map(|view| view.row.spec);
-        let own = sessions.filter(|spec| spec.node == node);
-        own.map(|spec| spec.session).collect::<BTreeSet<_>>()
+        let own = core.attached_sessions().filter(|row| row.spec.node == node);
+        own.map(|row| row.spec.session).collect::<BTreeSet<_>>()
     });
     for session in orphans.unwrap_or_default() {
         // A session that is being opened is registered first.
         if context.hub.link(session).is_none() {
             failpoint!("session.orphan.before");
-            insist(&context, Command::LoseSession { session }, None).await;
+            let command = context.lose_with_node(session, context.consensus.received_before_start());
+            insist(context, command, None).await;
         }
     }
 }

@@ -55,6 +55,7 @@ pub(crate) struct Stand {
     hub: Arc<NodeHub>,
     role: watch::Sender<Role>,
     applied: watch::Sender<u64>,
+    started: Instant,
     /// Proposals, vouches: nothing gets through.
     pub cut: AtomicBool,
     /// So many proposals take effect and are not answered.
@@ -74,6 +75,7 @@ impl Stand {
             hub,
             role: watch::Sender::new(Role::Leader { term: 1 }),
             applied: watch::Sender::new(0),
+            started: Instant::now(),
             cut: AtomicBool::new(false),
             forget: AtomicUsize::new(0),
             mute: AtomicBool::new(false),
@@ -94,6 +96,7 @@ impl Stand {
         let batch = CommandBatch {
             stamped_at: wall_clock(),
             commands: vec![command],
+            memory: None,
         };
         let mut applied = core.apply(*index, batch);
         core.check_invariants().unwrap();
@@ -212,6 +215,18 @@ impl Consensus for Stand {
 
     fn takes_jobs(&self) -> bool {
         true
+    }
+
+    fn available_since(&self) -> Option<Instant> {
+        Some(self.started)
+    }
+
+    fn received_by(&self, _: u64) -> u64 {
+        u64::MAX
+    }
+
+    fn received_before_start(&self) -> u64 {
+        u64::MAX
     }
 
     fn look(&self, look: &mut dyn FnMut(&Core)) {

@@ -29,7 +29,7 @@ use crate::options::{MemberConfig, RaftOptions};
 use crate::peer::{ask_hand_over, ask_progress, own_progress};
 use crate::reads::ReadCall;
 use crate::role::{RaftStatus, Role};
-use crate::silence::answered;
+use crate::silence::{answered, without_majority};
 use crate::sink::ApplySink;
 use crate::storage::{PinnedState, StateUser};
 use crate::surroundings::{WallClock, wall_clock};
@@ -272,6 +272,33 @@ impl Raft {
         };
         let member = self.members().into_iter().find(|member| member.id == node);
         member.or_else(|| self.0.options.member(node).cloned())
+    }
+
+    /// The leader, unless this node has not heard from it for two election timeouts, or is a leader that has not heard from a majority.
+    pub fn live_leader(&self) -> Option<MemberConfig> {
+        self.leader().filter(|leader| {
+            if leader.id != self.0.options.node {
+                return self.hears_leader();
+            }
+            without_majority(&self.0.parts.raft).is_none_or(|silence| silence <= self.0.options.election_max * 2)
+        })
+    }
+
+    /// On the leader: since when it has been able to commit entries without interruption; `None` during an outage.
+    pub fn available_since(&self) -> Option<Instant> {
+        self.0.parts.availability.since()
+    }
+
+    /// On the leader: the last entry that another node may have received, as far as the leader can tell.
+    pub fn received_by(&self, node: NodeId) -> LogIndex {
+        let before_term = self.0.parts.term_start.load(Ordering::Relaxed).saturating_sub(1);
+        let matched = self.status().matched.into_iter().find(|(other, _)| *other == node);
+        matched.map_or(before_term, |(_, matched)| before_term.max(matched))
+    }
+
+    /// The last entry that this node may have received before it started.
+    pub fn received_before_start(&self) -> LogIndex {
+        self.0.parts.received_before_start
     }
 
     /// False: no leader was heard for so long that others may have elected one by now, and this node would not know.

@@ -4,6 +4,7 @@
 //! openraft's code again.
 
 mod agreement;
+mod availability;
 mod blocking;
 mod bootstrap;
 mod clock;

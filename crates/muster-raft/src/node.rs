@@ -25,6 +25,7 @@ use tonic::transport::Server;
 
 use self::watchers::spawn_watchers;
 use crate::agreement::HashBook;
+use crate::availability::Availability;
 use crate::blocking::blocking;
 use crate::bootstrap::{self, Starter};
 use crate::clock::ReplicatedClock;
@@ -78,6 +79,11 @@ pub(crate) struct Started {
     pub(crate) clock: Arc<ReplicatedClock>,
     pub(crate) proposed: Proposed,
     pub(crate) memory: Memory,
+    pub(crate) availability: Availability,
+    /// The index of the first applied entry of the current leader.
+    pub(crate) term_start: Arc<AtomicU64>,
+    /// The last entry that this node may have received before it started.
+    pub(crate) received_before_start: LogIndex,
     pub(crate) archived: Arc<AtomicU64>,
     pub(crate) confirmations: Confirmations,
     /// To look at and change the membership.
@@ -183,6 +189,10 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
     let checkpointer = CheckpointWriter::new(store.clone(), state.clone());
     let applied = watch::Sender::new(0);
     let applied_lead = watch::Sender::new(None::<LeaderId>);
+    let term_start = Arc::<AtomicU64>::default();
+    // A node that is refilling has lost its log.
+    let logged = store.log().bounds().last.filter(|_| !store.refilling());
+    let received_before_start = logged.map_or(LogIndex::MAX, |last| last.index);
     let changed = watch::Sender::new(0);
     let watch_changes = changed.subscribe();
     let clock = Arc::new(ReplicatedClock::new(options.node, wall_clock));
@@ -198,6 +208,7 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
         watches: Watches {
             applied: applied.clone(),
             lead: applied_lead.clone(),
+            term_start: term_start.clone(),
             changed,
         },
         clock: clock.clone(),
@@ -293,6 +304,9 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
         proposed,
         cluster,
         archived: Arc::default(),
+        availability: Availability::new(raft.clone(), options.election_max),
+        term_start,
+        received_before_start,
         confirmations: Confirmations::default(),
         membership: parts,
         facts: facts.clone(),
@@ -475,10 +489,8 @@ async fn load(store: &Store) -> Result<AppliedState, Error> {
     let store = store.clone();
     let begun = Instant::now();
     let loaded = blocking(move || {
-        let loaded = store.state().load()?;
-        let (rows, read) = (loaded.rows.len(), begun.elapsed());
-        let applied = AppliedState::restore(loaded, store.state().pager())?;
-        tracing::info!(rows, ?read, took = ?begun.elapsed(), "the saved state is loaded");
+        let applied = AppliedState::restore(store.state().restore()?)?;
+        tracing::info!(jobs = applied.core.live().total(), took = ?begun.elapsed(), "the saved state is loaded");
         Ok(applied)
     });
     loaded.await.map_err(|err| Error::Start(err.to_string()))?

@@ -45,7 +45,7 @@ pub struct OfflineState {
 impl OfflineState {
     /// Loads the state as it was saved.
     pub fn open(store: Store) -> Result<Self, Error> {
-        let applied = AppliedState::restore(store.state().load()?, store.state().pager())?;
+        let applied = AppliedState::restore(store.state().restore()?)?;
         understood(applied.core.level(), applied.core.meta().applied)?;
         Ok(Self { store, applied })
     }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use muster_core::{
     Applied, Assignment, AttemptEnd, AttemptOutcome, AttemptReport, Command, Core, Event, HistoryCommand, JobId,
-    JobRow, JobSpec, JobState, Name, NoteReply, OperateCommand, Priority, Reply, ReportReply, RequestId, Start, Step,
-    TenantSettings, TickOutcome, Ticked, Timestamp,
+    JobRow, JobSpec, JobState, LeaseCommand, LogIndex, Name, NoteReply, OperateCommand, Priority, Reply, ReportReply,
+    RequestId, SessionSpec, Start, Step, TenantSettings, TickOutcome, Ticked, Timestamp,
 };
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -79,7 +79,20 @@ pub fn effects(
         }
         let cause = Cause::of(command);
         let events = applied.events.get(from..to).unwrap_or_default();
+        let fetch = fetch_of(command).filter(|_| !events.is_empty());
+        if let Some((spec, _)) = fetch {
+            let (session, total) = (spec.session.into(), spec.class.slots.into());
+            let accepts = Box::new(spec.class.clone());
+            effects.extend([
+                Effect::SessionOpened { session, accepts },
+                Effect::Credits { session, total },
+            ]);
+        }
         for event in events {
+            if let (Some((spec, lease_for)), Event::SessionClosed { .. }) = (fetch, event) {
+                let session = spec.session.into();
+                effects.push(Effect::Detached { session, lease_for });
+            }
             event_effects(&mut effects, &rows, event, cause);
         }
         from = to;
@@ -104,6 +117,17 @@ pub fn effects(
         }
     }
     effects
+}
+
+/// The session and lease duration of a fetch.
+fn fetch_of(command: &Command) -> Option<(&SessionSpec, u64)> {
+    match command {
+        Command::Lease(command) => match &**command {
+            LeaseCommand::Fetch { session, lease_for } => Some((session, *lease_for)),
+            _ => None,
+        },
+        _ => None,
+    }
 }
 
 /// Parts that the last attempt of a job has done.
@@ -139,13 +163,23 @@ impl<'a> Rows<'a> {
 struct Cause {
     /// The reason for which this command takes leases back, if it does.
     why: How,
+    /// Leases from later log entries were never delivered.
+    received: LogIndex,
     /// The priority that it gives, if it does.
     priority: Option<Priority>,
 }
 
 impl Cause {
     fn of(command: &Command) -> Self {
+        let mut received = LogIndex::MAX;
         let why = match command {
+            Command::Lease(command) => match **command {
+                LeaseCommand::LoseWithNode { received: last, .. } => {
+                    received = last;
+                    How::Crashed
+                }
+                _ => How::Preempted,
+            },
             Command::CloseSession { .. } | Command::Detach(_) => How::Preempted,
             Command::LoseSession { .. } => How::Crashed,
             _ => How::TimedOut,
@@ -155,7 +189,11 @@ impl Cause {
             Command::Once { command, .. } => Self::of(command).priority,
             _ => None,
         };
-        Self { why, priority }
+        Self {
+            why,
+            received,
+            priority,
+        }
     }
 }
 
@@ -265,6 +303,9 @@ fn command_effects(effects: &mut Vec<Effect>, core: &Core, command: &Command, re
             session: detachment.session.into(),
             lease_for: detachment.lease_for,
         }),
+        (Command::Lease(command), Reply::Done) if **command == LeaseCommand::ExtendAfterOutage => {
+            effects.push(Effect::LeasesExtended)
+        }
         (Command::Batch(command), Reply::Done) => effects.extend(made::batch_asked(command)),
         (Command::Event(command), _) => effects.extend(made::event_asked(command, reply)),
         (Command::Operate(command), Reply::Done) => {
@@ -395,6 +436,7 @@ fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &Event, caus
             let end = rows.of(*job).and_then(|row| Some(row.past.last()?.end));
             let (job, fence) = ((*job).into(), lease.fence());
             let why = match (cause.why, end) {
+                _ if lease.index > cause.received => How::Preempted,
                 (How::TimedOut, Some(AttemptEnd::GraceOver)) => How::Cancelled,
                 (How::TimedOut, Some(AttemptEnd::Crashed)) => {
                     effects.push(Effect::Silent { job });

@@ -240,6 +240,8 @@ pub enum Effect {
         /// The job.
         job: Id,
     },
+    /// After an outage, heartbeat timeouts restart and attempts that are about to time out get more time.
+    LeasesExtended,
     /// Leases outlive their session.
     Detached {
         /// The session.

@@ -200,6 +200,7 @@ mod tests {
                 },
                 Command::Tick,
             ],
+            memory: None,
         };
         let entry = |kind, data| LogEntry {
             position: LogPosition {

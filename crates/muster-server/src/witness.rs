@@ -77,6 +77,7 @@ mod tests {
         let batch = CommandBatch {
             stamped_at: 7,
             commands: commands.clone(),
+            memory: None,
         };
         let applied = core.apply(1, batch);
         let entry = WitnessedEntry {

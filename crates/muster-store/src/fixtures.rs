@@ -15,8 +15,8 @@ use muster_core::{Command, Reply};
 use crate::codec::*;
 use crate::identity::{self, FORMAT, Identity};
 use crate::log::fixture as log_fixture;
-use crate::samples;
 use crate::state::{Posting, generation, pack};
+use crate::{lease_samples, samples};
 
 fn check<T: PartialEq + Debug>(name: &str, value: &T, encoded: &[u8], decode: impl Fn(&[u8]) -> T) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -48,6 +48,17 @@ fn old_bytes_are_read_and_written_alike() {
     check("batch-cluster-2", &cluster, &encode_batch(&cluster).unwrap(), |bytes| {
         decode_batch(bytes).unwrap()
     });
+    let leases = lease_samples::batch();
+    check("batch-leases-2", &leases, &encode_batch(&leases).unwrap(), |bytes| {
+        decode_batch(bytes).unwrap()
+    });
+    let replies = lease_samples::replies();
+    check(
+        "replies-leases-2",
+        &replies,
+        &encode_replies(&replies).unwrap(),
+        |bytes| decode_replies(bytes).unwrap(),
+    );
     let small = muster_core::CommandBatch {
         commands: vec![Command::Tick],
         ..batch
@@ -213,6 +224,7 @@ fn the_samples_have_every_command_and_reply() {
         Command::Workflow(_) => 38,
         Command::Batch(_) => 39,
         Command::Event(_) => 40,
+        Command::Lease(_) => 41,
     };
     let reply = |reply: &Reply| match reply {
         Reply::Done => 0,
@@ -236,11 +248,21 @@ fn the_samples_have_every_command_and_reply() {
         Reply::WorkflowCancelled { .. } => 18,
         Reply::WorkflowRetried { .. } => 19,
         Reply::Published(_) => 20,
+        Reply::Fetched { .. } => 21,
     };
     let complete = |numbers: BTreeSet<usize>| numbers.iter().copied().eq(0..numbers.len());
-    let commands = [samples::batch().commands, cluster_samples::commands()].concat();
+    let commands = [
+        samples::batch().commands,
+        cluster_samples::commands(),
+        lease_samples::batch().commands,
+    ]
+    .concat();
     let commands: BTreeSet<_> = commands.iter().map(command).collect();
-    assert!(complete(commands.clone()) && commands.len() == 41, "{commands:?}");
-    let replies: BTreeSet<_> = samples::replies().iter().map(reply).collect();
-    assert!(complete(replies.clone()) && replies.len() == 21, "{replies:?}");
+    assert!(complete(commands.clone()) && commands.len() == 42, "{commands:?}");
+    let replies: BTreeSet<_> = [samples::replies(), lease_samples::replies()]
+        .concat()
+        .iter()
+        .map(reply)
+        .collect();
+    assert!(complete(replies.clone()) && replies.len() == 22, "{replies:?}");
 }

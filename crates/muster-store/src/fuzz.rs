@@ -66,6 +66,7 @@ mod tests {
             let one = muster_core::CommandBatch {
                 stamped_at: 1,
                 commands: vec![command.clone()],
+                memory: None,
             };
             seeds.push(("store-batch", encode_batch(&one).unwrap().to_vec()));
         }

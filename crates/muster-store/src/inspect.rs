@@ -4,8 +4,6 @@ use std::fs::File;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
-use muster_core::Core;
-
 use crate::identity::{self, Ownership};
 use crate::log::inspect::LogSummary;
 use crate::log::mark::{Mark, MarkFiles, Refill};
@@ -221,12 +219,14 @@ fn state(dir: &Path, scratch: &Path, found: &mut Inspection, progress: &mut dyn 
     );
     faults.drain(..).for_each(|fault| found.fault(Part::State, fault));
     match inspected {
-        Ok((counts, loaded)) => {
-            (found.state, found.applied) = (counts, loaded.applied);
-            if found.findings.iter().any(|finding| finding.part == Part::State) || loaded.applied.is_none() {
+        Ok((counts, restored)) => {
+            found.state = counts;
+            let Some(restored) = restored else { return };
+            found.applied = restored.applied;
+            if found.findings.iter().any(|finding| finding.part == Part::State) || restored.applied.is_none() {
                 return;
             }
-            match Core::restore(loaded.rows) {
+            match restored.core {
                 Ok(core) => {
                     if let Err(broken) = core.check_invariants() {
                         found.fault(Part::State, format!("the rows contradict each other: {broken}"));

@@ -48,6 +48,8 @@ mod fixtures;
 #[doc(hidden)]
 pub mod fuzz;
 #[cfg(test)]
+mod lease_samples;
+#[cfg(test)]
 mod samples;
 #[cfg(test)]
 mod schedule_samples;
@@ -66,6 +68,6 @@ pub use crate::refill::DamagedStore;
 pub use crate::space::{Room, Space};
 pub use crate::state::{
     Checkpoint, CheckpointSize, DeadGroup, HistoryCursor, KeyHolder, KnownJob, Loaded, Moved, Pager, PinnedSnapshot,
-    SnapshotFile, SnapshotInfo, StateCounts, StateStore,
+    Restored, SnapshotFile, SnapshotInfo, StateCounts, StateStore,
 };
 pub use crate::store::Store;

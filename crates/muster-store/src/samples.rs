@@ -245,7 +245,7 @@ pub(crate) fn dead_group() -> DeadGroup {
     }
 }
 
-fn session() -> SessionSpec {
+pub(crate) fn session() -> SessionSpec {
     SessionSpec {
         session: SessionId(9),
         node: 1,
@@ -343,6 +343,7 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
                 }),
                 detached: true,
                 drained: true,
+                poller: false,
             }),
         ),
         ("row-ended", Row::Ended(ended())),
@@ -877,6 +878,7 @@ pub(crate) fn batch() -> CommandBatch {
     CommandBatch {
         stamped_at: 1_700_000_000_000,
         commands,
+        memory: None,
     }
 }
 

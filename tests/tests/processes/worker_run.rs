@@ -79,14 +79,14 @@ async fn streams_and_exit_codes_become_results_logs_and_failures() {
 
     let rejected = finish("reject").await;
     assert_eq!((rejected.state, rejected.attempts), (JobState::Dead, 1));
-    let error = rejected.error.unwrap();
+    let error = rejected.failure.unwrap();
     assert_eq!((&*error.class, &*error.message), ("Exit65", "no such order"));
     let details = cluster.muster(&format!("job get {} --details", rejected.id)).await;
     assert_eq!(details.good().stdout.trim(), "line 1 of the trace\nno such order");
 
     let flooded = finish("flood").await;
     assert_eq!(flooded.state, JobState::Dead);
-    assert!(flooded.error.unwrap().message.contains("300000 bytes"));
+    assert!(flooded.failure.unwrap().message.contains("300000 bytes"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -4,7 +4,6 @@ use muster_backup::Payloads;
 use muster_core::{JobSpec, TenantView};
 use tokio::time::Instant;
 
-use crate::admission::memory::Share;
 use crate::api::Api;
 use crate::errors::Error;
 use crate::validate::Context;
@@ -19,10 +18,13 @@ impl Api {
 
     /// Whether the tenant may have so many more when memory runs out.
     pub(crate) fn check_room(&self, owner: &TenantView, jobs: &[JobSpec]) -> Result<(), Error> {
-        let memory = self.raft().memory();
-        let share = self.raft().read(|core| Share::of(core, owner.id, memory));
-        let against = share.and_then(|share| share.against(&owner.name, jobs.iter().map(JobSpec::memory).sum()));
-        against.map_or(Ok(()), Err)
+        let limit = self.raft().memory().limit;
+        let admitted = self.raft().read(|core| {
+            let wanted = jobs.iter().map(|spec| core.memory_needed(owner.id, spec)).sum();
+            core.memory_budget(limit)
+                .map_or(Ok(()), |budget| core.admit_memory(budget, owner.id, wanted))
+        });
+        Ok(admitted?)
     }
 
     /// Stores their large payloads, if there is room for the rest.

@@ -5,7 +5,7 @@ use muster_core::{Core, Refusal, Timestamp};
 use muster_raft::MemoryUse;
 
 use crate::admission::duplicates::Wanted;
-use crate::admission::memory::Share;
+
 use crate::admission::pending::{Outcome, Pending};
 use crate::api::Api;
 use crate::errors::Error;
@@ -52,10 +52,17 @@ fn against(
 ) -> Option<Vec<Option<Error>>> {
     let tenant = jobs.first()?.tenant;
     let (quota, mut used) = core.quota(tenant)?;
-    let mut share = Share::of(core, tenant, memory);
-    if quota.is_unbounded() && share.is_none() {
+    let needed = |wanted: &Wanted| core.memory_needed(tenant, &wanted.spec);
+    // Set only if the jobs do not all fit.
+    let budget = core.memory_budget(memory.limit);
+    let budget = budget.filter(|budget| {
+        core.admit_memory(*budget, tenant, jobs.iter().map(needed).sum())
+            .is_err()
+    });
+    if quota.is_unbounded() && budget.is_none() {
         return None;
     }
+    let mut admitted_memory = 0;
     let mut together = (0, 0);
     let mut errors = Vec::with_capacity(jobs.len());
     let mut any = false;
@@ -70,20 +77,19 @@ fn against(
         let earlier = if all_or_nothing { together } else { (0, 0) };
         together = (together.0 + 1, together.1 + bytes);
         // Memory first: a job for which there is none takes nothing of the quota.
-        let scarce = share
-            .as_ref()
-            .and_then(|share| share.against(&spec.tenant, spec.memory()));
-        let judged = scarce.map_or(Ok(()), Err).and_then(|()| {
+        let with_this = admitted_memory + needed(wanted);
+        let fits = budget.map_or(Ok(()), |budget| core.admit_memory(budget, tenant, with_this));
+        let judged = fits.and_then(|()| {
             quota.admit(&mut used, earlier, bytes, now).map_err(|excess| {
                 let tenant = spec.tenant.clone();
-                Error::Refused(Refusal::QuotaExceeded { tenant, excess })
+                Refusal::QuotaExceeded { tenant, excess }
             })
         });
-        if let (Ok(()), Some(share)) = (&judged, &mut share) {
-            share.add(spec.memory());
+        if judged.is_ok() {
+            admitted_memory = with_this;
         }
         any |= judged.is_err();
-        errors.push(judged.err());
+        errors.push(judged.err().map(Error::from));
     }
     any.then_some(errors)
 }
@@ -100,7 +106,7 @@ pub(crate) fn count_refused(outcomes: &[Option<Outcome>]) {
             Some(Err(Error::Refused(Refusal::QuotaExceeded { excess, .. }))) => {
                 metrics::counter!("muster_quota_refused_total", "bound" => excess.bound.as_str()).increment(1);
             }
-            Some(Err(Error::MemoryShare { .. })) => {
+            Some(Err(Error::Refused(Refusal::MemoryFull(_)))) => {
                 refused_for_load("share", 1);
             }
             _ => {}

@@ -17,17 +17,22 @@ use muster_core::{
 };
 use muster_proto::v1;
 
+use crate::bounds::FAR_MAX;
 use crate::convert::groups::group_name;
 use muster_core::Right;
 use muster_core::{Keep, ParentEnd};
+
+/// The last millisecond of the year 9999. Protobuf has no later timestamps, and one would fail a whole JSON response.
+const TIMESTAMP_MAX: Timestamp = 253_402_300_799_999;
 
 /// A length of time.
 pub(crate) fn duration(duration: Duration) -> prost_types::Duration {
     millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// A length of time in milliseconds.
+/// A duration in milliseconds, capped at the 10,000 years that protobuf allows.
 pub(crate) fn millis(millis: Millis) -> prost_types::Duration {
+    let millis = millis.min(FAR_MAX);
     prost_types::Duration {
         seconds: i64::try_from(millis / 1_000).unwrap_or(i64::MAX),
         nanos: ((millis % 1_000) * 1_000_000) as i32,
@@ -39,8 +44,9 @@ pub(crate) fn some_millis(length: Millis) -> Option<prost_types::Duration> {
     (length != 0).then(|| millis(length))
 }
 
-/// An instant; 0 stands for "never" and becomes absent.
+/// A timestamp, capped at the end of the year 9999. 0 means "never" and becomes absent.
 pub(crate) fn timestamp(at: Timestamp) -> Option<prost_types::Timestamp> {
+    let at = at.min(TIMESTAMP_MAX);
     (at != 0).then(|| prost_types::Timestamp {
         seconds: i64::try_from(at / 1_000).unwrap_or(i64::MAX),
         nanos: ((at % 1_000) * 1_000_000) as i32,
@@ -56,6 +62,12 @@ impl TimeOfDay {
     pub(crate) fn of(self, at: Timestamp) -> Option<prost_types::Timestamp> {
         let known = (at != Timestamp::MAX).then_some(at)?;
         timestamp(known).and(timestamp(at.saturating_add_signed(self.0).max(1)))
+    }
+
+    /// An estimated time; absent if it is after the year 9999.
+    pub(crate) fn estimate(self, at: Timestamp) -> Option<prost_types::Timestamp> {
+        self.of(at)
+            .filter(|_| at.saturating_add_signed(self.0) <= TIMESTAMP_MAX)
     }
 }
 
@@ -220,7 +232,7 @@ pub(crate) fn job_without_data(row: &JobRow) -> v1::Job {
             message: progress.message.to_string(),
             at: time.of(row.progress_at),
         }),
-        expected_end: time.of(row.expected_end),
+        expected_end: time.estimate(row.expected_end),
         attempt_history: Vec::new(),
         attempts_left_out: 0,
         cancel_asked: row.cancel_asked,
@@ -510,7 +522,7 @@ pub(crate) fn worker(view: &SessionView, time: TimeOfDay) -> v1::WorkerInfo {
         opened_at: time.of(row.opened_at),
         running: view.running,
         credits: u32::try_from(row.credit_total.saturating_sub(row.granted_total)).unwrap_or(u32::MAX),
-        quiet: row.quiet,
+        quiet: row.quiet && !row.detached,
         slots: class.slots,
         gathers: row.gathers.map_or(0, |gathers| gathers.slots),
         drained: row.drained,

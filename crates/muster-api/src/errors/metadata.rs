@@ -67,20 +67,13 @@ impl Error {
                 ("value", excess.value.to_string()),
                 ("limit", excess.limit.to_string()),
             ],
-            Self::MemoryShare {
-                tenant,
-                held,
-                wanted,
-                allowed,
-                free,
-                limit,
-            } => vec![
-                ("tenant", tenant.to_string()),
-                ("held", held.to_string()),
-                ("wanted", wanted.to_string()),
-                ("allowed", allowed.to_string()),
-                ("free", free.to_string()),
-                ("limit", limit.to_string()),
+            Self::Refused(Refusal::MemoryFull(shortage)) => vec![
+                ("tenant", shortage.tenant.to_string()),
+                ("held", shortage.held.to_string()),
+                ("wanted", shortage.wanted.to_string()),
+                ("allowed", shortage.allowed.to_string()),
+                ("free", shortage.free.to_string()),
+                ("limit", shortage.limit.to_string()),
             ],
             Self::MemoryFull { used, limit, .. } => vec![("value", used.to_string()), ("limit", limit.to_string())],
             Self::LeaderLate { waited, lag_max, .. } => vec![

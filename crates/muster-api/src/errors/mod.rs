@@ -249,25 +249,6 @@ pub enum Error {
         /// When to try again.
         retry_after: Duration,
     },
-    /// Memory for live jobs is scarce, and the tenant holds too much of it.
-    #[error(
-        "not done: {free} of the {limit} bytes that memory_limit leaves for live jobs are free, so a tenant may hold {allowed}; tenant \
-         {tenant:?} holds {held} and asks for {wanted} more"
-    )]
-    MemoryShare {
-        /// The tenant.
-        tenant: Name,
-        /// Bytes that its live jobs take, about.
-        held: u64,
-        /// Bytes that the job would take.
-        wanted: u64,
-        /// Bytes that the tenant may hold as long as so little is free.
-        allowed: u64,
-        /// Bytes that are free.
-        free: u64,
-        /// Bytes that all live jobs may take.
-        limit: u64,
-    },
     /// Live jobs take all the memory that they may.
     #[error(
         "not done: live jobs take {used} of the {limit} bytes that memory_limit leaves for them; new ones are taken when some have ended"
@@ -426,7 +407,7 @@ impl Error {
             | Self::TooMuchWaits { .. }
             | Self::LeaderLate { .. } => Reason::Overloaded,
             Self::DiskFull { .. } => Reason::DiskFull,
-            Self::MemoryShare { .. } | Self::MemoryFull { .. } => Reason::MemoryFull,
+            Self::Refused(Refusal::MemoryFull(_)) | Self::MemoryFull { .. } => Reason::MemoryFull,
             Self::LevelUnsupported { .. } => Reason::LevelUnsupported,
             Self::ClocksDiffer(_) => Reason::ClocksDiffer,
             Self::Refused(Refusal::LevelFalls { .. }) => Reason::LevelFalls,
@@ -461,7 +442,7 @@ impl Error {
             | Self::DiskFull { retry_after }
             | Self::MemoryFull { retry_after, .. }
             | Self::LeaderLate { retry_after, .. } => Some(*retry_after),
-            Self::MemoryShare { .. } => Some(RETRY_LATER),
+            Self::Refused(Refusal::MemoryFull(_)) => Some(RETRY_LATER),
             // What can never fit is not to be repeated.
             Self::Refused(Refusal::QuotaExceeded { excess, .. }) => {
                 (excess.retry_after > 0).then(|| Duration::from_millis(excess.retry_after))

@@ -241,7 +241,7 @@ fn shown(core: &Core, row: &BatchRow, now: Timestamp) -> v1::Batch {
         parent: convert::id(row.parent()),
         created_at: time.of(row.created_at),
         ended_at: time.of(row.ended_at).filter(|_| !goes_on),
-        expected_end: row.expected_end(now).and_then(|at| time.of(at)),
+        expected_end: row.expected_end(now).and_then(|at| time.estimate(at)),
         jobs: counts.jobs(),
         pending: counts.pending,
         succeeded: counts.succeeded,

@@ -94,6 +94,17 @@ pub(super) async fn follow(
     }
 }
 
+/// The busiest tenants and the selected one, by name. A cluster can have 100,000 tenants.
+async fn tenants(client: &Client) -> Got<Vec<TenantInfo>> {
+    const BUSIEST: u32 = 200;
+    let mut tenants = client.stale().busiest_tenants(BUSIEST).await?.value;
+    if tenants.iter().all(|tenant| tenant.name != client.tenant()) {
+        tenants.extend(client.get_tenant(client.tenant()).await);
+    }
+    tenants.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(tenants)
+}
+
 pub(super) async fn live(wanted: Wanted) -> (Update, bool) {
     let Wanted { client, queue, job } = wanted;
     let running = vec![JobState::Running];
@@ -124,7 +135,7 @@ pub(super) async fn live(wanted: Wanted) -> (Update, bool) {
         stale.queues(),
         stale.list(&filter),
         stale.workers(),
-        stale.tenants(),
+        tenants(&client),
         stale.stats(SINCE, false),
         page,
     );
@@ -137,7 +148,7 @@ pub(super) async fn live(wanted: Wanted) -> (Update, bool) {
         queues: queues.map(|stale| stale.value),
         jobs: jobs.map(|stale| stale.value.jobs),
         workers: workers.map(|stale| stale.value),
-        tenants: tenants.map(|stale| stale.value),
+        tenants,
         stats: stats.map(|stale| stale.value),
         job,
     };

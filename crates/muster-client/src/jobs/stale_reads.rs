@@ -137,7 +137,15 @@ impl StaleReads<'_> {
 
     /// Lists all tenants.
     pub async fn tenants(&self) -> Result<Stale<Vec<TenantInfo>>> {
-        self.client.read_tenants(Consistency::Stale).await.map(Stale::new)
+        self.client.read_tenants(Consistency::Stale, None).await.map(Stale::new)
+    }
+
+    /// Lists the `count` tenants (1 to 1,000) with the most running slots. Ties are ordered by available jobs, then by name.
+    pub async fn busiest_tenants(&self, count: u32) -> Result<Stale<Vec<TenantInfo>>> {
+        self.client
+            .read_tenants(Consistency::Stale, Some(count))
+            .await
+            .map(Stale::new)
     }
 
     /// Lists the open worker sessions.

@@ -260,11 +260,20 @@ impl Client {
 
     /// Lists all tenants with their settings and job counts.
     pub async fn tenants(&self) -> Result<Vec<TenantInfo>> {
-        Ok(self.read_tenants(Consistency::Linearizable).await?.0)
+        Ok(self.read_tenants(Consistency::Linearizable, None).await?.0)
     }
 
-    pub(crate) async fn read_tenants(&self, consistency: Consistency) -> Result<Answer<Vec<TenantInfo>>> {
+    /// `busiest`: only this many, by running slots and then by available jobs.
+    pub(crate) async fn read_tenants(
+        &self,
+        consistency: Consistency,
+        busiest: Option<u32>,
+    ) -> Result<Answer<Vec<TenantInfo>>> {
         let message = v1::ListTenantsRequest {
+            page_size: busiest.unwrap_or_default(),
+            order: busiest
+                .map_or(v1::TenantOrder::Unspecified, |_| v1::TenantOrder::Busiest)
+                .into(),
             consistency: consistency.to_proto(),
             ..Default::default()
         };

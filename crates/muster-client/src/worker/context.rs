@@ -89,6 +89,10 @@ impl Context {
         let event = job
             .event
             .map(|event| Box::new(client.codec().open_event(&job.tenant, *event).into()));
+        let heartbeat_timeout = job.heartbeat_timeout.and_then(|time| time.try_into().ok());
+        if let Some(timeout) = heartbeat_timeout {
+            notes.keep_up_with(timeout);
+        }
         Self {
             inner: Arc::new(Inner {
                 id,
@@ -110,7 +114,7 @@ impl Context {
                 notes,
                 lines: Lines::default(),
                 checkpoint: job.checkpoint,
-                heartbeat_timeout: job.heartbeat_timeout.and_then(|time| time.try_into().ok()),
+                heartbeat_timeout,
                 steps: Steps::new(client, job.steps),
                 parents,
                 batch: Some(job.batch)

@@ -35,6 +35,8 @@ struct Said {
     notes: BTreeMap<u64, v1::JobNote>,
     /// When the last round was through; `None`: the next frame need not wait.
     sent_at: Option<Instant>,
+    /// The time between two rounds, if a job with a short heartbeat timeout has made it shorter than [`EVERY`].
+    every: Option<Duration>,
     /// Where a round goes on that one frame could not carry. Else those in front might say so much that the last ones are never heard.
     rest: Option<u64>,
 }
@@ -54,6 +56,12 @@ pub(super) fn check_checkpoint(bytes: usize) -> Result<(), JobError> {
 }
 
 impl Notes {
+    /// Sends rounds often enough to keep a lease with this heartbeat timeout.
+    pub(super) fn keep_up_with(&self, heartbeat_timeout: Duration) {
+        let mut said = self.said.lock();
+        said.every = Some(said.every.unwrap_or(EVERY).min(heartbeat_timeout / 8));
+    }
+
     pub(super) fn say(&self, fence: u64, change: impl FnOnce(&mut v1::JobNote)) {
         let first = {
             let mut said = self.said.lock();
@@ -74,7 +82,10 @@ impl Notes {
     /// When there is something to send; `None`: there is nothing.
     pub(super) fn due_at(&self) -> Option<Instant> {
         let said = self.said.lock();
-        let due = || said.sent_at.map_or_else(Instant::now, |sent_at| sent_at + EVERY);
+        let due = || {
+            said.sent_at
+                .map_or_else(Instant::now, |sent_at| sent_at + said.every.unwrap_or(EVERY))
+        };
         (!said.notes.is_empty()).then(due)
     }
 

@@ -61,8 +61,8 @@ fn refused(at: usize, refusal: &Refusal) -> Ending {
         details: "".into(),
     };
     let retryable = match refusal {
-        // No fault of the job, which starts again when its tenant goes on.
-        Refusal::TenantSuspended { .. } => return Ending::Snoozed(0, error),
+        // These are not the job's fault, so the attempt does not count.
+        Refusal::TenantSuspended { .. } | Refusal::MemoryFull(_) => return Ending::Snoozed(0, error),
         Refusal::QuotaExceeded { excess, .. } => excess.retry_after != 0,
         Refusal::UniqueConflict { .. } | Refusal::SearchHistoryAgain { .. } => true,
         _ => false,

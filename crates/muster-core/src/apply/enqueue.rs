@@ -89,6 +89,7 @@ impl Core {
             if let Some(refusals) = self.refuse_all(&jobs) {
                 return Reply::EnqueuedMany(refusals.into_iter().map(Err).collect());
             }
+            return self.as_admitted(|core| core.enqueue_many(jobs, false));
         }
         self.entry.events.reserve(jobs.len());
         let mut replies = Vec::with_capacity(jobs.len());
@@ -296,6 +297,7 @@ impl Core {
     pub(crate) fn accept(&mut self, tenant: u32, mut spec: JobSpec, fingerprint: u64, from: Option<JobId>) -> Enqueued {
         let now = self.meta.now;
         let steps = self.take_extras(tenant, &mut spec);
+        self.charge_copies_in(&spec);
         let awaits_parents = self.has_live_parents(&spec);
         spec.available_at = if awaits_parents {
             workflow::UNKNOWN

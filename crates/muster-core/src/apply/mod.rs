@@ -26,6 +26,7 @@ mod tick;
 
 pub use children::CHILD_REFUSED;
 pub(crate) use enqueue::Decision;
+pub(crate) use session::End;
 
 use crate::command::{Command, CommandBatch};
 use crate::core::{Core, ENDED, Entry};
@@ -45,6 +46,7 @@ impl Core {
     /// sessions are given jobs as far as credits, shares and limits go.
     pub fn apply(&mut self, index: LogIndex, batch: CommandBatch) -> Applied {
         self.begin_entry(index);
+        self.entry.memory = batch.memory;
         self.entry.events.reserve(batch.commands.len());
         // Replicated time never goes back.
         self.meta.now = self.meta.now.max(batch.stamped_at);
@@ -119,8 +121,8 @@ impl Core {
             Command::CloseSession { session } | Command::LoseSession { session } if self.is_detached(session) => {
                 Ok(Reply::Done)
             }
-            Command::CloseSession { session } => Ok(self.end_session(session, session::End::Closed)),
-            Command::LoseSession { session } => Ok(self.end_session(session, session::End::Lost)),
+            Command::CloseSession { session } => Ok(self.end_session(session, End::Closed)),
+            Command::LoseSession { session } => Ok(self.end_session(session, End::Lost)),
             Command::Vouch { sessions } => Ok(self.vouch(sessions)),
             Command::SetTenant {
                 name,
@@ -167,6 +169,7 @@ impl Core {
             Command::Tenancy(command) => self.tenancy_command(*command),
             Command::SetDefaults(command) => self.set_defaults(*command),
             Command::Detach(detachment) => self.detach(&detachment),
+            Command::Lease(command) => self.lease_command(*command),
             Command::Operate(command) => self.operate_command(*command),
             Command::Workflow(command) => self.workflow_command(*command),
             Command::Batch(command) => self.batch_command(*command),

@@ -7,17 +7,20 @@ use crate::gcra;
 use crate::hash::FixedState;
 use crate::ids::Timestamp;
 use crate::job::JobSpec;
+use crate::memory::Demand;
 use crate::quota::{Quota, QuotaUse};
 use crate::reply::Refusal;
 
 /// What the earlier items of an all-or-nothing call would use, by tenant: all in all, and of their own.
 #[derive(Default)]
-pub(super) struct Planned(HashMap<u32, (QuotaUse, (u64, u64)), FixedState>);
+pub(super) struct Planned(HashMap<u32, (QuotaUse, (u64, u64)), FixedState>, Demand);
 
 impl Core {
-    /// Refuses a job that its tenant's quota does not admit. Takes nothing. `instead_of`: a live job whose place it takes.
+    /// Rejects a job that exceeds its tenant's share of memory or its quota. Changes nothing. `instead_of`: a live job that it replaces.
     pub(super) fn check_quota(&self, tenant: u32, spec: &JobSpec, instead_of: Option<u32>) -> Result<(), Refusal> {
         let owner = &self.tenants[tenant as usize];
+        let freed = instead_of.map_or(0, |number| self.jobs[number].spec.memory());
+        self.check_memory(owner.row.id, self.demand_of(owner.row.id, spec).less(freed))?;
         let quota = &owner.row.settings.quota;
         if quota.is_unbounded() {
             return Ok(());
@@ -43,6 +46,8 @@ impl Core {
         planned: &mut Planned,
     ) -> Result<(), Refusal> {
         let owner = &self.tenants[tenant as usize];
+        planned.1 = planned.1 + self.demand_of(owner.row.id, spec);
+        self.check_memory(owner.row.id, planned.1)?;
         let quota = &owner.row.settings.quota;
         if quota.is_unbounded() {
             return Ok(());
@@ -73,7 +78,7 @@ impl Core {
         let mut used = self.tenants[tenant as usize].quota_use();
         used.jobs -= 1;
         used.bytes -= job.spec.bytes();
-        Planned(HashMap::from_iter([(tenant, (used, (0, 0)))]))
+        Planned(HashMap::from_iter([(tenant, (used, (0, 0)))]), Demand::default())
     }
 
     /// Counts an accepted job for the enqueue rate. Jobs and bytes follow from the jobs that are there.

@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 
-use super::session::{crashed, waiting};
+use super::session::{crashed, node_lost, waiting};
 use crate::attempt::AttemptEnd;
 use crate::backoff;
 use crate::command::{AttemptOutcome, AttemptReport};
 use crate::core::Core;
 use crate::hash;
-use crate::ids::{LeaseId, Millis, Name, SessionId};
+use crate::ids::{LeaseId, Millis, Name, NodeId, SessionId};
 use crate::job::{JobError, JobState};
 use crate::level::SECOND_RELEASE;
 use crate::life::LastReport;
@@ -29,11 +29,25 @@ pub(super) enum Ending {
     /// Its handler stopped, or so it says.
     Cancelled,
     Crashed,
+    /// The node that held its session failed.
+    NodeLost(NodeId),
     /// The grace of a cancel is over.
     GraceOver,
 }
 
 impl Ending {
+    /// Truncates the error, which stays in memory while the job waits for its next attempt.
+    fn shorten_error(&mut self) {
+        const BYTES_MAX: usize = 128;
+        if let Self::Failed { error, .. } | Self::Snoozed(_, error) | Self::Throttled(_, _, error) = self
+            && error.message.len() + error.details.len() > BYTES_MAX
+        {
+            error.details = Name::default();
+            let start = &error.message[..error.message.floor_char_boundary(BYTES_MAX)];
+            error.message = format!("{start}… (truncated: the cluster's memory is full)").into();
+        }
+    }
+
     /// As it is kept: how the attempt ended, and what went wrong or why the job comes back. `reported`: its holder says so.
     fn told(&self, reported: bool, cancel_asked: bool) -> (AttemptEnd, JobError) {
         match self {
@@ -47,6 +61,7 @@ impl Ending {
             Self::Cancelled if cancel_asked => (AttemptEnd::Cancelled, JobError::default()),
             Self::Cancelled => (AttemptEnd::Failed, unasked()),
             Self::Crashed => (AttemptEnd::Crashed, JobError::default()),
+            Self::NodeLost(node) => (AttemptEnd::Crashed, node_lost(*node)),
             Self::GraceOver => (AttemptEnd::GraceOver, JobError::default()),
         }
     }
@@ -142,7 +157,15 @@ impl Core {
 
     /// Ends the attempt in progress; returns the job's state after it. `reported`: by its holder, under this lease, in a report with
     /// this digest.
-    pub(super) fn end_attempt(&mut self, number: u32, ending: Ending, reported: Option<(LeaseId, u64)>) -> JobState {
+    pub(super) fn end_attempt(
+        &mut self,
+        number: u32,
+        mut ending: Ending,
+        reported: Option<(LeaseId, u64)>,
+    ) -> JobState {
+        if self.is_memory_exhausted() {
+            ending.shorten_error();
+        }
         let learn = matches!(ending, Ending::Succeeded(_) | Ending::Failed { .. } | Ending::Cancelled);
         let (end, error) = ending.told(reported.is_some(), self.jobs[number].cancel_asked);
         let sole_worker = self.keep_attempt(number, end, error);
@@ -182,7 +205,8 @@ impl Core {
                 self.end_job(number, state, Bytes::new(), None);
                 state
             }
-            Ending::Crashed => self.crashed(number),
+            Ending::Crashed => self.crashed(number, None),
+            Ending::NodeLost(node) => self.crashed(number, Some(node)),
             Ending::Preempted => self.preempted(number),
             Ending::Snoozed(delay, why) => self.snoozed(number, delay, why),
             Ending::Throttled(key, retry_after, why) => self.throttled(number, &key, retry_after, why),
@@ -209,7 +233,7 @@ impl Core {
         self.after_failure(number, spent, wait)
     }
 
-    fn crashed(&mut self, number: u32) -> JobState {
+    fn crashed(&mut self, number: u32, failed_node: Option<NodeId>) -> JobState {
         let job = &mut self.jobs[number];
         job.crashes = job.crashes.saturating_add(1);
         let crashes = job.crashes;
@@ -221,7 +245,7 @@ impl Core {
         self.tenants[tenant as usize].row.totals.crashes += 1;
         self.chart(tenant, |counts| counts.failed += 1);
         self.mark_tenant(tenant);
-        let error = crashed(crashes);
+        let error = failed_node.map_or_else(|| crashed(crashes), node_lost);
         self.set_error(number, error.clone());
         if self.level() < SECOND_RELEASE {
             return self.after_failure(number, spent, wait);

@@ -1,8 +1,9 @@
 //! Sessions: opening, credits, closing, losing.
 
+use crate::command::SessionSpec;
 use crate::core::Core;
 use crate::hash::Effect;
-use crate::ids::{LeaseId, NodeId, SessionId};
+use crate::ids::{LeaseId, LogIndex, NodeId, SessionId};
 use crate::job::{JobError, JobState};
 use crate::reply::{Event, Refusal, Reply};
 use crate::row::{ClosedSession, SessionRow};
@@ -14,48 +15,52 @@ const CLOSED_MAX: usize = 1024;
 
 /// How a session ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum End {
+pub(crate) enum End {
     /// In order.
     Closed,
     /// The worker vanished.
     Lost,
+    /// Its node failed, and had received the log up to this entry.
+    NodeLost { received: LogIndex },
 }
 
 impl Core {
-    pub(super) fn open_session(&mut self, spec: crate::command::SessionSpec) -> Result<Reply, Refusal> {
+    pub(crate) fn open_session(&mut self, spec: SessionSpec) -> Result<Reply, Refusal> {
         let id = spec.session;
         if self.session_of.contains_key(&id) {
             return Ok(Reply::Done);
         }
-        let closed = self.meta.closed.iter().any(|closed| closed.session == id);
-        if closed || spec.proposed_after < self.meta.closed_floor {
-            return Err(Refusal::SessionClosed);
-        }
-        let now = self.meta.now;
+        self.check_not_closed(&spec)?;
         let node = spec.node;
-        let row = SessionRow {
-            spec,
-            opened_at: now,
-            vouched_at: now,
-            credit_total: 0,
-            granted_total: 0,
-            quiet: false,
-            gathers: None,
-            detached: false,
-            drained: false,
-        };
-        let number = self.add_session(row, false);
+        let number = self.add_session(SessionRow::opened(spec, self.meta.now), false);
         self.mark_session(number);
         self.note_session(Effect::SessionOpened, id, node);
         self.entry.events.push(Event::SessionOpened { session: id, node });
         Ok(Reply::Done)
     }
 
+    /// Session ids are never reused, so a late or repeated open must not reopen one.
+    pub(crate) fn check_not_closed(&self, spec: &SessionSpec) -> Result<(), Refusal> {
+        let closed = self.meta.closed.iter().any(|closed| closed.session == spec.session);
+        if closed || spec.proposed_after < self.meta.closed_floor {
+            return Err(Refusal::SessionClosed);
+        }
+        Ok(())
+    }
+
+    /// Marks a session that is not open as closed.
+    pub(crate) fn remember_as_closed(&mut self, id: SessionId) {
+        if !self.meta.closed.iter().any(|closed| closed.session == id) {
+            self.note_session(Effect::SessionClosed, id, 1);
+            self.remember_closed(id);
+        }
+    }
+
     fn note_session(&mut self, effect: Effect, id: SessionId, detail: u64) {
         self.effects.note(effect, (id.0 >> 64) as u64 ^ id.0 as u64, detail);
     }
 
-    pub(super) fn add_credits(&mut self, number: u32, credit_total: u64) {
+    pub(crate) fn add_credits(&mut self, number: u32, credit_total: u64) {
         if credit_total > self.sessions[number].row.credit_total {
             self.change_session(number, |session| session.row.credit_total = credit_total);
             let id = self.sessions[number].row.spec.session;
@@ -95,12 +100,9 @@ impl Core {
 
     /// Closes a session and takes its leases back, oldest first. One that is not open is remembered as closed all the
     /// same, so that an open still on its way does not bring it to life.
-    pub(super) fn end_session(&mut self, id: SessionId, end: End) -> Reply {
+    pub(crate) fn end_session(&mut self, id: SessionId, end: End) -> Reply {
         let Some(number) = self.session_of.get(&id).copied() else {
-            if !self.meta.closed.iter().any(|closed| closed.session == id) {
-                self.note_session(Effect::SessionClosed, id, 1);
-                self.remember_closed(id);
-            }
+            self.remember_as_closed(id);
             return Reply::Done;
         };
         // No new leases for it while its own are taken back.
@@ -115,6 +117,8 @@ impl Core {
             let ending = match end {
                 End::Closed => Ending::Preempted,
                 End::Lost => Ending::Crashed,
+                End::NodeLost { received } if lease.index > received => Ending::Preempted,
+                End::NodeLost { .. } => Ending::NodeLost(self.sessions[number].row.spec.node),
             };
             self.end_attempt(job, ending, None);
         }
@@ -139,7 +143,8 @@ impl Core {
         let session = self.sessions.remove(number)?;
         let id = session.row.spec.session;
         self.session_of.remove(&id);
-        self.leave_class(session.class);
+        self.long.pollers.remove(&session.row);
+        self.leave_class(&session);
         self.dirty.sessions.gone(id, session.dirty, session.written);
         self.remember_closed(id);
         let node = session.row.spec.node;
@@ -165,6 +170,15 @@ pub(super) fn crashed(crashes: u32) -> JobError {
     JobError {
         class: "crashed".into(),
         message: format!("the worker vanished during {crashes} attempts").into(),
+        details: "".into(),
+    }
+}
+
+/// The error of an attempt whose worker was connected to a node that failed.
+pub(super) fn node_lost(node: NodeId) -> JobError {
+    JobError {
+        class: "crashed".into(),
+        message: format!("node {node} failed or lost contact with the worker during the attempt").into(),
         details: "".into(),
     }
 }

@@ -15,7 +15,7 @@ impl Core {
     pub(super) fn tick(&mut self) -> Reply {
         let now = self.meta.now;
         for _ in 0..TIMERS_MAX {
-            if self.free_due_key() || self.end_overdue() {
+            if self.free_due_key() || self.end_overdue() || self.expire_poller(now) {
                 continue;
             }
             let gate = self.dispatch.first_timer().filter(|at| *at <= now);

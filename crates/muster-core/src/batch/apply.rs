@@ -9,6 +9,7 @@ use crate::hash::{Effect, digest};
 use crate::ids::{JobId, Millis, Name, TenantId};
 use crate::job::{JobSpec, Origin, Payload};
 use crate::level::SECOND_RELEASE;
+use crate::memory::Demand;
 use crate::query::Acceptance;
 use crate::ranges::{BATCH_DEPTH_MAX, BATCHES_MAX, CANCELS_MAX, check_cancel_grace};
 use crate::reply::{Event, Refusal, Reply};
@@ -44,6 +45,8 @@ impl Core {
         }
         self.check_not_suspended(self.tenant_number(&new.tenant)?)?;
         let within = self.batches_around(&new)?;
+        let callbacks: u64 = new.callbacks.iter().map(JobSpec::memory).sum();
+        self.check_memory(tenant, Demand::carried(super::BATCH_MEMORY + callbacks))?;
         self.make_room_for_batch(tenant)?;
         let callbacks = new.occasions.iter().zip(new.callbacks);
         let row = BatchRow {

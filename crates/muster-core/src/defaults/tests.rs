@@ -281,6 +281,7 @@ fn what_no_job_may_have_is_refused() {
             CommandBatch {
                 stamped_at: bed.now,
                 commands: vec![command],
+                memory: None,
             },
         );
     }

@@ -199,7 +199,7 @@ impl Core {
         let waited = now.saturating_sub(self.jobs[number].available_at);
         self.chart(tenant, |counts| counts.start(waited));
         self.take_tokens(lane_number);
-        let (holder, node, held) = self.use_credit(session, number, slots);
+        let (holder, held) = self.use_credit(session, number, slots);
         self.move_job(number, JobState::Running, |job| {
             let timeout = job.spec.options.attempt_timeout;
             let deadline = if timeout == 0 { 0 } else { now.saturating_add(timeout) };
@@ -221,24 +221,30 @@ impl Core {
             self.start_frees_key(tenant, number);
         }
         let job = &self.jobs[number];
-        let mut checkpoint = Bytes::new();
         if job.rare.is_some() {
             self.notes.begin_attempt(job.spec.id);
-            checkpoint = self.notes.checkpoint(job.spec.id);
         }
-        self.entry.events.push(Event::Assigned(Box::new(Assignment {
-            session: holder,
-            node,
-            lease,
-            deadline: job.run.as_ref().map_or(0, |run| run.deadline),
+        let assignment = self.assignment(number).map(Box::new);
+        self.entry.events.extend(assignment.map(Event::Assigned));
+    }
+
+    /// Everything that the worker of a running job needs.
+    pub(crate) fn assignment(&self, number: u32) -> Option<Assignment> {
+        let job = &self.jobs[number];
+        let (run, rare) = (job.run.as_ref()?, job.rare.as_ref());
+        Some(Assignment {
+            session: run.holder,
+            node: self.sessions[run.session].row.spec.node,
+            lease: run.lease,
+            deadline: run.deadline,
             attempt: job.attempts,
             available_at: job.available_at,
             sequence: job.sequence,
             spec: job.spec.clone(),
             clock_offset: self.meta.clock_offset,
-            checkpoint,
-            steps: job.rare.as_ref().map(|rare| rare.steps.clone()).unwrap_or_default(),
+            checkpoint: rare.map_or_else(Bytes::new, |_| self.notes.checkpoint(job.spec.id)),
+            steps: rare.map(|rare| rare.steps.clone()).unwrap_or_default(),
             parents: self.parents_of(&job.spec),
-        })));
+        })
     }
 }

@@ -1,12 +1,12 @@
 //! Worker classes: for each interned subscription, who waits for it and who is ready to work.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::fleets::FleetId;
 use crate::command::WorkerClass;
-use crate::ids::SessionId;
+use crate::ids::{Name, SessionId};
 
 /// Place of a session among the ready ones of its class: most free slots first, then least served, then by id.
 pub(crate) type Ready = (Reverse<u64>, u64, SessionId, u32);
@@ -22,6 +22,10 @@ pub(crate) struct Class {
     pub(crate) fleet: FleetId,
     /// Open sessions.
     pub(crate) sessions: u32,
+    /// How many of them are detached.
+    pub(super) detached: u32,
+    /// The detached ones by worker name. A polling worker has one for each fetch, and its poller.
+    pub(super) polling: BTreeMap<Name, u32>,
     /// By the slots that a job takes, ascending. That for one slot is always there, others while lanes stand on them.
     pub(crate) shelves: Vec<Shelf>,
     /// Sessions with free slots, but for the one that gathers them.
@@ -70,11 +74,18 @@ impl Class {
             what,
             fleet,
             sessions: 0,
+            detached: 0,
+            polling: BTreeMap::new(),
             shelves: vec![Shelf::new(1)],
             ready: BTreeSet::new(),
             gather: None,
             hot: false,
         }
+    }
+
+    /// The number of workers: one for each stream, and one for each name that polls.
+    pub(crate) fn workers(&self) -> u64 {
+        u64::from(self.sessions - self.detached) + self.polling.len() as u64
     }
 
     /// Whether it serves the tenant at all.

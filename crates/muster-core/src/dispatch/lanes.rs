@@ -140,10 +140,12 @@ impl Core {
         }
         lane.key_gates = gates.into();
         lane.next = self.dispatch.lane_of.get(&hash).copied();
+        let (owner, memory) = (self.tenants[tenant as usize].row.id, self.memory_of_lane(&lane));
+        self.lane_memory.add(owner, memory);
         let number = self.dispatch.lanes.insert(lane);
         self.dispatch.lane_of.insert(hash, number);
         self.queues[queue].lanes.push(number);
-        self.tenants[tenant as usize].lanes += 1;
+
         self.dispatch.routes.get_mut(route).lanes += 1;
         number
     }
@@ -193,8 +195,9 @@ impl Core {
         let Some(lane) = self.dispatch.lanes.remove(number) else {
             return;
         };
+        let (owner, memory) = (self.tenants[lane.tenant as usize].row.id, self.memory_of_lane(&lane));
+        self.lane_memory.remove(owner, memory);
         self.dispatch.routes.release(lane.route);
-        self.tenants[lane.tenant as usize].lanes -= 1;
         self.release_kind(lane.tenant, lane.kind);
         let lanes = &mut self.queues[lane.queue].lanes;
         lanes.swap_remove(lane.held as usize);

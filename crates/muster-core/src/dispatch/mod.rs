@@ -54,13 +54,13 @@ use crate::table::Table;
 use crate::timer::Timers;
 
 use self::book::Book;
-use self::class::Class;
+
 use self::fleets::Fleets;
 use self::gates::Gates;
 use self::route::Routes;
 
 pub(crate) use self::book::fits;
-pub(crate) use self::class::{Place, Ready, Standing};
+pub(crate) use self::class::{Class, Place, Ready, Standing};
 pub(crate) use self::fleets::FleetId;
 pub(crate) use self::gates::{Gate, GateKey};
 pub(crate) use self::lane::{COMMON, Lane, Stand, Turn};

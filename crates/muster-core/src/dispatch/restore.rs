@@ -25,8 +25,9 @@ impl Core {
 
     /// A running job is in its lane, and its lease with its session.
     pub(crate) fn restore_lease(&mut self, number: u32) {
-        let job = &self.jobs[number];
-        let Some(run) = &job.run else { return };
+        let job = &mut self.jobs[number];
+        let Some(run) = &mut job.run else { return };
+        run.held = self.sessions[run.session].leases.len() as u32;
         let lane = &self.dispatch.lanes[job.lane];
         let (tenant, slots) = (lane.tenant, lane.slots);
         let (session, started_at, charged) = (run.session, job.started_at, run.charged);

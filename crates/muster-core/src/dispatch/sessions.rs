@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use super::class::Class;
+use super::gates::CLUSTER;
 use super::lane::Stand;
 use crate::command::WorkerClass;
 use crate::core::Core;
-use crate::ids::{NodeId, SessionId};
+use crate::ids::SessionId;
 use crate::row::{FleetKey, SessionRow};
 use crate::session::Session;
 
@@ -15,6 +16,7 @@ impl Core {
     pub(crate) fn add_session(&mut self, row: SessionRow, written: bool) -> u32 {
         let class = self.class_number(&row.spec.class);
         let id = row.spec.session;
+        self.long.pollers.add(&row);
         self.dispatch.classes[class].sessions += 1;
         let number = self.sessions.insert(Session {
             row,
@@ -25,11 +27,38 @@ impl Core {
             written,
         });
         self.session_of.insert(id, number);
+        if self.sessions[number].row.detached {
+            self.count_as_polling(number);
+        }
         if let Some(ready) = self.sessions[number].ready(number) {
             self.dispatch.classes[class].ready.insert(ready);
             self.heat(class);
         }
         number
+    }
+
+    /// Counts a session that is now detached under its worker's name.
+    pub(crate) fn count_as_polling(&mut self, number: u32) {
+        let session = &self.sessions[number];
+        let class = &mut self.dispatch.classes[session.class];
+        class.detached += 1;
+        *class.polling.entry(session.row.spec.worker.clone()).or_default() += 1;
+    }
+
+    /// A lower bound on the available jobs that are next in line for the class and take at most this many slots. Some of them may
+    /// still be held back by a limit.
+    pub(crate) fn startable(&self, class: u32, slots: u32) -> u64 {
+        const LANES_MAX: usize = 128;
+        let tenant = self.dispatch.classes[class].next_tenant(slots.into());
+        let Some(tenant) = tenant.filter(|_| !self.is_closed(CLUSTER)) else {
+            return 0;
+        };
+        let places = self.tenants[tenant as usize].places.iter();
+        let fitting = places.filter(|shown| shown.place.0 == class && shown.place.1 <= slots);
+        let lanes = fitting.flat_map(|shown| shown.lanes.keys()).take(LANES_MAX);
+        lanes
+            .map(|(_, lane)| self.dispatch.lanes[*lane].available() as u64)
+            .sum()
     }
 
     /// The class's number; one that is new is matched with every route and lane.
@@ -81,8 +110,18 @@ impl Core {
     }
 
     /// A session of the class is gone; the last one takes the class with it.
-    pub(crate) fn leave_class(&mut self, number: u32) {
+    pub(crate) fn leave_class(&mut self, session: &Session) {
+        let (number, worker) = (session.class, &session.row.spec.worker);
         let class = &mut self.dispatch.classes[number];
+        if session.row.detached
+            && let Some(sessions) = class.polling.get_mut(worker)
+        {
+            class.detached -= 1;
+            *sessions -= 1;
+            if *sessions == 0 {
+                class.polling.remove(worker);
+            }
+        }
         class.sessions -= 1;
         if class.sessions > 0 {
             return;
@@ -146,18 +185,14 @@ impl Core {
         self.mark_session(number);
     }
 
-    /// A lease is granted: its slots are free no longer. Returns the session's id, its node and the lease's position with it.
-    pub(super) fn use_credit(&mut self, number: u32, job: u32, slots: u32) -> (SessionId, NodeId, u32) {
+    /// A lease is granted: its slots are free no longer. Returns the session's id and the lease's position with it.
+    pub(super) fn use_credit(&mut self, number: u32, job: u32, slots: u32) -> (SessionId, u32) {
         self.change_session(number, |session| {
             session.row.granted_total += u64::from(slots);
             session.held += u64::from(slots);
         });
         let session = &mut self.sessions[number];
         session.leases.push(job);
-        (
-            session.row.spec.session,
-            session.row.spec.node,
-            session.leases.len() as u32 - 1,
-        )
+        (session.row.spec.session, session.leases.len() as u32 - 1)
     }
 }

@@ -21,6 +21,7 @@ use crate::apply::{Decision, out_of_range};
 use crate::core::Core;
 use crate::hash::{Effect, text};
 use crate::level::SECOND_RELEASE;
+use crate::memory::Demand;
 use crate::ranges::{EVENT_BYTES_MAX, EVENT_KEPT_MAX};
 use crate::reply::{Event, Refusal, Reply};
 
@@ -44,10 +45,13 @@ impl Core {
         };
         let tenant = self.tenants[owner as usize].row.id;
         let (rules, jobs) = self.jobs_of_event(tenant, &event);
-        check_size(
-            &event,
-            jobs.len() + self.waits.count(tenant, &event.call.kind, &event.key),
-        )?;
+        let waiters = self.waits.count(tenant, &event.call.kind, &event.key);
+        check_size(&event, jobs.len() + waiters)?;
+        let bytes = event.call.payload.data.len() as u64;
+        let stored = if event.keep_for == 0 { 0 } else { event.call.memory() };
+        let demand = Demand::carried(stored) + Demand::copied(bytes * waiters as u64);
+        let demand = jobs.iter().fold(demand, |sum, job| sum + self.demand_of(tenant, job));
+        self.check_memory(tenant, demand)?;
         if let Some((_, refusal)) = self.first_refusal(&jobs, None) {
             return Err(refusal);
         }

@@ -262,6 +262,7 @@ impl Core {
         });
         let more = self.jobs[number].spec.bytes() - before;
         self.job_bytes += more;
+        self.charge_copies(more);
         self.tenants[tenant as usize].bytes += more;
     }
 

@@ -101,9 +101,7 @@ impl Core {
             leases,
             lease_for,
         } = detachment;
-        if *lease_for != 0 && !LEASE_FOR.contains(lease_for) {
-            return Err(out_of_range("lease_for", lease_for, "1 s to 31 days, or 0"));
-        }
+        check_lease_for(*lease_for)?;
         if leases.len() > DETACHED_MAX {
             return Err(out_of_range("leases", leases.len(), "at most 1,000"));
         }
@@ -116,12 +114,7 @@ impl Core {
             if leases.contains(&lease) {
                 self.keep_without_session(job, *lease_for);
             } else {
-                self.entry.events.push(Event::LeaseRevoked {
-                    session: *session,
-                    job: self.jobs[job].spec.id,
-                    lease,
-                });
-                self.take_back(job);
+                self.revoke_undelivered(*session, lease, job);
             }
         }
         let node = self.sessions[number].row.spec.node;
@@ -129,6 +122,7 @@ impl Core {
             session.row.detached = true;
             session.row.spec.node = 0;
         });
+        self.count_as_polling(number);
         self.effects.note(
             Effect::SessionDetached,
             (session.0 >> 64) as u64 ^ session.0 as u64,
@@ -152,6 +146,12 @@ impl Core {
             None if deadline == 0 => self.hold_for(number, HOLDS),
             None => {}
         }
+    }
+
+    pub(super) fn revoke_undelivered(&mut self, session: SessionId, lease: LeaseId, number: u32) {
+        let job = self.jobs[number].spec.id;
+        self.entry.events.push(Event::LeaseRevoked { session, job, lease });
+        self.take_back(number);
     }
 
     /// No worker ever heard of this attempt: the job waits again in its old place.
@@ -192,6 +192,13 @@ impl Core {
             }
         }
     }
+}
+
+pub(super) fn check_lease_for(lease_for: Millis) -> Result<(), Refusal> {
+    if lease_for != 0 && !LEASE_FOR.contains(&lease_for) {
+        return Err(out_of_range("lease_for", lease_for, "1 s to 31 days, or 0"));
+    }
+    Ok(())
 }
 
 fn id(job: JobId) -> u64 {

@@ -4,8 +4,15 @@
 //! A lease lasts as long as its worker's session, and at most as long as an attempt may take. Few jobs have more to it: that lies in rows of its
 //! own, so that a sign of life does not write a job anew with its payload.
 
+mod command;
 mod deadline;
+mod fetch;
+#[cfg(test)]
+mod fetch_tests;
 mod lease;
+mod outage;
+#[cfg(test)]
+mod outage_tests;
 mod row;
 mod stuck;
 #[cfg(test)]
@@ -13,14 +20,21 @@ mod tests;
 
 use std::collections::BTreeSet;
 
+pub use command::LeaseCommand;
+use fetch::Pollers;
+pub use fetch::poller_id;
 pub use lease::Detachment;
+pub use outage::OUTAGE_GRACE;
 pub use row::LeaseRow;
 
+use crate::apply::End;
 use crate::check::same;
 use crate::core::Core;
 use crate::ids::{Millis, Timestamp};
 use crate::job::JobSpec;
+use crate::level::THIRD_RELEASE;
 use crate::live::Job;
+use crate::reply::{Refusal, Reply};
 use crate::restore::{RestoreError, wrong};
 use crate::rows::Rows;
 
@@ -31,12 +45,14 @@ pub(crate) struct Long {
     pub(crate) leases: Rows<LeaseRow>,
     /// When jobs end whatever becomes of them; with their place and their number. Without those that are to stop already.
     deadlines: BTreeSet<(Timestamp, u64, u32)>,
+    pub(crate) pollers: Pollers,
 }
 
 impl Long {
-    /// When the first deadline passes.
-    pub(crate) fn first_deadline(&self) -> Option<Timestamp> {
-        self.deadlines.first().map(|(at, ..)| *at)
+    /// When the first deadline passes or the first poller expires.
+    pub(crate) fn first_timer(&self) -> Option<Timestamp> {
+        let deadline = self.deadlines.first().map(|(at, ..)| *at);
+        deadline.into_iter().chain(self.pollers.first_expiry()).min()
     }
 }
 
@@ -53,6 +69,25 @@ impl JobSpec {
 }
 
 impl Core {
+    pub(crate) fn lease_command(&mut self, command: LeaseCommand) -> Result<Reply, Refusal> {
+        self.needs_level(THIRD_RELEASE)?;
+        match command {
+            LeaseCommand::Fetch { session, lease_for } => {
+                self.fetch(session, lease_for)?;
+                return Ok(Reply::Fetched {
+                    index: self.entry.index,
+                });
+            }
+            LeaseCommand::AbandonFetch { session } => self.abandon_fetch(session),
+            LeaseCommand::ExtendAfterOutage => self.extend_after_outage(),
+            LeaseCommand::LoseWithNode { session, .. } if self.is_detached(session) => {}
+            LeaseCommand::LoseWithNode { session, received } => {
+                return Ok(self.end_session(session, End::NodeLost { received }));
+            }
+        }
+        Ok(Reply::Done)
+    }
+
     /// Lets restored jobs know how they hold their leases.
     pub(crate) fn restore_leases(&mut self) -> Result<(), RestoreError> {
         let rows: Vec<LeaseRow> = self.long.leases.iter().cloned().collect();
@@ -79,13 +114,15 @@ impl Core {
             same(&format!("end of the lease of job {}", job.spec.id), run.until, until)?;
         }
         same("leases with an end of their own", self.long.leases.len(), rows)?;
+        let mut pollers = Pollers::default();
         for (_, session) in self.sessions.iter().filter(|(_, session)| session.row.detached) {
+            pollers.add(&session.row);
             same(
                 "a detached session has leases and takes no more",
-                session.row.quiet && !session.leases.is_empty(),
+                session.row.quiet && session.leases.is_empty() == session.row.poller,
                 true,
             )?;
         }
-        Ok(())
+        same("pollers", &self.long.pollers, &pollers)
     }
 }

@@ -27,7 +27,7 @@ impl Core {
         if let Some(data) = note.checkpoint {
             self.keep_checkpoint(number, said_at, data);
         }
-        if let Some(lines) = note.lines {
+        if let Some(lines) = note.lines.filter(|_| !self.is_memory_exhausted()) {
             self.keep_lines(number, note.lease, said_at, *lines);
         }
         self.note_answer(number)

@@ -11,6 +11,7 @@ use crate::core::Core;
 use crate::hash::{Effect, digest, text};
 use crate::ids::{Millis, Name, TenantId, Timestamp};
 use crate::level::SECOND_RELEASE;
+use crate::memory::Demand;
 use crate::quota::{Excess, QuotaBound};
 use crate::ranges::{BACKFILL_MAX, CALENDAR_DAYS_MAX, CALENDARS_MAX, SCHEDULES_DEFAULT};
 use crate::reply::{Refusal, Reply};
@@ -65,6 +66,9 @@ impl Core {
             return Err(Refusal::UnknownCalendar(missing.clone()));
         }
         let known = self.schedules.id(owner, &name);
+        let replaced = known.and_then(|id| self.schedules.rows.get(&id));
+        let freed = replaced.map_or(0, |row| super::memory(&row.spec));
+        self.check_memory(owner, Demand::carried(super::memory(&spec)).less(freed))?;
         match known {
             Some(_) if create => return Err(Refusal::ScheduleExists(name)),
             None if !create => return Err(Refusal::UnknownSchedule(name)),
@@ -104,7 +108,7 @@ impl Core {
             set_back: 0,
         };
         let schedules = &mut self.schedules;
-        super::own(&mut schedules.owned, &row);
+        schedules.owned.add(&row);
         schedules.due.insert((0, id));
         schedules.names.insert((tenant, name), id);
         schedules.rows.insert(row);
@@ -113,7 +117,7 @@ impl Core {
     }
 
     fn check_schedules_quota(&self, tenant: TenantId) -> Result<(), Refusal> {
-        let used = self.schedules.owned(tenant).schedules;
+        let used = self.schedules.owned.count_of(tenant);
         let owner = &self.tenants[(tenant.0 - 1) as usize].row;
         let limit = match owner.settings.quota.schedules_max {
             0 => SCHEDULES_DEFAULT,
@@ -138,7 +142,7 @@ impl Core {
         self.effects.note(Effect::ScheduleSet, id, digest(&spec));
         let (now, index) = (self.time_of_day(), self.entry.index);
         if let Some(row) = self.schedules.rows.get(&id).cloned() {
-            self.schedules.disown(&row);
+            self.schedules.owned.remove(&row);
         }
         self.schedules.change(id, |row, ticks| {
             let before = std::mem::replace(&mut row.spec, spec);
@@ -151,7 +155,7 @@ impl Core {
             }
         });
         if let Some(row) = self.schedules.rows.get(&id) {
-            super::own(&mut self.schedules.owned, row);
+            self.schedules.owned.add(row);
         }
         // Runs may overlap now.
         self.run_waiting(id);
@@ -167,7 +171,7 @@ impl Core {
             if let Some(due) = super::due(&row, &ticks) {
                 schedules.due.remove(&due);
             }
-            schedules.disown(&row);
+            schedules.owned.remove(&row);
         }
         self.effects.note(Effect::ScheduleGone, id, 0);
         Ok(Reply::Done)

@@ -24,6 +24,7 @@ use crate::check::{holds, same};
 use crate::core::Core;
 use crate::ids::{Name, TenantId, Timestamp};
 use crate::job::{JobSpec, Origin};
+use crate::memory::TenantTotals;
 use crate::row::{Changes, Row};
 use crate::rows::Rows;
 use crate::timer::replicated;
@@ -38,22 +39,34 @@ pub(crate) struct Schedules {
     /// When a leader is to look at each; a time of day.
     due: BTreeSet<(Timestamp, ScheduleId)>,
     /// What each tenant has.
-    owned: BTreeMap<TenantId, Owned>,
+    pub(crate) owned: Owned,
 }
 
-/// Schedules of one tenant.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// The number and memory of schedules, by tenant.
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Owned {
-    schedules: u64,
-    /// Of what their jobs are made from.
-    bytes: u64,
+    counts: TenantTotals,
+    pub(crate) memory: TenantTotals,
 }
 
 impl Owned {
-    /// Bytes of memory, about.
-    pub(crate) fn memory(self) -> u64 {
-        self.schedules * SCHEDULE_MEMORY + self.bytes
+    fn add(&mut self, row: &ScheduleRow) {
+        self.counts.add(row.tenant, 1);
+        self.memory.add(row.tenant, memory(&row.spec));
     }
+
+    fn remove(&mut self, row: &ScheduleRow) {
+        self.counts.remove(row.tenant, 1);
+        self.memory.remove(row.tenant, memory(&row.spec));
+    }
+
+    fn count_of(&self, tenant: TenantId) -> u64 {
+        self.counts.of(tenant)
+    }
+}
+
+fn memory(spec: &ScheduleSpec) -> u64 {
+    SCHEDULE_MEMORY + spec.job.bytes()
 }
 
 /// Of a schedule with the records of its ticks, besides the bytes of its job, as `examples/schedule_speed` measures it.
@@ -110,7 +123,7 @@ impl Schedules {
                 ));
             }
             self.due.extend(due(row, ticks));
-            own(&mut self.owned, row);
+            self.owned.add(row);
         }
         if self.ticks.len() != self.rows.len() {
             return Err("there are ticks without a schedule".to_owned());
@@ -120,26 +133,6 @@ impl Schedules {
 
     fn id(&self, tenant: TenantId, name: &Name) -> Option<ScheduleId> {
         self.names.get(&(tenant, name.clone())).copied()
-    }
-
-    /// What a tenant has of schedules.
-    pub(crate) fn owned(&self, tenant: TenantId) -> Owned {
-        self.owned.get(&tenant).copied().unwrap_or_default()
-    }
-
-    /// Bytes of memory that all schedules take, about.
-    pub(crate) fn memory(&self) -> u64 {
-        self.owned.values().map(|owned| owned.memory()).sum()
-    }
-
-    fn disown(&mut self, row: &ScheduleRow) {
-        if let Some(owned) = self.owned.get_mut(&row.tenant) {
-            owned.schedules -= 1;
-            owned.bytes -= row.spec.job.bytes();
-            if owned.schedules == 0 {
-                self.owned.remove(&row.tenant);
-            }
-        }
     }
 
     /// Those of a tenant whose names come after this one.
@@ -179,12 +172,6 @@ impl Schedules {
             result
         })
     }
-}
-
-fn own(owners: &mut BTreeMap<TenantId, Owned>, row: &ScheduleRow) {
-    let owned = owners.entry(row.tenant).or_default();
-    owned.schedules += 1;
-    owned.bytes += row.spec.job.bytes();
 }
 
 /// Its place in the index of due times.
@@ -288,7 +275,7 @@ impl Core {
             same("schedule and its ticks", id, ticks.id)?;
             again.names.insert((row.tenant, row.name.clone()), id);
             again.due.extend(due(row, ticks));
-            own(&mut again.owned, row);
+            again.owned.add(row);
             holds(self.tenant_name(row.tenant).is_some(), || {
                 format!("schedule {id} has no owner")
             })?;

@@ -167,6 +167,11 @@ impl Core {
                     self.schedules.step(id, |_, ticks| ticks.due = ticks.due.min(again));
                     return;
                 }
+                Err(Refusal::MemoryFull(_)) => {
+                    let again = now.saturating_add(TRY_AGAIN);
+                    self.schedules.step(id, |_, ticks| ticks.due = ticks.due.min(again));
+                    return;
+                }
                 Err(refusal) => {
                     let why = TickOutcome::Refused(refusal.to_string().into());
                     self.record_tick(id, record((run.instant, run.instant), 1, now, run.cause, why));

@@ -20,6 +20,7 @@ use crate::explain::KeyWait;
 use crate::ids::{JobId, Name, TenantId, Timestamp};
 use crate::job::{JobSpec, JobState};
 use crate::live::Job;
+use crate::memory::TenantTotals;
 use crate::restore::{RestoreError, wrong};
 use crate::rows::{Rows, Stored};
 use crate::table::Table;
@@ -47,11 +48,19 @@ pub(crate) struct UniqueKeys {
     pub(crate) timed: Rows<UniqueRow>,
     /// When each of these is free.
     ends: BTreeSet<(Timestamp, <UniqueRow as Stored>::Key)>,
+    /// Memory of the timed keys, which outlive their jobs.
+    pub(crate) memory: TenantTotals,
+}
+
+/// Memory of a timed key with its entries in three indexes.
+fn memory(row: &UniqueRow) -> u64 {
+    (448 + row.kind.len() + row.key.len()) as u64
 }
 
 impl UniqueKeys {
     pub(crate) fn restore(&mut self, row: UniqueRow) -> Result<(), String> {
         self.ends.insert((row.until, Stored::key(&row)));
+        self.memory.add(row.tenant, memory(&row));
         self.timed.restore(row)
     }
 
@@ -194,6 +203,7 @@ impl Core {
                 until: self.meta.now.saturating_add(time),
             };
             self.unique.ends.insert((row.until, Stored::key(&row)));
+            self.unique.memory.add(row.tenant, memory(&row));
             self.unique.timed.insert(row);
         }
         self.unique.taken.insert(key, Taken { holder, next: None });
@@ -247,6 +257,7 @@ impl Core {
     fn free_unique_key(&mut self, key: &Key) {
         if let Some(row) = self.unique.timed.remove(&row_key(key)) {
             self.unique.ends.remove(&(row.until, Stored::key(&row)));
+            self.unique.memory.remove(row.tenant, memory(&row));
         }
         let Some(next) = self.unique.taken.remove(key).and_then(|taken| taken.next) else {
             return;
@@ -261,7 +272,11 @@ impl Core {
 
     /// Frees all keys of a tenant without live jobs.
     pub(crate) fn forget_unique_keys_of(&mut self, tenant: TenantId) {
-        let own = self.unique.timed.iter().filter(|row| row.tenant == tenant);
+        let rows = self
+            .unique
+            .timed
+            .after(Some((tenant, Name::default(), Name::default())));
+        let own = rows.take_while(|row| row.tenant == tenant);
         let keys: Vec<Key> = own
             .map(|row| ((tenant.0 - 1) as u32, row.kind.clone(), row.key.clone()))
             .collect();

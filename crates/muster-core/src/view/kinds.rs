@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 
 use crate::core::Core;
-use crate::dispatch::GateKey;
+use crate::dispatch::{Class, GateKey};
 use crate::ids::{Name, TenantId};
 use crate::limit::LimitLevel;
 use crate::query::{KindView, UnroutableKey, UnroutableView};
@@ -62,7 +62,7 @@ impl Core {
             available: kind.map_or(0, |kind| kind.available),
             running: kind.map_or(0, |kind| kind.running),
             mean_run: known.and_then(|kind| tenant.kinds.mean_run(kind)),
-            sessions: run.map(|class| u64::from(class.sessions)).sum(),
+            sessions: run.map(Class::workers).sum(),
             defaults: self
                 .defaults(tenant.row.id, LimitLevel::Kind, name)
                 .cloned()

@@ -5,18 +5,20 @@ mod kinds;
 mod limits;
 mod orders;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BinaryHeap};
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use crate::core::Core;
-use crate::defaults::JobDefaults;
+
 use crate::ids::{JobId, Name, RequestId, SessionId, TenantId};
-use crate::job::{JobRow, JobSpec};
+use crate::job::{JobRow, JobSpec, JobState};
 use crate::limit::LimitLevel;
-use crate::query::{Acceptance, JobFilter, LiveCounts, QueueView, SessionView, TenantView};
+use crate::query::{Acceptance, JobFilter, LiveCounts, QueueListing, QueueView, SessionView, TenantView};
 use crate::quota::{Quota, QuotaUse};
 use crate::reply::Reply;
-use crate::tenant::{Queue, Tenant};
+use crate::row::SessionRow;
+use crate::tenant::Tenant;
 
 impl Core {
     /// Identity of a tenant.
@@ -38,6 +40,14 @@ impl Core {
     pub fn tenants(&self) -> Vec<TenantView> {
         let there = self.tenants.iter().filter(|tenant| tenant.row.purged_at == 0);
         there.map(|tenant| self.tenant_view(tenant)).collect()
+    }
+
+    /// The tenants among `count` ids after `after`, and the id to continue after if there are more.
+    pub fn tenants_after(&self, after: TenantId, count: usize) -> (Vec<TenantView>, Option<TenantId>) {
+        let rest = self.tenants.get(after.0 as usize..).unwrap_or_default();
+        let there = rest.iter().take(count).filter(|tenant| tenant.row.purged_at == 0);
+        let next = (rest.len() > count).then(|| TenantId(after.0 + count as u64));
+        (there.map(|tenant| self.tenant_view(tenant)).collect(), next)
     }
 
     fn tenant_view(&self, tenant: &Tenant) -> TenantView {
@@ -84,62 +94,122 @@ impl Core {
 
     /// Queues of a tenant that have jobs or settings, by name.
     pub fn queues(&self, tenant: TenantId) -> Vec<QueueView> {
+        let mut listing = QueueListing::default();
+        self.list_queues(tenant, &mut listing, usize::MAX);
+        listing.queues
+    }
+
+    /// Continues a listing by up to `budget` queues and lanes. Returns whether it is complete. One queue can have 100,000 lanes.
+    pub fn list_queues(&self, tenant: TenantId, listing: &mut QueueListing, mut budget: usize) -> bool {
         let Some(state) = self.tenant_by_id(tenant) else {
-            return Vec::new();
+            return true;
         };
-        // One that has defaults alone is not in use.
-        let idle = self.names_with_defaults(tenant, LimitLevel::Queue, "");
-        let names: BTreeSet<&Name> = state.queues.keys().chain(idle).collect();
-        names.into_iter().filter_map(|name| self.queue(tenant, name)).collect()
+        while budget > 0 {
+            if let (Some(view), Some(from)) = (listing.queues.last_mut(), listing.next_lane.take()) {
+                let lanes = self.lanes_of_queue(state, &view.name).get(from..).unwrap_or_default();
+                let (now, later) = lanes.split_at(lanes.len().min(budget));
+                self.add_lanes(view, now);
+                budget -= now.len();
+                listing.next_lane = (!later.is_empty()).then_some(from + now.len());
+                continue;
+            }
+            let after = listing.queues.last().map_or("", |view| &view.name);
+            let in_use = state
+                .queues
+                .range::<str, _>((Excluded(after), Unbounded))
+                .map(|(name, _)| name);
+            // A queue that only has defaults is not in use.
+            let idle = self.names_with_defaults(tenant, LimitLevel::Queue, after);
+            let Some(name) = in_use.take(1).chain(idle.take(1)).min().cloned() else {
+                return true;
+            };
+            listing.queues.extend(self.queue_without_lanes(tenant, &name));
+            listing.next_lane = Some(0);
+            budget -= 1;
+        }
+        false
     }
 
     /// One queue, whether it has jobs or not; `None`: there is no such tenant.
     pub fn queue(&self, tenant: TenantId, name: &Name) -> Option<QueueView> {
-        let state = self.tenant_by_id(tenant)?;
-        let defaults = self.defaults(tenant, LimitLevel::Queue, name).cloned();
-        let defaults = defaults.unwrap_or_default();
-        let Some(number) = state.queues.get(name) else {
-            return Some(QueueView {
-                name: name.clone(),
-                paused: false,
-                note: "".into(),
-                weight: 0,
-                live: LiveCounts::default(),
-                oldest_available_at: 0,
-                unroutable: 0,
-                defaults,
-            });
-        };
-        Some(self.queue_view(&self.queues[*number], defaults))
+        let mut view = self.queue_without_lanes(tenant, name)?;
+        self.add_lanes(&mut view, self.lanes_of_queue(self.tenant_by_id(tenant)?, name));
+        Some(view)
     }
 
-    fn queue_view(&self, queue: &Queue, defaults: JobDefaults) -> QueueView {
-        let lanes = || queue.lanes.iter().map(|lane| &self.dispatch.lanes()[*lane]);
-        QueueView {
-            defaults,
-            name: queue.name.clone(),
-            paused: queue.paused,
-            note: queue.note.clone(),
-            weight: queue.weight,
-            live: queue.live,
-            oldest_available_at: lanes().filter_map(crate::dispatch::Lane::oldest).min().unwrap_or(0),
-            unroutable: lanes()
-                .filter(|lane| lane.classes.is_empty())
-                .map(|lane| lane.available() as u64)
-                .sum(),
+    fn lanes_of_queue(&self, tenant: &Tenant, name: &Name) -> &[u32] {
+        tenant
+            .queues
+            .get(name)
+            .map_or(&[][..], |queue| &self.queues[*queue].lanes[..])
+    }
+
+    fn add_lanes(&self, view: &mut QueueView, lanes: &[u32]) {
+        for lane in lanes.iter().map(|lane| &self.dispatch.lanes()[*lane]) {
+            let known = Some(view.oldest_available_at).filter(|at| *at != 0);
+            view.oldest_available_at = known.into_iter().chain(lane.oldest()).min().unwrap_or(0);
+            if lane.classes.is_empty() {
+                view.unroutable += lane.available() as u64;
+            }
         }
+    }
+
+    fn queue_without_lanes(&self, tenant: TenantId, name: &Name) -> Option<QueueView> {
+        let state = self.tenant_by_id(tenant)?;
+        let defaults = self.defaults(tenant, LimitLevel::Queue, name).cloned();
+        let queue = state.queues.get(name).map(|number| &self.queues[*number]);
+        Some(QueueView {
+            name: name.clone(),
+            paused: queue.is_some_and(|queue| queue.paused),
+            note: queue.map(|queue| queue.note.clone()).unwrap_or_default(),
+            weight: queue.map_or(0, |queue| queue.weight),
+            live: queue.map(|queue| queue.live).unwrap_or_default(),
+            oldest_available_at: 0,
+            unroutable: 0,
+            defaults: defaults.unwrap_or_default(),
+        })
     }
 
     /// Open sessions by id.
     pub fn sessions(&self) -> Vec<SessionView> {
-        let view = |number: &u32| {
-            let session = &self.sessions[*number];
-            SessionView {
-                row: session.row.clone(),
-                running: session.leases.len() as u32,
+        self.session_of.keys().filter_map(|id| self.session(*id)).collect()
+    }
+
+    /// One open session.
+    pub fn session(&self, id: SessionId) -> Option<SessionView> {
+        let session = &self.sessions[*self.session_of.get(&id)?];
+        Some(SessionView {
+            row: session.row.clone(),
+            running: session.leases.len() as u32,
+        })
+    }
+
+    /// The rows of the sessions that a node holds, without copying them.
+    pub fn attached_sessions(&self) -> impl Iterator<Item = &SessionRow> {
+        let rows = self.session_of.values().map(|number| &self.sessions[*number].row);
+        rows.filter(|row| !row.detached)
+    }
+
+    /// Workers by session id. The sessions of a polling worker are combined into one, which is its poller if it has one.
+    pub fn workers(&self) -> Vec<SessionView> {
+        let mut polling: BTreeMap<(u32, &Name), (&SessionRow, u32)> = BTreeMap::new();
+        let mut workers = Vec::new();
+        for session in self.session_of.values().map(|number| &self.sessions[*number]) {
+            let (row, running) = (&session.row, session.leases.len() as u32);
+            if !row.detached {
+                workers.push((row, running));
+                continue;
             }
+            let worker = polling.entry((session.class, &row.spec.worker)).or_insert((row, 0));
+            *worker = (if row.poller { row } else { worker.0 }, worker.1 + running);
+        }
+        workers.extend(polling.into_values());
+        workers.sort_unstable_by_key(|(row, _)| row.spec.session);
+        let view = |(row, running): (&SessionRow, u32)| SessionView {
+            row: row.clone(),
+            running,
         };
-        self.session_of.values().map(view).collect()
+        workers.into_iter().map(view).collect()
     }
 
     /// Slots that an open session has announced and not been given jobs for.
@@ -189,21 +259,53 @@ impl Core {
         let Some(tenant) = self.tenant_by_id(tenant) else {
             return (Vec::new(), None);
         };
-        let upper = before.map_or(std::ops::Bound::Unbounded, std::ops::Bound::Excluded);
+        if filter.states == [JobState::Running]
+            && self.live.running + (self.sessions.len() as u64) < tenant.live.total()
+        {
+            return self.running_of(tenant, filter, before, limit);
+        }
+        let upper = before.map_or(Unbounded, Excluded);
         let mut found = Vec::new();
         let mut last = before;
-        for (looked, (accepted, number)) in tenant.jobs.range((std::ops::Bound::Unbounded, upper)).rev().enumerate() {
+        for (looked, (accepted, number)) in tenant.jobs.range((Unbounded, upper)).rev().enumerate() {
             if looked >= budget || found.len() >= limit {
                 return (found, last);
             }
             last = Some(*accepted);
-            let job = &self.jobs[*number];
-            let stuck = filter.stuck_at == 0 || self.may_be_stuck(*number, filter.stuck_at);
-            if stuck && filter.fits(&job.spec, job.state) {
+            if self.fits_filter(*number, filter) {
                 found.push(self.shown(*number));
             }
         }
         (found, None)
+    }
+
+    fn fits_filter(&self, number: u32, filter: &JobFilter) -> bool {
+        let job = &self.jobs[number];
+        (filter.stuck_at == 0 || self.may_be_stuck(number, filter.stuck_at)) && filter.fits(&job.spec, job.state)
+    }
+
+    /// Like [`Core::jobs`], but finds running jobs through their sessions, which is faster if the tenant has a backlog.
+    fn running_of(
+        &self,
+        tenant: &Tenant,
+        filter: &JobFilter,
+        before: Option<Acceptance>,
+        limit: usize,
+    ) -> (Vec<Arc<JobRow>>, Option<Acceptance>) {
+        let fitting = self.running_jobs().filter_map(|number| {
+            let job = &self.jobs[number];
+            let is_own = u64::from(self.dispatch.lanes()[job.lane].tenant) + 1 == tenant.row.id.0;
+            let fits =
+                is_own && before.is_none_or(|before| job.accepted() < before) && self.fits_filter(number, filter);
+            fits.then(|| (job.accepted(), number))
+        });
+        let mut newest: BinaryHeap<_> = fitting.collect();
+        let page: Vec<_> = std::iter::from_fn(|| newest.pop()).take(limit).collect();
+        let next = page
+            .last()
+            .map(|(accepted, _)| *accepted)
+            .filter(|_| !newest.is_empty());
+        (page.into_iter().map(|(_, number)| self.shown(number)).collect(), next)
     }
 
     /// The job that holds an idempotency key, live or lately ended.

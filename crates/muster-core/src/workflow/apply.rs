@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{ENDED_MAX, Graph, KEPT_RESULTS_MAX, MemberEnd, NONE, UNKNOWN};
+use super::{ENDED_MAX, Graph, KEPT_RESULTS_MAX, MemberEnd, NONE, UNKNOWN, memory, parent_memory};
 use super::{EndCounts, ParentEnd, ParentRow, WorkflowCommand, WorkflowJob, WorkflowRetry, WorkflowRow};
 use crate::apply::out_of_range;
 use crate::core::Core;
@@ -76,7 +76,7 @@ impl Core {
         let what = digest(&(row.jobs, row.ended, row.retries));
         self.effects.note(Effect::WorkflowBegun, row.fingerprint, what);
         self.workflows.graphs.insert(id, Graph::new(of, row.jobs));
-        self.workflows.rows.insert(row);
+        self.workflows.put(row);
         self.entry.events.reserve(jobs.len());
         for (at, (spec, fingerprint)) in jobs.into_iter().zip(own).enumerate() {
             let made = self.accept(tenant, spec, *fingerprint, revives.get(at).copied().flatten());
@@ -210,7 +210,9 @@ impl Core {
         let done = self.workflows.rows.change(&(of, member.workflow), |row| {
             row.ended.add(end.state, end.skipped);
             if row.ended.total() == row.jobs {
+                self.workflows.memory.remove(of, memory(row));
                 row.ended_at = now.max(1);
+                self.workflows.memory.add(of, memory(row));
             }
             row.ended_at != 0
         });
@@ -279,6 +281,11 @@ impl Core {
 
     /// Keeps how a job ended, if it has children that have not.
     fn keep_parent(&mut self, mut row: ParentRow) {
+        let kept_max = if self.is_memory_exhausted() {
+            0
+        } else {
+            KEPT_RESULTS_MAX
+        };
         let Some(graph) = self.workflows.graphs.get_mut(&row.workflow) else {
             return;
         };
@@ -289,8 +296,9 @@ impl Core {
         {
             return;
         }
-        row.end.fit(&mut KEPT_RESULTS_MAX.saturating_sub(graph.kept));
+        row.end.fit(&mut kept_max.saturating_sub(graph.kept));
         graph.kept += row.end.bytes();
+        self.workflows.memory.add(graph.tenant, parent_memory(&row));
         self.workflows.parents.insert(row);
     }
 
@@ -306,6 +314,7 @@ impl Core {
                 && let Some(row) = self.workflows.parents.remove(&(member.workflow, parent.position))
             {
                 graph.kept -= row.end.bytes();
+                self.workflows.memory.remove(graph.tenant, parent_memory(&row));
             }
         }
     }
@@ -317,14 +326,14 @@ impl Core {
         if ended.len() > ENDED_MAX
             && let Some((_, oldest)) = ended.pop_first()
         {
-            self.workflows.rows.remove(&(tenant, oldest));
+            self.workflows.remove(tenant, oldest);
         }
     }
 
     /// A tenant is removed, and has no jobs any more.
     pub(crate) fn forget_workflows_of(&mut self, tenant: TenantId) {
         for (_, id) in self.workflows.ended.remove(&tenant).unwrap_or_default() {
-            self.workflows.rows.remove(&(tenant, id));
+            self.workflows.remove(tenant, id);
         }
     }
 }

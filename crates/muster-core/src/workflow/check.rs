@@ -15,6 +15,7 @@ impl Core {
             parents,
             graphs,
             ended,
+            ..
         } = &self.workflows;
         let going: BTreeSet<JobId> = rows.iter().filter(|row| row.ended_at == 0).map(|row| row.id).collect();
         same("workflows that go on", &graphs.keys().copied().collect(), &going)?;

@@ -26,6 +26,7 @@ use crate::core::Core;
 use crate::ids::{JobId, TenantId, Timestamp};
 use crate::job::{JobError, JobRow, JobSpec, JobState};
 use crate::live::Job;
+use crate::memory::TenantTotals;
 use crate::restore::{RestoreError, wrong};
 use crate::rows::{Rows, Stored};
 
@@ -135,14 +136,34 @@ pub(crate) struct Workflows {
     graphs: BTreeMap<JobId, Graph>,
     /// The others, oldest end first.
     ended: BTreeMap<TenantId, BTreeSet<(Timestamp, JobId)>>,
+    /// Memory of the rows, graphs and stored parent results, without the jobs.
+    pub(crate) memory: TenantTotals,
+}
+
+/// Memory of a workflow's row, or of a parent's row without its result.
+const ROW_MEMORY: u64 = 320;
+
+/// Memory of a workflow. While it is open, it has a graph with a node and about two links for each job, even finished ones.
+fn memory(row: &WorkflowRow) -> u64 {
+    ROW_MEMORY + if row.ended_at == 0 { u64::from(row.jobs) * 32 } else { 0 }
+}
+
+fn parent_memory(row: &ParentRow) -> u64 {
+    ROW_MEMORY + row.end.bytes() as u64
 }
 
 impl Workflows {
-    /// Memory of what is kept for the jobs of workflows, besides those.
-    pub(crate) fn memory(&self) -> u64 {
-        const ROW: u64 = 320;
-        let kept: usize = self.graphs.values().map(|graph| graph.kept).sum();
-        kept as u64 + (self.rows.len() + self.parents.len()) as u64 * ROW
+    /// Adds or replaces a workflow's row.
+    fn put(&mut self, row: WorkflowRow) {
+        self.remove(row.tenant, row.id);
+        self.memory.add(row.tenant, memory(&row));
+        self.rows.insert(row);
+    }
+
+    fn remove(&mut self, tenant: TenantId, id: JobId) {
+        if let Some(row) = self.rows.remove(&(tenant, id)) {
+            self.memory.remove(tenant, memory(&row));
+        }
     }
 
     fn forget_ended(&mut self, tenant: TenantId, ended_at: Timestamp, id: JobId) {
@@ -249,6 +270,7 @@ impl Core {
         let flows = &mut self.workflows;
         for row in flows.rows.iter() {
             let (tenant, id) = Stored::key(row);
+            flows.memory.add(tenant, memory(row));
             if row.ended_at != 0 {
                 flows.ended.entry(tenant).or_default().insert((row.ended_at, id));
             } else if flows.graphs.insert(id, Graph::new(tenant, row.jobs)).is_some() {
@@ -279,6 +301,7 @@ impl Core {
                 return wrong(format!("a result of workflow {}, which does not go on", row.workflow));
             };
             graph.kept += row.end.bytes();
+            flows.memory.add(graph.tenant, parent_memory(row));
         }
         Ok(())
     }

@@ -72,6 +72,7 @@ impl Bench {
             CommandBatch {
                 stamped_at: self.now,
                 commands,
+                memory: None,
             },
         );
         assert!(

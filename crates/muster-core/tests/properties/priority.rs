@@ -44,6 +44,7 @@ fn starts(arrivals: &[Arrival], aging: Millis) -> Vec<usize> {
             CommandBatch {
                 stamped_at: now,
                 commands,
+                memory: None,
             },
         );
         for event in applied.events {

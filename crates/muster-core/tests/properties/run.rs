@@ -174,6 +174,7 @@ impl Run {
         let batch = CommandBatch {
             stamped_at: self.clock,
             commands: commands.iter().cloned().map(audited).collect(),
+            memory: None,
         };
         let applied = self.core.apply(model.index, batch.clone());
         if applied.replies.len() != commands.len() {

@@ -151,6 +151,7 @@ impl Run {
         let batch = CommandBatch {
             stamped_at: self.now,
             commands: vec![command.clone()],
+            memory: None,
         };
         let applied = self.core.apply(self.index, batch.clone());
         let again = twin.apply(self.index, batch);

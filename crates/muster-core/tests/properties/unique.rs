@@ -138,6 +138,7 @@ impl Run {
         let batch = CommandBatch {
             stamped_at: self.now,
             commands,
+            memory: None,
         };
         let mut restored = self
             .index

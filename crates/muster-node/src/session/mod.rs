@@ -19,5 +19,6 @@ pub use types::{ReportAck, SessionEnd, SessionHello, SessionInput, SessionOutput
 pub(crate) use actor::SessionMsg;
 pub(crate) use actor::{SessionActor, SessionArgs, close_without_actor};
 pub(crate) use outbox::Delivery;
+pub(crate) use payloads::with_payload;
 pub(crate) use reconcile::reconcile;
 pub(crate) use shared::SharedSession;

@@ -7,6 +7,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use muster_core::{Assignment, AttemptOutcome, AttemptReport, JobError, JobSpec, Millis};
 
+use super::size::{message_bytes, too_large};
+
 /// How long a job waits whose payload cannot be fetched at the moment.
 const PAUSE: Millis = 10_000;
 
@@ -42,6 +44,37 @@ impl PayloadSource {
     pub(super) async fn fetch(&self, job: &Assignment) -> Result<Bytes, PayloadFault> {
         (self.0)(Arc::clone(&job.spec)).await
     }
+}
+
+/// The job with its payload loaded, or the report that ends its attempt if it cannot be delivered in a message of `bytes_max`.
+pub(crate) async fn with_payload(
+    source: Option<&PayloadSource>,
+    job: Assignment,
+    bytes_max: usize,
+) -> Result<Assignment, AttemptReport> {
+    if message_bytes(&job) > bytes_max {
+        return Err(too_large(&job, bytes_max));
+    }
+    if job.spec.bytes_away() == 0 {
+        return Ok(job);
+    }
+    match load(source, &job).await {
+        Ok(data) => {
+            let spec = Arc::new(job.spec.with_payload_at(data));
+            Ok(Assignment { spec, ..job })
+        }
+        Err(fault) => Err(not_here(&job, fault)),
+    }
+}
+
+pub(super) async fn load(source: Option<&PayloadSource>, job: &Assignment) -> Result<Bytes, PayloadFault> {
+    let loaded = match source {
+        Some(source) => source.fetch(job).await,
+        None => Err(PayloadFault::Unreachable(
+            "this node has no url in [payloads]".to_owned(),
+        )),
+    };
+    loaded.inspect_err(|fault| tracing::warn!(job = %job.spec.id, ?fault, "the payload of a job cannot be loaded"))
 }
 
 /// How an attempt ends whose payload is not here.

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::actor::SessionMsg;
 use super::inbox::{Inbox, Step};
 use super::outbox::{Delivery, Held, Outbox};
-use super::payloads::{PayloadFault, PayloadSource, not_here};
+use super::payloads::{PayloadSource, load, not_here};
 use super::size::too_large;
 use super::types::{ReportAck, SessionEnd, SessionInput, SessionOutput, Stop, StopReason};
 use crate::mailbox::Mailbox;
@@ -155,19 +155,12 @@ impl SharedSession {
 
     /// Fetches the payload of a job and has it handed out.
     async fn fetch(self: Arc<Self>, job: Assignment) {
-        let fetched = match &self.payloads {
-            Some(source) => source.fetch(&job).await,
-            None => Err(PayloadFault::Unreachable(
-                "this node has no url in [payloads]".to_owned(),
-            )),
-        };
-        match fetched {
+        match load(self.payloads.as_ref(), &job).await {
             Ok(data) => {
                 let spec = Arc::new(job.spec.with_payload_at(data));
                 self.outbox.lock().arrive(Assignment { spec, ..job });
             }
             Err(fault) => {
-                tracing::warn!(job = %job.spec.id, ?fault, "the payload of a job is not here");
                 if self.outbox.lock().withdraw(job.lease) {
                     self.end_unsent(vec![not_here(&job, fault)], u64::from(job.spec.options.slots));
                 }

@@ -27,6 +27,7 @@ pub(super) fn spawn_watchers(handle: &Started, disk_alarm: DiskAlarm, book: Hash
         fatal,
         ..
     } = &handle.membership;
+    tokio::spawn(handle.availability.clone().watch(stop.clone()));
     let room = RoomWatch {
         node: options.node,
         raft: raft.clone(),

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use bytes::Bytes;
-use muster_core::{CommandBatch, Timestamp};
+use muster_core::{CommandBatch, MemoryBudget, Timestamp};
 use muster_failpoint::failpoint;
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
@@ -92,6 +92,7 @@ pub(super) async fn propose(
     raft: &OpenRaft,
     group: Group,
     stamp: Timestamp,
+    memory: Option<MemoryBudget>,
     proposed: &Proposed,
     signals: &UnboundedSender<Signal>,
 ) -> bool {
@@ -100,6 +101,7 @@ pub(super) async fn propose(
     let batch = CommandBatch {
         stamped_at: stamp,
         commands: std::mem::take(&mut group.commands),
+        memory,
     };
     let encoded = muster_store::codec::encode_batch(&batch);
     let data = match encoded {

@@ -78,6 +78,7 @@ impl LeaderLink {
         let batch = CommandBatch {
             stamped_at: 0,
             commands: std::mem::take(&mut group.commands),
+            memory: None,
         };
         let encoded = muster_store::codec::encode_batch(&batch);
         group.commands = batch.commands;

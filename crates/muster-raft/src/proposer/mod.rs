@@ -19,6 +19,7 @@ use std::time::Duration;
 use muster_core::NodeId;
 use muster_failpoint::failpoint;
 use muster_proto::peer as wire;
+use parking_lot::Mutex;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -43,6 +44,7 @@ pub(crate) use crate::proposer::capacity::Capacity;
 use crate::proposer::forward::LeaderLink;
 pub(crate) use crate::proposer::proposed::Proposed;
 use crate::proposer::waiting::Waiting;
+use crate::storage::AppliedState;
 use crate::types::OpenRaft;
 
 /// Entries that may be in flight however small they are, and groups of one sort on their way to the leader.
@@ -79,6 +81,7 @@ pub(crate) struct Proposer {
     links_opened: u64,
     pause_until: Option<Instant>,
     clock: Arc<ReplicatedClock>,
+    state: Arc<Mutex<AppliedState>>,
     proposed: Proposed,
     capacity: Capacity,
     /// When an entry of this leader was last applied.
@@ -109,6 +112,7 @@ impl Proposer {
             links_opened: 0,
             pause_until: None,
             clock: node.clock.clone(),
+            state: node.state.clone(),
             proposed: node.proposed.clone(),
             capacity,
             applied_at: None,
@@ -216,7 +220,9 @@ impl Proposer {
                     let Some(group) = self.gather(None) else { break };
                     self.entries_in_flight += 1;
                     let stamp = self.clock.stamp();
-                    if !entry::propose(&self.raft, group, stamp, &self.proposed, &self.signals.0).await {
+                    let limit = self.capacity.memory.now().limit;
+                    let memory = self.state.lock().core.memory_budget_for_entry(limit);
+                    if !entry::propose(&self.raft, group, stamp, memory, &self.proposed, &self.signals.0).await {
                         return false;
                     }
                 }

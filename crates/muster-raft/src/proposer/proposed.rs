@@ -36,6 +36,7 @@ mod tests {
         let batch = |stamped_at| CommandBatch {
             stamped_at,
             commands: vec![Command::Tick],
+            memory: None,
         };
         proposed.lend(first.clone(), batch(1));
         proposed.lend(second.clone(), batch(2));

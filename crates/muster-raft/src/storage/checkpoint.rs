@@ -154,8 +154,14 @@ impl CheckpointWriter {
     }
 
     /// Replaces everything by a received snapshot, if node `node` understands its feature level. Blocks on the disk. Readers
-    /// see the old state until the new one is complete.
-    pub(crate) fn install(&self, snapshot: &SnapshotData, node: NodeId, level_max: u32) -> Result<SnapshotInfo, Error> {
+    /// see the old state until the new one is complete, unless both might not fit into `jobs_memory` (0: unlimited). Then they wait.
+    pub(crate) fn install(
+        &self,
+        snapshot: &SnapshotData,
+        node: NodeId,
+        level_max: u32,
+        jobs_memory: u64,
+    ) -> Result<SnapshotInfo, Error> {
         let _turn = self.turn.lock();
         let path = match snapshot {
             SnapshotData::Received(path) => path.clone(),
@@ -172,12 +178,18 @@ impl CheckpointWriter {
         }
         let begun = Instant::now();
         failpoint!("snapshot.install.before_restore", Error::injected);
-        let restored = AppliedState::restore(self.store.state().load_prepared(&path)?, self.store.state().pager())?;
+        // The memory plan leaves a quarter of `jobs_memory` unused.
+        let mut locked = Some(self.state.lock()).filter(|old| jobs_memory != 0 && old.core.memory() > jobs_memory / 4);
+        if let Some(old) = &mut locked {
+            // A failure from here on stops the node, which then starts from its saved state.
+            **old = AppliedState::default();
+        }
+        let restored = AppliedState::restore(self.store.state().restore_prepared(&path)?)?;
         // An older program must not open what comes now.
         self.store.raise_level(prepared.level)?;
         let info = self.store.state().install_snapshot(&path)?;
         failpoint!("snapshot.install.before_swap", Error::injected);
-        let old = std::mem::replace(&mut *self.state.lock(), restored);
+        let old = std::mem::replace(&mut *locked.unwrap_or_else(|| self.state.lock()), restored);
         // Freed when nobody waits for the lock: a state has millions of parts.
         drop(old);
         tracing::info!(node, applied = info.applied.map(|applied| applied.index), took = ?begun.elapsed(), "snapshot installed");

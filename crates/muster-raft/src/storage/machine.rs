@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -37,6 +38,8 @@ pub(crate) struct Watches {
     pub(crate) applied: watch::Sender<LogIndex>,
     /// Term and node of the leader that proposed the last applied entry.
     pub(crate) lead: watch::Sender<Option<LeaderId>>,
+    /// The index of the first entry of that leader that was applied here.
+    pub(crate) term_start: Arc<AtomicU64>,
     /// Counts changes of what is replicated about nodes.
     pub(crate) changed: watch::Sender<u64>,
 }
@@ -128,6 +131,9 @@ impl Machine {
     fn announce(&self, last: LogId) {
         self.watches.lead.send_if_modified(|lead| {
             let changed = *lead != Some(last.leader_id);
+            if changed {
+                self.watches.term_start.store(last.index, Ordering::Relaxed);
+            }
             *lead = Some(last.leader_id);
             changed
         });
@@ -300,7 +306,8 @@ impl RaftStateMachine<TypeConfig> for Machine {
         }
         failpoint!("snapshot.install.before", io::Error::from);
         let (checkpointer, node, level_max) = (self.checkpointer.clone(), self.node, self.level_max);
-        let installed = blocking(move || checkpointer.install(&snapshot, node, level_max)).await;
+        let jobs_memory = self.memory.own();
+        let installed = blocking(move || checkpointer.install(&snapshot, node, level_max, jobs_memory)).await;
         installed.map_err(io::Error::other)?.map_err(|error| match error {
             Error::LevelTooHigh { .. } => self.refuse(error),
             other => io::Error::other(other),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use muster_core::{
     AuditRecord, Command, CommandBatch, Core, Event, JobRow, LiveCounts, NodeId, Removal, Row, Timestamp,
 };
-use muster_store::{Checkpoint, Loaded, LogPosition, Pager};
+use muster_store::{Checkpoint, LogPosition, Restored};
 use openraft::EntryPayload;
 
 use crate::convert;
@@ -101,19 +101,13 @@ pub(crate) struct AppliedState {
 }
 
 impl AppliedState {
-    /// The state as it was saved. `pager`: where payloads may lie that are not in memory.
-    pub(crate) fn restore(loaded: Loaded, pager: &Pager) -> Result<Self, Error> {
+    /// The state as it was saved.
+    pub(crate) fn restore(loaded: Restored) -> Result<Self, Error> {
         let damaged = |text: String| Error::Storage(format!("the saved state cannot be restored: {text}"));
-        let mut core = if loaded.applied.is_some() {
-            Core::restore(loaded.rows).map_err(|err| damaged(err.to_string()))?
-        } else {
-            Core::new()
-        };
+        let mut core = loaded.core.map_err(|err| damaged(err.to_string()))?;
         let membership =
             convert::stored_membership_from_bytes(loaded.membership).map_err(|err| damaged(err.to_string()))?;
-        if pager.is_in_use() {
-            core.note_paged(|payload| pager.holds(payload));
-        }
+
         core.adopt_members(&convert::core_members(membership.membership()));
         Ok(Self {
             core,

@@ -135,7 +135,7 @@ impl StoreBuilder<TypeConfig, FromFirst, Machine, Guard> for Builder {
         let dir = TempDir::new().unwrap();
         let store = Store::open(StoreOptions::new(dir.path())).unwrap();
         let state = Arc::new(Mutex::new(
-            AppliedState::restore(store.state().load().unwrap(), store.state().pager()).unwrap(),
+            AppliedState::restore(store.state().restore().unwrap()).unwrap(),
         ));
         let checkpointer = CheckpointWriter::new(store.clone(), state.clone());
         let machine = Machine::new(MachineParts {
@@ -144,6 +144,7 @@ impl StoreBuilder<TypeConfig, FromFirst, Machine, Guard> for Builder {
             checkpointer,
             sink: Arc::new(Deaf),
             watches: Watches {
+                term_start: Arc::default(),
                 applied: watch::Sender::new(0),
                 lead: watch::Sender::new(None),
                 changed: watch::Sender::new(0),

@@ -9,7 +9,8 @@ use crate::facts::{Entry, Facts, Fast, Line};
 use crate::history::{Effect, How, Id, JobState};
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
-    if !facts.clocks_moved() {
+    let mut effects = facts.entries.values().flat_map(|entry| &entry.effects);
+    if !facts.clocks_moved() && !effects.any(|effect| *effect == Effect::LeasesExtended) {
         from_outside(facts, findings);
     }
     from_inside(facts, findings);
@@ -58,6 +59,14 @@ impl Running {
         }
     }
 
+    fn extend_after_outage(&mut self, now: u64) {
+        for (job, (over, _)) in &mut self.over {
+            self.by_time.remove(&(*over, *job));
+            *over = (*over).max(now + self.timeouts[job].min(muster_core::OUTAGE_GRACE));
+            self.by_time.insert((*over, *job));
+        }
+    }
+
     fn ends(&mut self, job: Id) -> Option<(u64, Line)> {
         let known = self.over.remove(&job)?;
         self.by_time.remove(&(known.0, job));
@@ -75,6 +84,7 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                     running.timeouts.insert(job.job, job.attempt_timeout);
                 }
                 Effect::Granted { job, .. } => running.begins(*job, entry.now, entry.line),
+                Effect::LeasesExtended => running.extend_after_outage(entry.now),
                 Effect::Revoked {
                     job,
                     why: How::TimedOut,

@@ -53,6 +53,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                         }
                     }
                 }
+                Effect::LeasesExtended => leases.values_mut().for_each(|lease| lease.heard_at = entry.now),
                 Effect::Noted(note) if note.taken => {
                     leases.entry(note.job).and_modify(|lease| lease.heard_at = entry.now);
                 }

@@ -520,6 +520,7 @@ impl World<'_> {
             | Reply::DefaultsSet(_)
             | Reply::RunNow(_)
             | Reply::Published(_)
+            | Reply::Fetched { .. }
             | Reply::WorkflowRun { .. }
             | Reply::WorkflowCancelled { .. }
             | Reply::WorkflowRetried { .. } => Outcome::Ok(Answer::Done),

@@ -178,6 +178,7 @@ impl World<'_> {
         let batch = CommandBatch {
             stamped_at: self.clock(leader),
             commands,
+            memory: None,
         };
         let digest = if self.facts.is_some() { digest(&batch) } else { 0 };
         self.log.push(Rc::new(Entry {

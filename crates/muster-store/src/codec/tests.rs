@@ -25,6 +25,7 @@ fn a_large_batch_is_packed_and_a_small_one_is_not() {
     let small = CommandBatch {
         stamped_at: 1,
         commands: vec![Command::Tick],
+        memory: None,
     };
     assert_eq!(encode_batch(&small).unwrap()[1], 0);
 }
@@ -35,6 +36,7 @@ fn an_encoded_batch_takes_no_more_memory_than_it_counts() {
     let plain = CommandBatch {
         stamped_at: 1,
         commands: vec![Command::Tick; 600],
+        memory: None,
     };
     for batch in [samples::batch(), plain] {
         let bytes = encode_batch(&batch).unwrap();
@@ -89,6 +91,7 @@ fn every_cut_and_every_added_byte_is_refused() {
     let plain = CommandBatch {
         stamped_at: 5,
         commands: vec![Command::Enqueue(Box::new(samples::spec(1)))],
+        memory: None,
     };
     for batch in [samples::batch(), plain] {
         let bytes = encode_batch(&batch).unwrap();

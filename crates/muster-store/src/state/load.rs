@@ -1,51 +1,78 @@
-//! Loading all rows: read on one thread, decoded on another.
+//! Streams all rows of the state: one thread reads them while another decodes and consumes them.
 
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::mpsc::{SyncSender, sync_channel};
 
-use muster_core::Row;
+use muster_core::{Core, Row};
 use rocksdb::{IteratorMode, ReadOptions};
 
 use super::generation::Generation;
 use super::pager::Pager;
-use super::types::Loaded;
+use super::types::{Loaded, Restored};
 use crate::codec::{Meta, decode_row, encode_key};
 use crate::{Error, Result};
 
-/// Rows handed over at a time.
-const CHUNK: usize = 2_048;
+/// Bytes of rows that the reader hands over at a time.
+const CHUNK_BYTES: usize = 256 << 10;
 /// Chunks read ahead of the decoder.
-const AHEAD: usize = 16;
+const AHEAD: usize = 8;
 
 type Raw = Vec<(Box<[u8]>, Box<[u8]>)>;
 
-/// Everything of the queue.
-pub(super) fn all(state: &Generation, pager: Option<&Pager>) -> Result<Loaded> {
+/// All rows in one list.
+pub(super) fn all(state: &Generation) -> Result<Loaded> {
     let Meta { applied, membership } = state.meta()?;
     Ok(Loaded {
-        rows: rows(state, pager)?,
+        rows: rows(state, |rows| rows.collect())?,
         applied,
         membership,
     })
 }
 
-/// All rows, those of jobs last. Each must decode and lie under its own key. `pager` keeps payloads out of memory.
-pub(super) fn rows(state: &Generation, pager: Option<&Pager>) -> Result<Vec<Row>> {
-    let (chunks, read) = sync_channel(AHEAD);
-    std::thread::scope(|scope| {
-        let decoding = scope.spawn(move || decode(read, pager));
-        let outcome = send(state, chunks);
-        let rows = decoding
-            .join()
-            .unwrap_or_else(|_| Err(Error::damaged("state row", "decoding it panicked")));
-        // What the decoder found wrong is why nothing more was read.
-        let rows = rows?;
-        outcome.map(|()| rows)
+/// Builds the core from the rows as they are read. `pager` keeps payloads out of memory.
+pub(super) fn restore(state: &Generation, pager: Option<&Pager>) -> Result<Restored> {
+    let Meta { applied, membership } = state.meta()?;
+    let core = rows(state, |rows| match pager {
+        _ if applied.is_none() => Ok(Core::new()),
+        Some(pager) => pager.restore(rows),
+        None => Core::restore_streamed(rows),
+    })?;
+    Ok(Restored {
+        core,
+        applied,
+        membership,
     })
 }
 
-/// Ends early when the decoder has given up.
+/// Passes all rows to `consume`, those of jobs last. Fails if a row does not decode or is stored under another row's key.
+pub(super) fn rows<T: Send>(
+    state: &Generation,
+    consume: impl FnOnce(&mut dyn Iterator<Item = Row>) -> T + Send,
+) -> Result<T> {
+    let (chunks, read) = sync_channel::<Raw>(AHEAD);
+    std::thread::scope(|scope| {
+        let decoding = scope.spawn(move || {
+            let mut fault = None;
+            let decoded = read.into_iter().flatten().map(|(key, value)| decode(&key, &value));
+            let consumed = consume(
+                &mut decoded
+                    .map_while(|row| row.map_err(|error| fault = Some(error)).ok())
+                    .fuse(),
+            );
+            fault.map_or(Ok(consumed), Err)
+        });
+        let outcome = send(state, chunks);
+        let consumed = decoding
+            .join()
+            .unwrap_or_else(|_| Err(Error::damaged("state row", "decoding it panicked")));
+        // A decoding error comes first, because it stops the reader.
+        let consumed = consumed?;
+        outcome.map(|()| consumed)
+    })
+}
+
+/// Returns early if the decoder has stopped.
 fn send(state: &Generation, chunks: SyncSender<Raw>) -> Result<()> {
-    let mut chunk = Vec::with_capacity(CHUNK);
+    let (mut chunk, mut bytes) = (Vec::new(), 0);
     let rows = state.rows()?.into_iter().flat_map(|family| {
         let mut options = ReadOptions::default();
         // Each row is read once: the cache is for those that are looked up.
@@ -54,31 +81,24 @@ fn send(state: &Generation, chunks: SyncSender<Raw>) -> Result<()> {
         state.db.iterator_cf_opt(family, options, IteratorMode::Start)
     });
     for item in rows {
-        chunk.push(item.map_err(Error::database("loading the state"))?);
-        if chunk.len() == CHUNK
-            && chunks
-                .send(std::mem::replace(&mut chunk, Vec::with_capacity(CHUNK)))
-                .is_err()
-        {
-            return Ok(());
+        let (key, value) = item.map_err(Error::database("loading the state"))?;
+        bytes += key.len() + value.len();
+        chunk.push((key, value));
+        if bytes >= CHUNK_BYTES {
+            bytes = 0;
+            if chunks.send(std::mem::take(&mut chunk)).is_err() {
+                return Ok(());
+            }
         }
     }
     let _gave_up = chunks.send(chunk);
     Ok(())
 }
 
-fn decode(chunks: Receiver<Raw>, pager: Option<&Pager>) -> Result<Vec<Row>> {
-    let mut rows = Vec::new();
-    let mut loader = pager.map(Pager::loader);
-    for (key, value) in chunks.into_iter().flatten() {
-        let row = decode_row(&value)?;
-        if *encode_key(&row.key()) != *key {
-            return Err(Error::damaged("state row", "it lies under the key of another row"));
-        }
-        rows.push(row);
-        if let Some(loader) = &mut loader {
-            loader.look(&mut rows);
-        }
+fn decode(key: &[u8], value: &[u8]) -> Result<Row> {
+    let row = decode_row(value)?;
+    if *encode_key(&row.key()) != *key {
+        return Err(Error::damaged("state row", "it lies under the key of another row"));
     }
-    Ok(rows)
+    Ok(row)
 }

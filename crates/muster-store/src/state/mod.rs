@@ -43,7 +43,7 @@ use self::overlay::Overlay;
 pub use self::pager::{Moved, Pager};
 use self::snapshot::Snapshots;
 pub use self::snapshot::{PinnedSnapshot, SnapshotFile};
-pub use self::types::{Checkpoint, CheckpointSize, HistoryCursor, KeyHolder, Loaded, SnapshotInfo};
+pub use self::types::{Checkpoint, CheckpointSize, HistoryCursor, KeyHolder, Loaded, Restored, SnapshotInfo};
 use crate::alarm::Alarm;
 use crate::codec::{Meta, encode_key, encode_meta, encode_row};
 use crate::database::FEW_FILES;
@@ -91,9 +91,6 @@ struct Prepared {
     state: Generation,
     meta: Meta,
     level: u32,
-    /// All rows, until they are asked for or `since` is long ago: they can be read again.
-    rows: Option<Vec<Row>>,
-    since: Instant,
 }
 
 impl Prepared {
@@ -224,23 +221,27 @@ impl StateStore {
         scratch: &Path,
         report: check::Report<'_>,
         read: &mut dyn FnMut(u64, u64),
-    ) -> Result<(StateCounts, Loaded)> {
+    ) -> Result<(StateCounts, Option<Restored>)> {
         let state = Generation::open_read_only(path, scratch)?;
         let of = state.records();
         let counts = check::records(&state, report, &mut |records| read(records, of))?;
         check::indexes(&state, report)?;
         // Rows that cannot be read are reported by now.
-        let loaded = load::all(&state, None).unwrap_or_default();
-        Ok((counts, loaded))
+        Ok((counts, load::restore(&state, None).ok()))
     }
 
     fn state(&self) -> Arc<Generation> {
         self.shared.state.read().clone()
     }
 
-    /// Everything saved.
+    /// All saved rows in one list, which takes several times the memory of [`StateStore::restore`].
     pub fn load(&self) -> Result<Loaded> {
-        self.shared.read(load::all(&self.state(), Some(&self.shared.pager)))
+        self.shared.read(load::all(&self.state()))
+    }
+
+    /// Builds the core from the saved rows.
+    pub fn restore(&self) -> Result<Restored> {
+        self.shared.read(load::restore(&self.state(), Some(&self.shared.pager)))
     }
 
     /// Keeps payloads of a long queue out of memory.
@@ -582,17 +583,11 @@ impl StateStore {
     /// the disk.
     pub fn expire_snapshot(&self) {
         // Held for seconds while a snapshot is read: then what is there is not old.
-        let Some(mut prepared) = self.shared.prepared.try_lock() else {
+        let Some(prepared) = self.shared.prepared.try_lock() else {
             return;
         };
         let installing = prepared.as_ref().map(|prepared| prepared.from.as_path());
         self.shared.snapshots.lock().expire(Instant::now(), installing);
-        if let Some(unused) = prepared
-            .as_mut()
-            .filter(|prepared| prepared.since.elapsed() >= snapshot::KEPT)
-        {
-            unused.rows = None;
-        }
     }
 
     /// Reads the whole state in force: each record decodes, lies under its own key, and is found by the indexes. Damage that is
@@ -639,29 +634,29 @@ impl StateStore {
             if state.meta()? != meta {
                 return Err(Error::damaged("snapshot", "its position is not that of its state"));
             }
-            let rows = load::rows(&state, Some(&self.shared.pager))?;
+            // Decodes every row without retaining any.
+            let level = load::rows(&state, |rows| {
+                rows.fold(0, |level, row| match row {
+                    Row::Meta(meta) => meta.level,
+                    _ => level,
+                })
+            })?;
             let mut fault = None;
             let mut first = |error| {
                 fault = Some(error);
                 ControlFlow::Break(())
             };
             check::ended(&state, &mut first)?;
-            fault.map_or(Ok((state, meta, rows)), Err)
+            fault.map_or(Ok((state, meta, level)), Err)
         });
         match opened {
-            Ok((state, meta, rows)) => {
-                let level = rows.iter().find_map(|row| match row {
-                    Row::Meta(meta) => Some(meta.level),
-                    _ => None,
-                });
+            Ok((state, meta, level)) => {
                 let ready = prepared.insert(Prepared {
                     from: path.to_owned(),
                     number,
                     state,
                     meta,
-                    level: level.unwrap_or_default(),
-                    rows: Some(rows),
-                    since: Instant::now(),
+                    level,
                 });
                 Ok(ready.info())
             }
@@ -673,20 +668,13 @@ impl StateStore {
         }
     }
 
-    /// What a prepared snapshot contains, as [`StateStore::load`] will return it once it is installed.
-    pub fn load_prepared(&self, path: &Path) -> Result<Loaded> {
-        let mut prepared = self.shared.prepared.lock();
-        let Some(ready) = prepared.as_mut().filter(|prepared| prepared.from == path) else {
+    /// Builds the core of a prepared snapshot, as [`StateStore::restore`] will once it is installed.
+    pub fn restore_prepared(&self, path: &Path) -> Result<Restored> {
+        let prepared = self.shared.prepared.lock();
+        let Some(ready) = prepared.as_ref().filter(|prepared| prepared.from == path) else {
             return Err(Error::damaged("snapshot", "another one took its place"));
         };
-        match ready.rows.take() {
-            Some(rows) => Ok(Loaded {
-                rows,
-                applied: ready.meta.applied,
-                membership: ready.meta.membership.clone(),
-            }),
-            None => load::all(&ready.state, Some(&self.shared.pager)),
-        }
+        load::restore(&ready.state, Some(&self.shared.pager))
     }
 
     /// Swaps the whole state, history and overlay for a received snapshot, which is prepared first if it was not. A crash

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use muster_core::{JobRow, JobSpec, Row};
+use muster_core::{Core, JobRow, JobSpec, RestoreError, Row};
 use muster_paging::Pages;
 use parking_lot::Mutex;
 
@@ -15,6 +15,8 @@ use crate::space::{Room, SpaceGuard};
 
 /// Payloads that share a file. Less would make many files, each of which takes an entry in the process's table of mappings.
 const FILE: u64 = 4 << 20;
+/// Maximum number of rows that a restore holds back for one file. A row takes about 1 KiB, however small its payload is.
+const HELD_ROWS_MAX: usize = 16_384;
 /// Smaller payloads stay in memory: little would be won.
 const PAYLOAD_MIN: usize = 64;
 /// A file stays as long as one of its jobs lives. Files may be so many times as large as what is in use of them, and this much.
@@ -91,13 +93,23 @@ impl Pager {
         self.pages.holds(payload)
     }
 
-    /// For a state that is being loaded.
-    pub(super) fn loader(&self) -> Loader<'_> {
-        Loader {
+    /// Restores a core, and moves payloads to files as their rows are read, so that a long queue is never in memory as a whole.
+    pub(super) fn restore(&self, rows: impl Iterator<Item = Row>) -> Result<Core, RestoreError> {
+        let mut loader = Loader {
             pager: self,
             seen: 0,
-            gathered: (Vec::new(), 0),
+            held: Vec::new(),
+            held_bytes: 0,
+        };
+        let rows = rows.map(Some).chain([None]).flat_map(|row| match row {
+            Some(row) => loader.take(row),
+            None => loader.held.drain(..).map(Row::Job).collect(),
+        });
+        let mut core = Core::restore_streamed(rows)?;
+        if self.is_in_use() {
+            core.note_paged(|payload| self.holds(payload));
         }
+        Ok(core)
     }
 }
 
@@ -105,54 +117,46 @@ fn may_go(job: &JobRow) -> bool {
     job.lease.is_none() && job.spec.payload.data.len() >= PAYLOAD_MIN
 }
 
-/// Moves payloads of rows as they are read, so that a long queue is never in memory as a whole.
-pub(super) struct Loader<'a> {
+/// Holds job rows back until their payloads fill a file.
+struct Loader<'a> {
     pager: &'a Pager,
-    /// Bytes of payloads met.
+    /// Payload bytes of all rows so far.
     seen: u64,
-    /// Positions of rows whose payloads go next, and their bytes.
-    gathered: (Vec<usize>, u64),
+    held: Vec<Arc<JobRow>>,
+    held_bytes: u64,
 }
 
 impl Loader<'_> {
-    /// A row was added at the end.
-    pub(super) fn look(&mut self, rows: &mut [Row]) {
-        let Some(Row::Job(job)) = rows.last() else { return };
+    /// Returns the rows that are ready to be restored.
+    fn take(&mut self, row: Row) -> Vec<Row> {
+        let Row::Job(job) = row else { return vec![row] };
         let size = job.spec.payload.data.len() as u64;
         self.seen += size;
-        if !self.pager.is_due(self.seen) || !may_go(job) {
-            return;
+        if !self.pager.is_due(self.seen) || !may_go(&job) {
+            return vec![Row::Job(job)];
         }
-        self.gathered.0.push(rows.len() - 1);
-        self.gathered.1 += size;
-        if self.gathered.1 >= FILE {
-            self.flush(rows);
+        self.held.push(job);
+        self.held_bytes += size;
+        if self.held_bytes < FILE && self.held.len() < HELD_ROWS_MAX {
+            return Vec::new();
         }
+        self.write_payloads();
+        self.held.drain(..).map(Row::Job).collect()
     }
 
-    fn flush(&mut self, rows: &mut [Row]) {
-        let (positions, size) = std::mem::take(&mut self.gathered);
-        let mut jobs = Vec::with_capacity(positions.len());
-        for at in &positions {
-            if let Row::Job(job) = &rows[*at] {
-                jobs.push(job.spec.payload.data.clone());
-            }
-        }
-        if self.pager.space.room_for(size) != Room::Enough {
+    fn write_payloads(&mut self) {
+        if self.pager.space.room_for(std::mem::take(&mut self.held_bytes)) != Room::Enough {
             return;
         }
-        let paged = match self.pager.pages.write(&jobs) {
-            Ok(paged) => paged,
-            Err(error) => {
-                tracing::warn!(%error, "payloads cannot be kept out of memory; they stay there");
-                return;
+        let payloads: Vec<Bytes> = self.held.iter().map(|job| job.spec.payload.data.clone()).collect();
+        match self.pager.pages.write(&payloads) {
+            Ok(paged) => {
+                for (job, payload) in self.held.iter_mut().zip(paged) {
+                    // The rows are not shared yet, so nothing is copied.
+                    Arc::make_mut(&mut Arc::make_mut(job).spec).payload.data = payload;
+                }
             }
-        };
-        for (at, payload) in positions.into_iter().zip(paged) {
-            if let Row::Job(job) = &mut rows[at] {
-                // Nobody else has them yet, so nothing is copied.
-                Arc::make_mut(&mut Arc::make_mut(job).spec).payload.data = payload;
-            }
+            Err(error) => tracing::warn!(%error, "payloads cannot be kept out of memory; they stay there"),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use muster_core::{AuditRecord, Changes, JobId, JobRow, LogIndex, Removal, Row, Timestamp};
+use muster_core::{AuditRecord, Changes, Core, JobId, JobRow, LogIndex, Removal, RestoreError, Row, Timestamp};
 
 use crate::log::LogPosition;
 
@@ -16,6 +16,17 @@ pub struct Loaded {
     /// Position of the last log entry contained; `None` = nothing was ever saved.
     pub applied: Option<LogPosition>,
     /// Membership as given with the last checkpoint; empty when nothing was ever saved.
+    pub membership: Bytes,
+}
+
+/// The core as it was saved.
+#[derive(Debug)]
+pub struct Restored {
+    /// The core, or how its rows contradict each other.
+    pub core: Result<Core, RestoreError>,
+    /// Position of the last log entry that it contains; `None` if nothing was ever saved.
+    pub applied: Option<LogPosition>,
+    /// Membership as of the last checkpoint; empty if nothing was ever saved.
     pub membership: Bytes,
 }
 

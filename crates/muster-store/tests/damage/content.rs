@@ -203,6 +203,7 @@ impl Builder<'_> {
         let batch = CommandBatch {
             stamped_at: 1_700_000_000_000 + index * 1_000,
             commands,
+            memory: None,
         };
         let entry = LogEntry {
             position: self.position(index),

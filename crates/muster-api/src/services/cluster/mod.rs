@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use muster_core::{ChangeOutcome, ChangeRow, Core, NodeId, NodeRow};
 use muster_proto::v1;
-use muster_raft::{ClockStatus, MemberConfig, RaftStatus, Role};
+use muster_raft::{ClockStatus, MemberConfig, RaftStatus};
 use muster_store::Room;
 
 use crate::api::Api;
@@ -32,8 +32,10 @@ impl Api {
         let membership = raft.membership();
         let mut status = raft.status();
         let role = *raft.role().borrow();
-        let silent = matches!(role, Role::Follower { .. }) && !raft.hears_leader();
-        let leader = role.leader(status.node).filter(|_| !silent).unwrap_or(0);
+        let leader = role
+            .leader(status.node)
+            .filter(|_| raft.live_leader().is_some())
+            .unwrap_or(0);
         let joint = membership.is_joint();
         // The leader knows who answers it; all nodes hear from each other.
         for other in raft.member_levels() {
@@ -95,7 +97,7 @@ impl Api {
     pub(crate) async fn get_leader(&self, _: Caller, _: v1::GetLeaderRequest) -> Result<v1::GetLeaderResponse, Error> {
         let leader = self
             .raft()
-            .leader()
+            .live_leader()
             .ok_or_else(|| Error::NotDone("no leader is known at the moment".to_owned()))?;
         Ok(v1::GetLeaderResponse {
             node_id: leader.id,

@@ -61,7 +61,7 @@ impl Api {
             }),
             share,
             workers: Some(convert::worker_match(&explained.workers)),
-            expected_start: explained.expected_start.and_then(|at| self.time_of_day().of(at)),
+            expected_start: explained.expected_start.and_then(|at| self.time_of_day().estimate(at)),
             freshness: None,
             gatherer: explained.gatherer.as_ref().map(session),
             backlog: explained.backlog.map(|backlog| v1::Backlog {

@@ -1,7 +1,7 @@
 //! What operators do by hand: start jobs before their time, delete ended ones, drain a worker.
 
 use muster_core::{
-    Command, Core, HistoryCommand, JobId, JobRow, JobState, OperateCommand, Refusal, Reply, Right, SessionId, TenantId,
+    Command, HistoryCommand, JobId, JobRow, JobState, OperateCommand, Refusal, Reply, Right, SessionId, TenantId,
 };
 use muster_proto::v1;
 use muster_store::StateStore;
@@ -9,7 +9,8 @@ use tokio::time::Instant;
 
 use crate::api::{Api, unexpected};
 use crate::caller::Caller;
-use crate::errors::Error;
+use crate::errors::reason::Reason;
+use crate::errors::{Error, Violation};
 use crate::services::jobs::selection::{CHOSEN_MAX, Chosen};
 use crate::validate;
 
@@ -164,9 +165,7 @@ impl Api {
         let session = SessionId(validate::job_id("session_id", &request.session_id)?.0);
         self.linearize(caller.deadline).await?;
         let unknown = || Error::WorkerNotFound(request.session_id.clone());
-        let sessions = self.raft().read(Core::sessions);
-        let view = sessions.into_iter().find(|view| view.row.spec.session == session);
-        let view = view.ok_or_else(unknown)?;
+        let view = self.raft().read(|core| core.session(session)).ok_or_else(unknown)?;
         if let Err(refused) = caller.access.check_all(Right::Operate) {
             let tenants = &view.row.spec.class.tenants;
             if !tenants.is_empty() && !tenants.contains(&caller.tenant) {
@@ -176,6 +175,15 @@ impl Api {
             if tenants.is_empty() || !tenants.iter().all(may) {
                 return Err(refused);
             }
+        }
+        if view.row.detached {
+            let value = format!(
+                "the worker {}, which polls with FetchJobs",
+                validate::shown(&view.row.spec.worker)
+            );
+            let allowed =
+                "a worker with a stream; to drain a polling worker, stop its process, or pause its queue or kind";
+            return Err(Violation::new(Reason::OutOfRange, "session_id", value, allowed).into());
         }
         self.await_second_release(caller.deadline).await;
         match self.done(OperateCommand::DrainWorker { session }.into(), caller).await {

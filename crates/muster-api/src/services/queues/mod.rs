@@ -4,11 +4,11 @@ pub(crate) mod defaults;
 pub(crate) mod ordering_keys;
 
 use muster_core::ranges::check_queue_weight;
-use muster_core::{Command, Reply};
+use muster_core::{Command, QueueListing, Reply};
 use muster_proto::v1;
 
 use crate::api::{Api, unexpected};
-use crate::bounds::NOTE_BYTES_MAX;
+use crate::bounds::{NOTE_BYTES_MAX, ROWS_PER_LOCK};
 use crate::caller::Caller;
 use crate::errors::{Error, Violation};
 use crate::{convert, validate};
@@ -21,7 +21,14 @@ impl Api {
     ) -> Result<v1::ListQueuesResponse, Error> {
         let read = self.begin_read(request.consistency, caller.deadline).await?;
         let tenant = self.tenant_of_read(&caller.tenant)?;
-        let (queues, now) = self.raft().read(|core| (core.queues(tenant), core.meta().now));
+        let mut listing = QueueListing::default();
+        while !self
+            .raft()
+            .read(|core| core.list_queues(tenant, &mut listing, ROWS_PER_LOCK))
+        {
+            tokio::task::yield_now().await;
+        }
+        let (queues, now) = (listing.queues, self.raft().read(|core| core.meta().now));
         Ok(v1::ListQueuesResponse {
             queues: queues.iter().map(|queue| convert::queue(queue, now)).collect(),
             freshness: read.freshness(),

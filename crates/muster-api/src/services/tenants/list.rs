@@ -2,11 +2,11 @@
 
 use std::cmp::Reverse;
 
-use muster_core::{Core, Right, TenantView};
+use muster_core::{Right, TenantId, TenantView};
 use muster_proto::v1::{self, TenantOrder};
 
 use crate::api::Api;
-use crate::bounds::PAGE_SIZE_MAX;
+use crate::bounds::{PAGE_SIZE_MAX, ROWS_PER_LOCK};
 use crate::caller::Caller;
 use crate::errors::reason::Reason;
 use crate::errors::{Error, Violation};
@@ -23,15 +23,26 @@ impl Api {
     ) -> Result<v1::ListTenantsResponse, Error> {
         let wanted = Wanted::new(&request)?;
         let read = self.begin_read(request.consistency, caller.deadline).await?;
-        let mut tenants = self.raft().read(Core::tenants);
-        // Here, where no command waits for it: there may be a hundred thousand.
-        tenants.retain(|view| caller.access.may(Right::Read, view.id));
+        let (mut tenants, mut sums) = (Vec::new(), v1::TenantSums::default());
+        // The sums need every tenant, and there may be 100,000. Only candidates for the page are retained.
+        let mut cursor = Some(TenantId(0));
+        while let Some(after) = cursor {
+            let mut some;
+            (some, cursor) = self.raft().read(|core| core.tenants_after(after, ROWS_PER_LOCK));
+            some.retain(|view| caller.access.may(Right::Read, view.id));
+            add_to_sums(&mut sums, &some);
+            tenants.append(&mut some);
+            if tenants.len() / 2 > wanted.size {
+                tenants = wanted.with_one_more().page(&tenants).0.into_iter().cloned().collect();
+            }
+            tokio::task::yield_now().await;
+        }
         let (page, more) = wanted.page(&tenants);
         let now = self.raft().clock();
         Ok(v1::ListTenantsResponse {
             tenants: page.into_iter().map(|view| convert::tenant(view, now)).collect(),
             more,
-            sums: Some(sums(&tenants)),
+            sums: Some(sums),
             freshness: read.freshness(),
         })
     }
@@ -72,6 +83,15 @@ impl<'a> Wanted<'a> {
         })
     }
 
+    /// The same with one extra tenant, which shows whether more follow the page.
+    fn with_one_more(&self) -> Self {
+        Self {
+            size: self.size + 1,
+            part: self.part.clone(),
+            ..*self
+        }
+    }
+
     /// The first ones that fit, and whether there are more.
     fn page<'t>(&self, tenants: &'t [TenantView]) -> (Vec<&'t TenantView>, bool) {
         let fits =
@@ -98,18 +118,17 @@ impl<'a> Wanted<'a> {
     }
 }
 
-fn sums(tenants: &[TenantView]) -> v1::TenantSums {
-    let sum = |of: fn(&TenantView) -> u64| tenants.iter().map(of).sum();
-    v1::TenantSums {
-        tenants: tenants.len() as u64,
-        available: sum(|view| view.live.available),
-        running_slots: sum(|view| view.running_slots),
+fn add_to_sums(sums: &mut v1::TenantSums, tenants: &[TenantView]) {
+    for view in tenants {
+        sums.tenants += 1;
+        sums.available += view.live.available;
+        sums.running_slots += view.running_slots;
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use muster_core::{LiveCounts, QuotaUse, TenantId, TenantSettings, Totals};
+    use muster_core::{LiveCounts, QuotaUse, TenantSettings, Totals};
 
     use super::*;
 
@@ -165,7 +184,8 @@ mod tests {
         assert_eq!(list(2, "", "SHOP", 0), "Workshop shop");
         assert_eq!(list(3, "", "", TenantOrder::Busiest.into()), "mill shop atlas +");
         assert_eq!(list(1, "", "", TenantOrder::Troubled.into()), "atlas +");
-        let all = sums(&tenants());
+        let mut all = v1::TenantSums::default();
+        add_to_sums(&mut all, &tenants());
         assert_eq!((all.tenants, all.running_slots, all.available), (4, 7, 10));
     }
 

@@ -46,6 +46,8 @@ impl Api {
         access.check(Right::Work, &access.tenant)?;
         self.tenant_id(&access.tenant, soon).await?;
         self.await_second_release(soon).await;
+        // An empty response is decided from this node's state, which must contain every acknowledged job.
+        self.linearize(soon).await?;
         let until = until.min(Instant::now() + Duration::from_millis(wait));
         let mut ended = std::pin::pin!(access.clone().ended());
         let jobs = tokio::select! {

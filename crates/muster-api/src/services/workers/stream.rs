@@ -116,7 +116,7 @@ impl Api {
         request: v1::ListWorkersRequest,
     ) -> Result<v1::ListWorkersResponse, Error> {
         let read = self.begin_read(request.consistency, caller.deadline).await?;
-        let (mut sessions, time) = (self.raft().read(muster_core::Core::sessions), self.time_of_day());
+        let (mut sessions, time) = (self.raft().read(muster_core::Core::workers), self.time_of_day());
         if caller.access.check_all(Right::Read).is_err() {
             sessions.retain_mut(|view| serve(&mut view.row.spec.class, &caller.tenant));
         }

@@ -171,7 +171,7 @@ fn nodes(bed: &mut Bed) {
 }
 
 fn answers(bed: &mut Bed) {
-    bed.one(Command::SetLevel { level: LEVEL_MAX });
+    bed.one(Command::SetLevel { level: SECOND_RELEASE });
     let unknown = Command::Cancel {
         tenant: "default".into(),
         job: JobId(1),

@@ -243,3 +243,19 @@ fn nothing_is_due_after_a_restore_that_was_not_before() {
     let restored = Core::restore(bed.core.rows()).expect("they make a state");
     assert_eq!(restored.next_due(), bed.core.next_due());
 }
+
+#[test]
+fn a_streamed_restore_consumes_each_job_row_before_it_reads_the_next() {
+    let mut bed = Bed::new();
+    (1..=3).for_each(|id| bed.enqueue(job(id)));
+    let mut rows = bed.core.rows();
+    rows.sort_by_key(|row| matches!(row, Row::Job(_)));
+    let mut previous = std::sync::Weak::new();
+    let rows = rows.into_iter().inspect(|row| {
+        assert_eq!(previous.strong_count(), 0, "the previous row is still in memory");
+        if let Row::Job(row) = row {
+            previous = std::sync::Arc::downgrade(row);
+        }
+    });
+    assert_eq!(Core::restore_streamed(rows).expect("a state").rows(), bed.core.rows());
+}

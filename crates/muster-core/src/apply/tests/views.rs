@@ -413,13 +413,15 @@ fn memory_is_counted_as_it_is_foretold() {
         metadata: vec![("from".into(), "ada".into())],
         ..job(2)
     };
-    assert_eq!(described.memory(), job(1).memory() + 7);
+    assert_eq!(described.memory(), job(1).memory() + 80 + 7);
     let foretold = job(1).memory() + described.memory();
     bed.enqueue(job(1));
     bed.enqueue(described);
     // They share a lane and a queue.
     let shared = [320 + 256, 320];
     let counted = |bed: &Bed| [bed.core.memory(), bed.core.memory_of(TENANT)];
+    // A tenant's share does not include the overhead of metadata pairs.
+    let shared = [shared[0], shared[1] - 80];
     assert_eq!(counted(&bed), shared.map(|shared| foretold + shared));
     assert_eq!(bed.core.memory_of(TenantId(9)), 0);
     bed.open(1, 1);
@@ -488,6 +490,7 @@ fn an_entry_tells_which_events_came_of_which_command() {
         CommandBatch {
             stamped_at: 1,
             commands,
+            memory: None,
         },
     );
     let cancel = |job| Command::Cancel {
@@ -500,6 +503,7 @@ fn an_entry_tells_which_events_came_of_which_command() {
         CommandBatch {
             stamped_at: 1,
             commands: vec![cancel(1), Command::Tick, cancel(2)],
+            memory: None,
         },
     );
     assert_eq!((applied.marks, applied.events.len()), (vec![1, 1, 2], 2));
@@ -591,6 +595,7 @@ fn repeats_of_administrative_requests_are_named() {
     let batch = CommandBatch {
         stamped_at: 1,
         commands: vec![once.clone(), Command::Tick, once, Command::Tick],
+        memory: None,
     };
     let mut core = Core::new();
     assert!(!core.has_done(RequestId(1)));
@@ -624,4 +629,39 @@ fn levels_and_bounds_have_the_names_that_callers_know() {
     assert_eq!(levels, ["cluster", "tenant", "queue", "kind", "key"]);
     let bounds = [QuotaBound::Jobs, QuotaBound::Bytes, QuotaBound::EnqueueRate].map(QuotaBound::as_str);
     assert_eq!(bounds, ["jobs_max", "bytes_max", "enqueue_rate"]);
+}
+
+#[test]
+fn a_queue_listing_in_small_steps_equals_one_in_a_single_step() {
+    let mut bed = Bed::new();
+    for id in 1..=12 {
+        let mut spec = with_keys(job(id), &[&id.to_string()]);
+        spec.queue = ["a", "b", "b"][id as usize % 3].into();
+        bed.now += 1;
+        bed.enqueue(spec);
+    }
+    let (mut listing, mut steps) = (QueueListing::default(), 1);
+    while !bed.core.list_queues(TenantId(1), &mut listing, 3) {
+        steps += 1;
+    }
+    let whole = ["a", "b"].map(|name| bed.core.queue(TenantId(1), &name.into()).unwrap());
+    assert_eq!((steps, &listing.queues[..]), (5, &whole[..]));
+    assert_eq!((whole[1].unroutable, whole[1].oldest_available_at), (8, bed.now - 11));
+}
+
+#[test]
+fn running_jobs_are_listed_without_scanning_the_backlog() {
+    let mut bed = Bed::new();
+    (1..=20).for_each(|id| bed.enqueue(job(id)));
+    bed.open(1, 3);
+    let filter = JobFilter {
+        states: vec![JobState::Running],
+        ..JobFilter::default()
+    };
+    let page = |before| {
+        let (rows, next) = bed.core.jobs(TenantId(1), &filter, before, 2, 5);
+        (rows.iter().map(|row| row.spec.id.0).collect::<Vec<_>>(), next)
+    };
+    let (first, next) = page(None);
+    assert_eq!((first, page(next)), (vec![3, 2], (vec![1], None)));
 }

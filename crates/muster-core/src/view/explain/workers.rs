@@ -14,7 +14,7 @@ impl Core {
         let tenant = &self.tenants[lane.tenant as usize].row.name;
         let mut found = WorkerMatch::default();
         for (_, class) in self.dispatch.classes().iter() {
-            let sessions = u64::from(class.sessions);
+            let sessions = class.workers();
             found.open += sessions;
             if !class.accepts(tenant) {
                 continue;
@@ -38,7 +38,7 @@ impl Core {
         }
         for (_, session) in self.sessions.iter() {
             if lane.classes.contains(&session.class) {
-                found.quiet += u64::from(session.row.quiet);
+                found.quiet += u64::from(session.row.quiet && !session.row.detached);
                 found.running += session.leases.len() as u64;
                 let free = session.free();
                 found.free += free;

@@ -75,6 +75,7 @@ impl Real {
             CommandBatch {
                 stamped_at: now,
                 commands,
+                memory: None,
             },
         );
         for event in applied.events {

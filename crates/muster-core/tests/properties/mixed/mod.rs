@@ -83,6 +83,7 @@ impl Run {
         let batch = CommandBatch {
             stamped_at: self.now,
             commands,
+            memory: None,
         };
         let applied = self.core.apply(self.index, batch.clone());
         let again = restored.apply(self.index, batch);

@@ -317,6 +317,7 @@ impl Model {
             | Command::Audit(_)
             | Command::Tenancy(_)
             | Command::Detach(_)
+            | Command::Lease(_)
             | Command::Operate(_)
             | Command::Batch(_)
             | Command::Event(_)

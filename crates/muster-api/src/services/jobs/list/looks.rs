@@ -71,6 +71,7 @@ mod tests {
             let batch = CommandBatch {
                 stamped_at: 1_000,
                 commands: vec![command],
+                memory: None,
             };
             for event in self.core.apply(self.index, batch).events {
                 if let muster_core::Event::JobEnded(row) = event {

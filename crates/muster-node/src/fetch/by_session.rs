@@ -1,12 +1,11 @@
-//! Jobs for workers without a stream. They are taken by a session that lives as long as the call that asks for them: so they come from the same
-//! dispatch as all others, and nobody's slots stay promised to a caller that is gone. With the answer the session ends, and the jobs keep their
-//! leases ([`muster_core::Command::Detach`]).
+//! `FetchJobs` below `THIRD_RELEASE`, with the commands that release 0.2 understands. The call opens an ordinary session, waits for
+//! its first jobs and then detaches it, which takes three log entries.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use muster_core::{Assignment, AttemptReport, Command, Detachment, Millis, Refusal, Reply, ReportReply, SessionId};
+use muster_core::{Assignment, Command, Detachment, Millis, Refusal, Reply, SessionId};
 use muster_failpoint::failpoint;
 use muster_raft::ProposeError;
 use tokio::time::Instant;
@@ -14,11 +13,11 @@ use tokio::time::Instant;
 use crate::consensus::read;
 use crate::context::Context;
 use crate::error::Error;
-use crate::metrics;
+
 use crate::node::open_session;
-use crate::notes::settle;
+
 use crate::propose::{Answer, insist};
-use crate::session::{ReportAck, SessionEnd, SessionHandle, SessionHello, SessionInput};
+use crate::session::{SessionEnd, SessionHandle, SessionHello, SessionInput};
 
 /// Time for the log to hear whom the jobs belong to. A session that ends undecided takes them back.
 const DETACH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,8 +35,7 @@ impl Drop for Fetch {
     }
 }
 
-/// See [`crate::Node::fetch`].
-pub(crate) async fn fetch(
+pub(super) async fn fetch(
     context: &Arc<Context>,
     worker: SessionHello,
     lease_for: Millis,
@@ -109,36 +107,4 @@ fn over(end: Option<SessionEnd>) -> Error {
         Some(SessionEnd::Drained) => Error::Drained,
         _ => Error::Refused(Refusal::SessionClosed),
     }
-}
-
-/// See [`crate::Node::report`].
-pub(crate) async fn report(
-    context: &Context,
-    report: AttemptReport,
-    deadline: Instant,
-) -> Result<ReportReply, ProposeError> {
-    let (job, lease) = (report.job, report.lease);
-    let results = vec![report];
-    // What an attempt said last counts only as long as its lease is in force.
-    let settled = tokio::time::timeout_at(deadline, settle(context, &results)).await;
-    if settled.is_err() {
-        let reason = "the log did not hear in time what the job said last".to_owned();
-        return Err(ProposeError::NotDone { reason });
-    }
-    let command = Command::Report {
-        // Of none: each result is judged by its lease.
-        session: SessionId(0),
-        results,
-        credit_total: 0,
-    };
-    let reply = match context.consensus.propose(command, deadline).await? {
-        Reply::Reported(replies) => replies.first().copied(),
-        other => {
-            tracing::error!(?other, "a report got an answer that is none");
-            None
-        }
-    };
-    let reply = reply.unwrap_or(ReportReply::LeaseLost);
-    metrics::acknowledged(&[ReportAck { job, lease, reply }]);
-    Ok(reply)
 }

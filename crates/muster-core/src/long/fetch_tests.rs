@@ -1,0 +1,84 @@
+use crate::testing::*;
+use crate::*;
+
+fn fetch(bed: &mut Bed, session: u128, slots: u32) -> Vec<u128> {
+    let mut spec = hello(session, bed.index);
+    spec.class.slots = slots;
+    bed.one(
+        LeaseCommand::Fetch {
+            session: spec,
+            lease_for: 0,
+        }
+        .into(),
+    );
+    let jobs = bed.core.assignments(SessionId(session));
+    jobs.iter().map(|job| job.spec.id.0).collect()
+}
+
+fn fetchable(bed: &Bed, slots: u32) -> Option<u64> {
+    let spec = hello(0, 0);
+    bed.core.fetchable(poller_id(&spec.worker, &spec.class), slots, bed.now)
+}
+
+#[test]
+fn a_fetch_is_one_entry_and_a_duplicate_gets_the_same_jobs() {
+    let mut bed = Bed::new();
+    (1..=5).for_each(|id| bed.enqueue(job(id)));
+    assert_eq!(fetchable(&bed, 2), None);
+    assert_eq!(fetch(&mut bed, 1, 2), [1, 2]);
+    assert_eq!(fetch(&mut bed, 1, 2), [1, 2]);
+    assert_eq!((fetchable(&bed, 2), fetchable(&bed, 3)), (Some(3), None));
+    assert_eq!(fetch(&mut bed, 2, 1), [3]);
+
+    let workers = bed.core.workers();
+    assert_eq!((workers.len(), workers[0].running), (1, 3));
+    let matching = bed.core.explain(TenantId(1), JobId(5)).unwrap().workers;
+    assert_eq!((matching.accept, matching.quiet, matching.running), (1, 0, 3));
+}
+
+#[test]
+fn a_poller_outlasts_its_calls_by_a_minute() {
+    let mut bed = Bed::new();
+    assert!(fetch(&mut bed, 1, 1).is_empty());
+    assert_eq!(fetchable(&bed, 1), Some(0));
+    // More slots replace the poller's class.
+    assert!(fetch(&mut bed, 2, 4).is_empty());
+    bed.enqueue(job(1));
+    assert_eq!((fetchable(&bed, 1), bed.state(1)), (Some(1), Some(JobState::Available)));
+    assert_eq!(
+        bed.core.explain(TenantId(1), JobId(1)).unwrap().reasons,
+        [WaitReason::NoSlot]
+    );
+    assert_eq!(bed.tick(), 60_000);
+    assert!(bed.core.sessions().is_empty());
+}
+
+#[test]
+fn an_abandoned_fetch_returns_its_jobs_even_if_it_arrives_later() {
+    let mut bed = Bed::new();
+    bed.enqueue(job(1));
+    assert_eq!(fetch(&mut bed, 1, 1), [1]);
+    bed.all(
+        [1, 2]
+            .map(|id| LeaseCommand::AbandonFetch { session: SessionId(id) }.into())
+            .into(),
+    );
+    assert_eq!((bed.state(1), bed.row(1).attempts), (Some(JobState::Available), 0));
+    assert!(fetch(&mut bed, 2, 1).is_empty());
+}
+
+#[test]
+fn a_fetch_respects_limits_and_the_size_of_a_response() {
+    let mut bed = Bed::new();
+    for id in 1..=4 {
+        let mut spec = job(id);
+        spec.payload.data = vec![0; 400_000].into();
+        bed.enqueue(spec);
+    }
+    bed.limit(LimitLevel::Queue, "q", None, 3);
+    assert_eq!(fetch(&mut bed, 1, 9), [1, 2]);
+    assert_eq!(fetch(&mut bed, 2, 9), [3]);
+    assert_eq!(fetchable(&bed, 9), Some(0));
+    bed.end(1, succeeded());
+    assert_eq!(fetchable(&bed, 9), Some(1));
+}

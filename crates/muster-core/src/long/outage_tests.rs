@@ -1,0 +1,41 @@
+use crate::testing::*;
+use crate::*;
+
+#[test]
+fn an_outage_restarts_heartbeat_timeouts_and_postpones_attempt_timeouts() {
+    let mut bed = Bed::new();
+    let (mut beating, mut timed) = (job(1), job(2));
+    beating.extras.get_or_insert_default().heartbeat_timeout = 20_000;
+    timed.options.attempt_timeout = 25_000;
+    [beating, timed, job(3)].into_iter().for_each(|spec| bed.enqueue(spec));
+    bed.open(1, 3);
+    let far = bed.core.lease_ends(JobId(3));
+    bed.now += 30_000;
+    bed.all(vec![LeaseCommand::ExtendAfterOutage.into(), Command::Tick]);
+    let ends = [1, 2, 3].map(|id| bed.core.lease_ends(JobId(id)));
+    assert_eq!(ends, [bed.now + 20_000, bed.now + OUTAGE_GRACE, far]);
+    assert_eq!(bed.tick(), OUTAGE_GRACE);
+    assert_eq!(bed.row(2).failures, 1);
+}
+
+#[test]
+fn a_lease_that_a_failed_node_never_received_is_not_a_crash() {
+    let mut bed = Bed::new();
+    bed.enqueue(job(1));
+    bed.open(1, 1);
+    bed.open(2, 1);
+    let received = bed.index;
+    for session in [1, 2].map(SessionId) {
+        assert_eq!(bed.row(1).lease.map(|lease| lease.session), Some(session));
+        bed.one(LeaseCommand::LoseWithNode { session, received }.into());
+    }
+    let row = bed.row(1);
+    assert_eq!((row.state, row.attempts, row.crashes), (JobState::Available, 1, 1));
+    assert!(row.error.unwrap().message.starts_with("node 1 failed"));
+}
+
+#[test]
+fn lease_commands_need_the_third_level() {
+    let reply = Bed::at_level(SECOND_RELEASE).one(LeaseCommand::ExtendAfterOutage.into());
+    assert!(matches!(reply, Reply::Refused(_)));
+}

@@ -1,0 +1,170 @@
+//! Admission by memory: the one check that everything a command creates must pass.
+//!
+//! Only `apply` knows what a command expands to, because that depends on stored events, rules and schedules. Memory is a property
+//! of machines, so the leader records a [`MemoryBudget`] in each log entry, and all replicas decide by that.
+
+use serde::{Deserialize, Serialize};
+
+use crate::core::Core;
+use crate::ids::{Name, TenantId};
+use crate::job::{JobSpec, Origin};
+use crate::level::THIRD_RELEASE;
+use crate::reply::Refusal;
+
+/// Once half of the memory is in use, a tenant may hold at most this many times what remains free (dynamic thresholds, as in switch
+/// buffers). One greedy tenant gets four fifths, ten get 98 % together, and small tenants are admitted until almost nothing is left.
+const SHARE: u64 = 4;
+/// Jobs share a copied payload in memory, but a checkpoint encodes it once per job and buffers it again in the store. Until it is
+/// written, a copy is charged this many extra times. Payloads that a command carries are paced by the log instead.
+const COPY_SURCHARGE: u64 = 2;
+
+/// How much memory the commands of a log entry may use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemoryBudget {
+    /// Bytes that live jobs may take on the smallest node.
+    pub limit: u64,
+    /// The replicated memory count at which the leader would reach that limit.
+    pub ceiling: u64,
+}
+
+/// Why a tenant may not use more memory. All numbers are bytes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error(
+    "{free} of the {limit} bytes that memory_limit leaves for live jobs are free, so a tenant may hold {allowed}; tenant {tenant:?} \
+     holds {held} and requests {wanted} more"
+)]
+pub struct MemoryShortage {
+    /// The tenant.
+    pub tenant: Name,
+    /// What the tenant holds.
+    pub held: u64,
+    /// What the request needs.
+    pub wanted: u64,
+    /// What the tenant may hold in total.
+    pub allowed: u64,
+    /// What is free.
+    pub free: u64,
+    /// What all live jobs may take.
+    pub limit: u64,
+}
+
+/// The memory that a command needs.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Demand(u64);
+
+impl Demand {
+    /// `bytes` that the command itself carries.
+    pub(crate) fn carried(bytes: u64) -> Self {
+        Self(bytes)
+    }
+
+    /// `bytes` that `apply` copies into jobs from an event or a schedule.
+    pub(crate) fn copied(bytes: u64) -> Self {
+        Self(bytes * (1 + COPY_SURCHARGE))
+    }
+
+    /// What remains if the command also frees `bytes`.
+    pub(crate) fn less(self, bytes: u64) -> Self {
+        Self(self.0.saturating_sub(bytes))
+    }
+}
+
+impl std::ops::Add for Demand {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self(self.0 + other.0)
+    }
+}
+
+impl JobSpec {
+    /// Payload bytes that `apply` copied into this job.
+    fn copied_bytes(&self) -> u64 {
+        let is_copy = matches!(self.origin, Origin::Schedule | Origin::Event);
+        let event = self.wait().and_then(|wait| wait.event.as_ref());
+        (if is_copy { self.payload.data.len() } else { 0 } + event.map_or(0, |event| event.bytes())) as u64
+    }
+}
+
+impl Core {
+    /// The budget as this node sees it, given the cluster's `limit` for live jobs; `None` if that is 0, which means unlimited.
+    pub fn memory_budget(&self, limit: u64) -> Option<MemoryBudget> {
+        let used = self.memory() + self.dirty.copied * COPY_SURCHARGE;
+        let ceiling = (limit + self.replicated_memory()).saturating_sub(used);
+        (limit != 0).then_some(MemoryBudget { limit, ceiling })
+    }
+
+    /// The budget that a leader records in its next entry. Release 0.2 cannot decode one.
+    pub fn memory_budget_for_entry(&self, limit: u64) -> Option<MemoryBudget> {
+        self.memory_budget(limit).filter(|_| self.level() >= THIRD_RELEASE)
+    }
+
+    /// Bytes that accepting this job requires, including a stored event that it would receive.
+    pub fn memory_needed(&self, tenant: TenantId, spec: &JobSpec) -> u64 {
+        let event = self.waits.kept_for(tenant, spec, self.meta.now);
+        let event = Demand::copied(event.map_or(0, |event| event.bytes() as u64));
+        spec.memory() + spec.copied_bytes() * COPY_SURCHARGE + event.0
+    }
+
+    pub(crate) fn demand_of(&self, tenant: TenantId, spec: &JobSpec) -> Demand {
+        Demand(self.memory_needed(tenant, spec))
+    }
+
+    /// Whether the tenant may use `wanted` more bytes.
+    pub fn admit_memory(&self, budget: MemoryBudget, tenant: TenantId, wanted: u64) -> Result<(), Refusal> {
+        let MemoryBudget { limit, ceiling } = budget;
+        let free = ceiling.saturating_sub(self.replicated_memory());
+        if wanted == 0 || free.saturating_sub(wanted) >= limit / 2 {
+            return Ok(());
+        }
+        let held = self.memory_of(tenant);
+        // The most that satisfies `held + more <= SHARE * (free - more)`.
+        let allowed = (held + free) / (SHARE + 1) * SHARE;
+        if held + wanted <= allowed {
+            return Ok(());
+        }
+        Err(Refusal::MemoryFull(Box::new(MemoryShortage {
+            tenant: self.tenant_name(tenant).cloned().unwrap_or_default(),
+            held,
+            wanted,
+            allowed,
+            free,
+            limit,
+        })))
+    }
+
+    /// Checks a demand against the budget of the entry that is being applied.
+    pub(crate) fn check_memory(&self, tenant: TenantId, demand: Demand) -> Result<(), Refusal> {
+        match self.entry.memory {
+            Some(budget) if !self.entry.admitted => self.admit_memory(budget, tenant, demand.0),
+            _ => Ok(()),
+        }
+    }
+
+    /// Runs `create` for jobs that were admitted together. They may take slightly more than estimated, and must not fail halfway.
+    pub(crate) fn as_admitted<T>(&mut self, create: impl FnOnce(&mut Self) -> T) -> T {
+        let before = std::mem::replace(&mut self.entry.admitted, true);
+        let created = create(self);
+        self.entry.admitted = before;
+        created
+    }
+
+    /// Charges the copies in a job that is being accepted.
+    pub(crate) fn charge_copies_in(&mut self, spec: &JobSpec) {
+        self.charge_copies(spec.copied_bytes());
+    }
+
+    pub(crate) fn charge_copies(&mut self, bytes: u64) {
+        self.dirty.copied += bytes;
+        if let Some(budget) = &mut self.entry.memory {
+            budget.ceiling = budget.ceiling.saturating_sub(bytes * COPY_SURCHARGE);
+        }
+    }
+
+    /// Whether no memory is left at all. Reports are never rejected, because they finish jobs, but they then store less.
+    pub(crate) fn is_memory_exhausted(&self) -> bool {
+        self.entry
+            .memory
+            .is_some_and(|budget| self.replicated_memory() >= budget.ceiling)
+    }
+}

@@ -1,0 +1,170 @@
+//! Memory accounting. Memory is counted from the state, not measured, and every total is a running total.
+//!
+//! From `THIRD_RELEASE` on, `apply` rejects commands by [`Core::replicated_memory`]. Changing what it counts therefore changes how
+//! log entries replay, and needs a new feature level.
+
+mod budget;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+pub(crate) use budget::Demand;
+pub use budget::{MemoryBudget, MemoryShortage};
+
+use crate::core::Core;
+use crate::dispatch::Lane;
+use crate::ids::TenantId;
+use crate::job::{JobError, JobSpec};
+use crate::live::Job;
+use crate::step::Step;
+
+/// Memory of a live job besides its own bytes: the job and its places in the indexes, as `examples/core_speed` measures it.
+const JOB_MEMORY: u64 = 448;
+/// Of an idempotency key: its place in the index.
+const KEY_MEMORY: u64 = 128;
+/// Of a unique key: who has it.
+const UNIQUE_KEY_MEMORY: u64 = 192;
+/// Of a place in a workflow: its name, and its parents and children if there are about two.
+const MEMBER_MEMORY: u64 = 256;
+/// Of a place in a batch, or a parent.
+const RELATED_MEMORY: u64 = 256;
+/// Of the wait for an event, with its place in the index.
+const WAIT_MEMORY: u64 = 576;
+/// Of an ordering key that live jobs have, or that a dead one holds: its line, and its place in the index.
+const ORDER_MEMORY: u64 = 288;
+/// Of a lane: each combination of queue, kind, limit keys and the like that live jobs have.
+const LANE_MEMORY: u64 = 320;
+/// Overhead of a metadata pair or a label, in addition to its text.
+const PAIR_MEMORY: u64 = 80;
+/// Of a queue in use.
+const QUEUE_MEMORY: u64 = 256;
+/// Of a limiter: each limit key in use, and each queue and kind that has a limit.
+const GATE_MEMORY: u64 = 384;
+
+// With the counters of its `Arc` it takes 256 bytes; the allocator's next piece has 320. What few jobs have belongs into its `extras`.
+const _: () = assert!(size_of::<JobSpec>() <= 240, "each job would take more memory");
+
+/// A running total, overall and per tenant.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct TenantTotals {
+    total: u64,
+    by_tenant: BTreeMap<TenantId, u64>,
+}
+
+impl TenantTotals {
+    pub(crate) fn add(&mut self, tenant: TenantId, bytes: u64) {
+        self.total += bytes;
+        *self.by_tenant.entry(tenant).or_default() += bytes;
+    }
+
+    pub(crate) fn remove(&mut self, tenant: TenantId, bytes: u64) {
+        self.total -= bytes;
+        let own = self.by_tenant.entry(tenant).or_default();
+        *own -= bytes;
+        if *own == 0 {
+            self.by_tenant.remove(&tenant);
+        }
+    }
+
+    pub(crate) fn total(&self) -> u64 {
+        self.total
+    }
+
+    pub(crate) fn of(&self, tenant: TenantId) -> u64 {
+        self.by_tenant.get(&tenant).copied().unwrap_or_default()
+    }
+}
+
+impl Core {
+    /// Approximate bytes that live jobs and their related rows take on this node.
+    pub fn memory(&self) -> u64 {
+        // Paging is local, and a restored node lacks the limiters whose limit was deleted.
+        self.replicated_memory() - self.paged + self.dispatch.gates().of_jobs() as u64 * GATE_MEMORY
+    }
+
+    /// The part of the count that is identical on all replicas at the same log index. It includes paged payloads.
+    pub(crate) fn replicated_memory(&self) -> u64 {
+        self.live.total() * JOB_MEMORY
+            + self.job_bytes
+            + self.lane_memory.total()
+            + self.notes.memory()
+            + self.schedules.owned.memory.total()
+            + self.workflows.memory.total()
+            + self.batches.memory()
+            + self.waits.memory()
+            + self.event_rules.memory()
+            + self.unique.memory.total()
+            + self.orders.len() as u64 * ORDER_MEMORY
+            + self.queues.len() as u64 * QUEUE_MEMORY
+    }
+
+    /// Approximate bytes of one tenant, without its queues, limiters, key indexes and what its attempts reported.
+    pub fn memory_of(&self, tenant: TenantId) -> u64 {
+        let Some(tenant) = self.tenant_by_id(tenant) else {
+            return 0;
+        };
+        let id = tenant.row.id;
+        tenant.live.total() * JOB_MEMORY
+            + tenant.bytes
+            + self.lane_memory.of(id)
+            + self.schedules.owned.memory.of(id)
+            + self.workflows.memory.of(id)
+            + self.batches.memory_of(id)
+            + self.waits.memory_of(id)
+            + self.event_rules.memory_of(id)
+            + self.unique.memory.of(id)
+    }
+
+    /// Memory of a lane with its labels and limit keys. A job with labels of its own has a lane of its own.
+    pub(crate) fn memory_of_lane(&self, lane: &Lane) -> u64 {
+        let route = &self.dispatch.routes().get(lane.route).key;
+        let labels = route.labels.iter().chain(&route.preferred);
+        let labels: u64 = labels
+            .map(|(key, value)| PAIR_MEMORY + (key.len() + value.len()) as u64)
+            .sum();
+        let keys: usize = lane.limits.keys.iter().map(|key| key.key.len()).sum();
+        LANE_MEMORY + labels + keys as u64
+    }
+}
+
+impl JobSpec {
+    /// Bytes of memory that the job takes while it lives, about, if others have the same names, but not the same ordering key.
+    pub fn memory(&self) -> u64 {
+        let order = if self.ordering.is_some() { ORDER_MEMORY } else { 0 };
+        JOB_MEMORY + order + self.own_memory()
+    }
+
+    /// What only this job takes, whatever else there is.
+    fn own_memory(&self) -> u64 {
+        let key = if self.idempotency_key.is_some() { KEY_MEMORY } else { 0 };
+        let plain = self.bytes() + key + self.metadata.len() as u64 * PAIR_MEMORY;
+        let Some(extras) = &self.extras else {
+            return plain;
+        };
+        let on_cancel = extras.on_cancel.as_ref().map_or(0, |next| next.memory() - next.bytes());
+        let unique = if self.unique().is_some() { UNIQUE_KEY_MEMORY } else { 0 };
+        let member = if self.member().is_some() { MEMBER_MEMORY } else { 0 };
+        let related = if self.batch().is_some() || self.parent().is_some() {
+            RELATED_MEMORY
+        } else {
+            0
+        };
+        let wait = if self.wait().is_some() { WAIT_MEMORY } else { 0 };
+        plain + on_cancel + unique + member + related + wait
+    }
+}
+
+impl Job {
+    /// Memory for itself alone: for what it came with, and what went wrong last.
+    pub(crate) fn memory(&self) -> u64 {
+        let rare = self.rare.as_deref();
+        let failure = rare.and_then(|rare| rare.error.as_ref());
+        let returned = rare.and_then(|rare| Some(&rare.returned.as_ref()?.why));
+        let errors = failure.into_iter().chain(returned);
+        let texts: usize = errors.map(JobError::bytes).sum();
+        let past = rare.map_or(0, |rare| rare.past.memory());
+        let steps: usize = rare.map_or(0, |rare| rare.steps.iter().map(Step::memory).sum());
+        self.spec.own_memory() + (texts + past + steps) as u64
+    }
+}

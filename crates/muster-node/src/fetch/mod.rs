@@ -1,0 +1,168 @@
+//! Jobs for workers that poll instead of holding a stream.
+//!
+//! A call waits on this node until the state has jobs for it, and then proposes one [`LeaseCommand::Fetch`]. The jobs come from the
+//! same dispatch as those of streams, so shares and limits apply.
+
+mod by_session;
+mod polls;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use muster_core::{
+    Assignment, AttemptReport, Command, LeaseCommand, Millis, Refusal, Reply, ReportReply, SessionId, SessionSpec,
+    THIRD_RELEASE, poller_id,
+};
+use muster_raft::ProposeError;
+use tokio::time::Instant;
+
+use self::polls::Poll;
+pub(crate) use self::polls::Polls;
+use crate::consensus::read;
+use crate::context::Context;
+use crate::error::Error;
+use crate::metrics;
+use crate::notes::settle;
+use crate::propose::{Answer, insist};
+use crate::session::{ReportAck, SessionHello, with_payload};
+
+/// Time for a fetch to commit and be applied on this node.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a waiting call checks whether its poller needs renewal.
+const RECHECK: Duration = Duration::from_secs(10);
+/// Pause after a fetch that found nothing, because other workers were faster or a limit was reached.
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// See [`crate::Node::fetch`].
+pub(crate) async fn fetch(
+    context: &Arc<Context>,
+    worker: SessionHello,
+    lease_for: Millis,
+    until: Instant,
+) -> Result<Vec<Assignment>, Error> {
+    if !context.has_level(THIRD_RELEASE) {
+        return by_session::fetch(context, worker, lease_for, until).await;
+    }
+    let poll = Poll::new(context, poller_id(&worker.name, &worker.class), &worker.class);
+    let (mut stopping, mut drained) = (context.stopping.subscribe(), context.hub.drained());
+    loop {
+        let is_last_try = Instant::now() >= until;
+        let claim = tokio::select! {
+            biased;
+            _ = stopping.wait_for(|stopping| *stopping) => return Err(Error::Stopping),
+            _ = drained.wait_for(|drained| *drained) => return Err(Error::Drained),
+            Some(claim) = async { poll.try_claim(!is_last_try) } => Some(claim),
+            () = tokio::time::sleep_until(until.min(Instant::now() + RECHECK)) => None,
+            claim = poll.claim() => Some(claim.ok_or(Error::Stopping)?),
+        };
+        if claim.is_some() {
+            let jobs = lease(context, &worker, lease_for).await?;
+            if !jobs.is_empty() {
+                return Ok(jobs);
+            }
+            drop(claim);
+            tokio::time::sleep_until(until.min(Instant::now() + PAUSE)).await;
+        }
+        if is_last_try {
+            return Ok(Vec::new());
+        }
+    }
+}
+
+/// Returns the jobs of a fetch to their queues if the call fails or its caller disconnects.
+struct Undelivered<'a>(&'a Arc<Context>, Option<SessionId>);
+
+impl Drop for Undelivered<'_> {
+    fn drop(&mut self) {
+        if let Some(session) = self.1 {
+            let context = Arc::clone(self.0);
+            tokio::spawn(async move { insist(&context, LeaseCommand::AbandonFetch { session }.into(), None).await });
+        }
+    }
+}
+
+async fn lease(context: &Arc<Context>, worker: &SessionHello, lease_for: Millis) -> Result<Vec<Assignment>, Error> {
+    let (id, deadline) = (SessionId(rand::random()), Instant::now() + FETCH_TIMEOUT);
+    let mut applied = context.consensus.applied();
+    let session = SessionSpec {
+        session: id,
+        node: context.options.node,
+        worker: worker.name.clone(),
+        class: worker.class.clone(),
+        ttl: worker.ttl,
+        proposed_after: *applied.borrow(),
+    };
+    let too_late = || {
+        let reason = "the fetch was not confirmed in time; its jobs become available again".to_owned();
+        Error::Propose(ProposeError::NotDone { reason })
+    };
+    let mut undelivered = Undelivered(context, Some(id));
+    let leased = match insist(
+        context,
+        LeaseCommand::Fetch { session, lease_for }.into(),
+        Some(deadline),
+    )
+    .await
+    {
+        Answer::Reply(Reply::Fetched { index }) => {
+            let caught_up = tokio::time::timeout_at(deadline, applied.wait_for(|applied| *applied >= index));
+            caught_up.await.map_err(|_| too_late())?.map_err(|_| Error::Stopping)?;
+            read(context.consensus.as_ref(), |core| core.assignments(id)).unwrap_or_default()
+        }
+        Answer::Reply(Reply::Refused(refusal)) if refusal != Refusal::SessionClosed => {
+            return Err(Error::Refused(refusal));
+        }
+        // The command was a duplicate of one that found nothing.
+        Answer::Reply(_) => Vec::new(),
+        Answer::None => return Err(too_late()),
+    };
+    let now = context.consensus.clock();
+    metrics::waited(leased.iter().map(|job| now.saturating_sub(job.available_at)));
+    let source = context.hub.payloads();
+    let loading = leased
+        .into_iter()
+        .map(|job| with_payload(source.as_ref(), job, worker.message_bytes_max));
+    let mut jobs = Vec::new();
+    for loaded in futures::future::join_all(loading).await {
+        match loaded {
+            Ok(job) => jobs.push(job),
+            Err(failure) => {
+                report(context, failure, Instant::now() + FETCH_TIMEOUT).await?;
+            }
+        }
+    }
+    undelivered.1 = None;
+    Ok(jobs)
+}
+
+/// See [`crate::Node::report`].
+pub(crate) async fn report(
+    context: &Context,
+    report: AttemptReport,
+    deadline: Instant,
+) -> Result<ReportReply, ProposeError> {
+    let (job, lease) = (report.job, report.lease);
+    let results = vec![report];
+    // What an attempt said last counts only as long as its lease is in force.
+    let settled = tokio::time::timeout_at(deadline, settle(context, &results)).await;
+    if settled.is_err() {
+        let reason = "the log did not hear in time what the job said last".to_owned();
+        return Err(ProposeError::NotDone { reason });
+    }
+    let command = Command::Report {
+        // Of none: each result is judged by its lease.
+        session: SessionId(0),
+        results,
+        credit_total: 0,
+    };
+    let reply = match context.consensus.propose(command, deadline).await? {
+        Reply::Reported(replies) => replies.first().copied(),
+        other => {
+            tracing::error!(?other, "a report got an answer that is none");
+            None
+        }
+    };
+    let reply = reply.unwrap_or(ReportReply::LeaseLost);
+    metrics::acknowledged(&[ReportAck { job, lease, reply }]);
+    Ok(reply)
+}

@@ -1,0 +1,89 @@
+//! Decides which waiting `FetchJobs` calls propose a fetch, so that one new job does not cause a command from each of them.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+
+use muster_core::{SessionId, WorkerClass};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use crate::consensus::read;
+use crate::context::Context;
+
+/// The calls on this node, grouped by the jobs that they accept.
+#[derive(Debug, Default)]
+pub(crate) struct Polls(Mutex<HashMap<WorkerClass, Weak<Group>>>);
+
+#[derive(Debug, Default)]
+struct Group {
+    /// Held by the call that has waited longest. Only that one checks the state after each log entry.
+    turn: tokio::sync::Mutex<()>,
+    /// Slots of the fetches in flight.
+    claimed: watch::Sender<u64>,
+}
+
+/// One call.
+pub(super) struct Poll<'a> {
+    context: &'a Context,
+    group: Arc<Group>,
+    poller: SessionId,
+    slots: u32,
+}
+
+/// Reserves jobs for a fetch in flight.
+pub(super) struct Claim(Arc<Group>, u64);
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        self.0.claimed.send_modify(|claimed| *claimed -= self.1);
+    }
+}
+
+impl<'a> Poll<'a> {
+    pub(super) fn new(context: &'a Context, poller: SessionId, class: &WorkerClass) -> Self {
+        let mut groups = context.polls.0.lock();
+        let group = groups.get(class).and_then(Weak::upgrade).unwrap_or_else(|| {
+            if groups.len() == groups.capacity() {
+                groups.retain(|_, group| group.strong_count() > 0);
+            }
+            let group = Arc::default();
+            groups.insert(class.clone(), Arc::downgrade(&group));
+            group
+        });
+        Self {
+            context,
+            group,
+            poller,
+            slots: class.slots,
+        }
+    }
+
+    /// A claim, if there are jobs or the worker's poller needs a fetch. `unclaimed`: count only jobs that no other call has claimed.
+    pub(super) fn try_claim(&self, unclaimed: bool) -> Option<Claim> {
+        let (consensus, slots) = (self.context.consensus.as_ref(), u64::from(self.slots));
+        let now = consensus.clock();
+        let jobs = read(consensus, |core| core.fetchable(self.poller, self.slots, now)).flatten();
+        let is_granted = self.group.claimed.send_if_modified(|claimed| {
+            let is_granted = jobs.is_none_or(|jobs| jobs > if unclaimed { *claimed } else { 0 });
+            *claimed += if is_granted { slots } else { 0 };
+            is_granted
+        });
+        is_granted.then(|| Claim(Arc::clone(&self.group), slots))
+    }
+
+    /// Waits for a claim; `None` if Raft has stopped.
+    pub(super) async fn claim(&self) -> Option<Claim> {
+        let _turn = self.group.turn.lock().await;
+        let (mut applied, mut claimed) = (self.context.consensus.applied(), self.group.claimed.subscribe());
+        loop {
+            applied.mark_unchanged();
+            if let Some(claim) = self.try_claim(true) {
+                return Some(claim);
+            }
+            tokio::select! {
+                changed = applied.changed() => changed.ok()?,
+                changed = claimed.changed() => changed.ok()?,
+            }
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! Samples of the lease commands and the memory budget, which release 0.3 introduced.
+
+use muster_core::{Command, CommandBatch, LeaseCommand, MemoryBudget, MemoryShortage, Refusal, Reply, SessionId};
+
+use crate::samples;
+
+pub(crate) fn batch() -> CommandBatch {
+    let session = SessionId(9);
+    let commands = [
+        LeaseCommand::Fetch {
+            session: samples::session(),
+            lease_for: 30_000,
+        },
+        LeaseCommand::AbandonFetch { session },
+        LeaseCommand::ExtendAfterOutage,
+        LeaseCommand::LoseWithNode { session, received: 50 },
+    ];
+    CommandBatch {
+        stamped_at: 1_700_000_000_000,
+        commands: commands.map(Command::from).into(),
+        memory: Some(MemoryBudget {
+            limit: 1 << 30,
+            ceiling: 3 << 29,
+        }),
+    }
+}
+
+pub(crate) fn replies() -> Vec<Reply> {
+    let shortage = MemoryShortage {
+        tenant: "acme".into(),
+        held: 790,
+        wanted: 20,
+        allowed: 800,
+        free: 210,
+        limit: 1_000,
+    };
+    vec![
+        Reply::Fetched { index: 50 },
+        Reply::Refused(Refusal::MemoryFull(shortage.into())),
+    ]
+}

@@ -1,0 +1,39 @@
+//! Calls a node over plain HTTP, as any application can.
+
+use std::process::Stdio;
+
+use serde_json::Value;
+use tokio::io::AsyncWriteExt;
+use tokio::process::Command;
+
+/// Posts `message` to an RPC such as `JobService/Enqueue`, and returns the response or the error object.
+///
+/// # Panics
+/// If `curl` is missing or the response is not JSON.
+pub async fn call_json(address: &str, rpc: &str, message: Value) -> Value {
+    let url = format!("{address}/muster.v1.{rpc}");
+    let mut curl = Command::new("curl")
+        .args([
+            "-sS",
+            "-m",
+            "90",
+            "-H",
+            "content-type: application/json",
+            "-d",
+            "@-",
+            &url,
+        ])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .expect("curl is installed");
+    let mut input = curl.stdin.take().expect("a pipe");
+    input
+        .write_all(message.to_string().as_bytes())
+        .await
+        .expect("curl reads");
+    drop(input);
+    let output = curl.wait_with_output().await.expect("curl exits");
+    serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{rpc}: {error}: {output:?}"))
+}

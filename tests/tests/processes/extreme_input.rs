@@ -1,0 +1,98 @@
+//! No request crashes a node, exceeds its memory limit or breaks other requests.
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+
+use muster_client::{Enqueue, RawJob};
+use muster_proto::v1;
+use muster_proto::v1::job_service_client::JobServiceClient;
+use muster_tests::{Cluster, call_json};
+use serde_json::{Value, json};
+
+const MEMORY_LIMIT: u64 = 512 << 20;
+
+async fn limited_cluster() -> Cluster {
+    Cluster::start_with(&format!("\n[raft]\nmemory_limit = \"{}MiB\"\n", MEMORY_LIMIT >> 20)).await
+}
+
+/// The peak resident memory of a node, in bytes.
+fn peak_memory(cluster: &Cluster, node: u64) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", cluster.pid(node).unwrap())).unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+    line.trim().trim_end_matches("kB").trim().parse::<u64>().unwrap() << 10
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn jobs_with_times_after_the_year_9999_are_readable() {
+    let cluster = Cluster::start().await;
+    let address = cluster.address(cluster.leader().await);
+    let call = |rpc, message| call_json(&address, rpc, message);
+    let far = call(
+        "JobService/Enqueue",
+        json!({ "job": { "kind": "far", "delay": "315576000000s" } }),
+    )
+    .await;
+    call("JobService/Enqueue", json!({ "job": { "kind": "slow" } })).await;
+    let fetched = call("WorkerService/FetchJobs", json!({ "kinds": [{ "kind": "slow" }] })).await;
+    let job = &fetched["jobs"][0];
+    let progress = json!({ "done": 1, "total": 500_000_000_000_000_u64 });
+    let note = json!({ "jobId": job["id"], "fence": job["fence"], "progress": progress });
+    call("WorkerService/Heartbeat", json!({ "note": note })).await;
+
+    let listed = call("JobService/ListJobs", json!({})).await;
+    assert_eq!(listed["jobs"][0]["progress"]["done"], "1", "{listed}");
+    assert_eq!(listed["jobs"][0]["expectedEnd"], Value::Null);
+    assert_eq!(listed["jobs"][1]["availableAt"], "9999-12-31T23:59:59.999Z");
+    let id = far["job"]["id"].as_str().unwrap();
+    for command in [
+        "job list",
+        "job list -o json",
+        &format!("job get {id}"),
+        &format!("job explain {id}"),
+    ] {
+        cluster.muster(command).await.good();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_list_of_empty_jobs_is_rejected_before_it_is_decoded() {
+    let cluster = limited_cluster().await;
+    let mut jobs = JobServiceClient::connect(cluster.address(1)).await.unwrap();
+    let request = v1::EnqueueManyRequest {
+        jobs: vec![v1::JobSpec::default(); 150_000],
+        all_or_nothing: false,
+    };
+    let error = jobs.enqueue_many(request).await.unwrap_err();
+    assert_eq!(error.code(), tonic::Code::InvalidArgument, "{error}");
+    assert!(error.message().contains("when decoded"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn copies_of_an_event_stay_within_the_memory_limit() {
+    let cluster = limited_cluster().await;
+    let address = cluster.address(cluster.leader().await);
+    let call = |rpc, message| call_json(&address, rpc, message);
+    cluster.muster("tenant create other").await.good();
+    // The waiting jobs come first, so only `apply` can tell what the event expands to.
+    let waiting =
+        |key| json!({ "jobs": vec![json!({ "kind": "report", "waitFor": { "name": "rates", "key": key } }); 700] });
+    let event = |key, bytes| json!({ "name": "rates", "key": key, "payload": { "json": "x".repeat(bytes) } });
+    call("JobService/EnqueueMany", waiting("tomorrow")).await;
+    let published = call("EventService/PublishEvent", event("tomorrow", 90_000)).await;
+    assert!(published.to_string().contains("MEMORY_FULL"), "{published}");
+
+    call("EventService/PublishEvent", event("today", 1_000_000)).await;
+    let enqueued = call("JobService/EnqueueMany", waiting("today")).await;
+    let results = enqueued["results"].as_array().unwrap();
+    assert!(results[0]["job"].is_object(), "{}", results[0]);
+    assert_eq!(results[699]["error"]["reason"], "MEMORY_FULL", "{}", results[699]);
+
+    let other = cluster.client().await.with_tenant("other").unwrap();
+    other
+        .enqueue_raw(RawJob::new("mail", ""), Enqueue::new())
+        .await
+        .unwrap();
+    cluster.agree().await;
+    for node in cluster.ids() {
+        assert!(peak_memory(&cluster, node) < MEMORY_LIMIT);
+    }
+}
