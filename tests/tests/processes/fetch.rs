@@ -6,22 +6,14 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use muster_client::{AttemptEnd, Enqueue, JobState, RawJob};
-use muster_tests::Cluster;
+use muster_tests::{Cluster, call_json};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
 const LONG: Duration = Duration::from_secs(40);
 
-/// Calls a node as any program can.
 async fn call(address: &str, name: &str, message: Value) -> Value {
-    let url = format!("{address}/muster.v1.WorkerService/{name}");
-    let message = message.to_string();
-    let json = "content-type: application/json";
-    let output = Command::new("curl")
-        .args(["-sS", "-H", json, "-d", &message, &url])
-        .output();
-    let output = output.await.unwrap();
-    serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{name}: {error}: {output:?}"))
+    call_json(address, &format!("WorkerService/{name}"), message).await
 }
 
 /// The only job that comes.
@@ -172,11 +164,28 @@ async fn the_workers_of_the_manual_run() {
     let client = cluster.client().await;
     let page = include_str!("../../../docs/guides/http-workers.md");
     let (_, page) = page.split_once("## Fetch jobs yourself").unwrap();
-    for language in ["ruby", "php", "bash"] {
+    // Each worker is changed to return an oversized result for a text of one word.
+    for (language, result, oversized) in [
+        (
+            "ruby",
+            ".split.size",
+            ".split.size.then { |words| words == 1 ? 'x' * 70_000 : words }",
+        ),
+        (
+            "php",
+            "str_word_count(",
+            "(fn($text) => $text == 'large' ? str_repeat('x', 70000) : str_word_count($text))(",
+        ),
+        (
+            "bash",
+            "wc -w)",
+            r#"wc -w | jq 'if . == 1 then "x" * 70000 else . end')"#,
+        ),
+    ] {
         let (_, rest) = page.split_once(&format!("```{language}\n")).unwrap();
         let program = rest.split("\n```").next().unwrap();
         // A kind for each: the last poll of the worker before may still be open, and would take a job with it.
-        let program = program.replace("count-words", language);
+        let program = program.replace("count-words", language).replace(result, oversized);
         let address = cluster.addresses()[0].trim_start_matches("http://").to_owned();
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), program.replace("127.0.0.1:7001", &address)).unwrap();
@@ -189,7 +198,7 @@ async fn the_workers_of_the_manual_run() {
             println!("{language} is not installed: its worker was not tried");
             continue;
         };
-        let jobs = [r#"{"text":"one \"two\" three\nfour"}"#, "{}"];
+        let jobs = [r#"{"text":"one \"two\" three\nfour"}"#, "{}", r#"{"text":"large"}"#];
         let jobs = jobs.map(|payload| RawJob {
             content_type: "application/json".to_owned(),
             ..RawJob::new(language, payload)
@@ -202,6 +211,8 @@ async fn the_workers_of_the_manual_run() {
         }
         assert_eq!(&ends[0].result[..], b"4", "{language}: {:?}", ends[0]);
         assert_eq!(ends[1].state, JobState::Dead, "{language}");
+        let class = ends[2].failure.as_ref().map(|failure| &*failure.class);
+        assert_eq!(class, Some("ReportInvalid"), "{language}");
         assert!(worker.try_wait().unwrap().is_none(), "the {language} worker goes on");
     }
 }
@@ -225,4 +236,62 @@ async fn a_node_without_a_majority_vouches_for_no_lease() {
     let note = json!({ "jobId": job.id, "fence": job.fence.to_string() });
     let answer = call(&cluster.address(1), "Heartbeat", json!({ "note": note })).await;
     assert!(answer["timeLeft"].is_null(), "{answer}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn polling_takes_two_log_entries_per_job_and_none_when_idle() {
+    const JOBS: u64 = 10;
+    let cluster = Cluster::start().await;
+    let (client, leader) = (cluster.client().await, cluster.leader().await);
+    let address = cluster.address(leader);
+    let entries = || async { cluster.status(leader).await.unwrap().last_log_index };
+    let poll = || {
+        call(
+            &address,
+            "FetchJobs",
+            json!({ "kinds": [{ "kind": "print" }], "name": "web-1", "wait": "0s" }),
+        )
+    };
+    // The first poll registers the worker.
+    poll().await;
+    let before = entries().await;
+    for _ in 0..10 {
+        assert_eq!(poll().await, json!({}));
+    }
+    // The cluster has a few entries of its own.
+    assert!(entries().await - before < 5);
+
+    let print = || client.enqueue_raw(RawJob::new("print", ""), Enqueue::new());
+    for _ in 0..JOBS {
+        print().await.unwrap();
+    }
+    let before = entries().await;
+    for _ in 0..JOBS {
+        call(&address, "ReportAttempt", done(&poll().await["jobs"][0])).await;
+    }
+    assert!(entries().await - before < 2 * JOBS + 5);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_polling_worker_is_one_worker_and_cannot_be_drained() {
+    let cluster = Cluster::start().await;
+    let (client, address) = (cluster.client().await, cluster.address(1));
+    let print = || client.enqueue_raw(RawJob::new("print", ""), Enqueue::new());
+    let mut held = Vec::new();
+    for _ in 0..2 {
+        let (job, enqueued) = tokio::join!(fetch(&address, "60s"), print());
+        assert_eq!(job["id"], json!(enqueued.unwrap().id));
+        held.push(job);
+    }
+    let workers = client.workers().await.unwrap();
+    assert_eq!((workers.len(), workers[0].running, workers[0].quiet), (1, 2, false));
+    let drain = format!("worker drain {}", workers[0].session_id);
+    cluster.muster(&drain).await.bad(&["polls with FetchJobs"]);
+
+    for job in &held {
+        call(&address, "ReportAttempt", done(job)).await;
+    }
+    let waiting = print().await.unwrap().id;
+    let explained = call_json(&address, "JobService/ExplainJob", json!({ "id": waiting })).await;
+    assert_eq!(explained["reasons"], json!([{ "noSlot": {} }]), "{explained}");
 }
