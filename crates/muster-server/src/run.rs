@@ -168,6 +168,10 @@ pub async fn start_node(
     let (raft_options, files) = (config.raft_options(node.id), config.files());
     let store = open::open(node, config.store_options(node), &raft_options).await?;
     let is_founder = store.identity().is_none() && entry.token.is_none();
+    // The pods of a StatefulSet share their environment, so a member may see the token of a node that is joining.
+    let join = entry
+        .token
+        .filter(|token| token.node == node.id || store.identity().is_none());
     let level = raft_options.level_max;
     let memory = config.memory();
     ::metrics::gauge!("muster_memory_limit_bytes").set(memory.limit as f64);
@@ -189,7 +193,7 @@ pub async fn start_node(
         hub.fetch_payloads_from(payloads::source(payloads.clone()));
     }
     let raft_options = RaftOptions {
-        join: entry.token,
+        join,
         moved: entry.moved,
         ..raft_options
     };

@@ -76,6 +76,17 @@ async fn join(cluster: &mut Cluster, id: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_ignores_the_join_token_of_another_node() {
+    let mut cluster = Cluster::start().await;
+    cluster.prepare_node(4);
+    let line = format!("cluster add 4 --api {} --peer {}", cluster.api(4), cluster.peer(4));
+    let token = token_of(&cluster.begin(&line)).await;
+    cluster.kill(1);
+    cluster.start_joining(1, &token);
+    eventually("node 1 has rejoined", LONG, async || cluster.status(1).await?.leader_id).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_is_added_and_a_member_is_removed() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
