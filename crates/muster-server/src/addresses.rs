@@ -12,6 +12,8 @@ use crate::{NodeConfig, ServerConfig};
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval between warnings about a name that does not resolve.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
+/// The warnings stop eventually, because the file may still list a node that has left the cluster.
+const WARNINGS_MAX: u32 = 10;
 
 /// An address that a node binds, and the configuration key that determines it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -147,17 +149,18 @@ impl ServerConfig {
         Ok(())
     }
 
-    /// Logs a warning until all names resolve. This is not an error, because the DNS record of a container may appear only
+    /// Warns about names that do not resolve. This is not an error, because the DNS record of a container may appear only
     /// after the container has started. Connections resolve names themselves, on every attempt.
     pub(crate) async fn report_unresolved_names(self, node: u64) {
-        let mut warned = false;
-        while let Err(reason) = self.resolve_names(node).await {
+        for warnings in 0..WARNINGS_MAX {
+            let Err(reason) = self.resolve_names(node).await else {
+                if warnings > 0 {
+                    info!(node, "all configured names resolve now");
+                }
+                return;
+            };
             warn!(node, "{reason}. The node keeps retrying");
-            warned = true;
             tokio::time::sleep(LOOKUP_INTERVAL).await;
-        }
-        if warned {
-            info!(node, "all configured names resolve now");
         }
     }
 }
