@@ -67,8 +67,8 @@ build() {
 
 # Builds binaries and tests in one invocation, so that each dependency is compiled once.
 build_all() {
-  say "building the muster binary and all tests in $CARGO_TARGET_DIR (cold: about 23 minutes on two cores)"
-  build --workspace --bins --tests
+  say "building the muster binary and all tests in $CARGO_TARGET_DIR"
+  build --workspace --bins --tests --example conformance
 }
 
 # Installs Debian packages that the project can do without. Does nothing unless it runs as root.
@@ -83,6 +83,21 @@ install_optional() {
 # install_for_tests PROGRAM PACKAGE: installs a program that some tests need. Without it, those tests report that they were skipped.
 install_for_tests() {
   command -v "$1" >/dev/null || install_optional "$2"
+}
+
+has_node() {
+  command -v npm >/dev/null && node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)' 2>/dev/null
+}
+
+# Puts Node.js 20 or later on the PATH, installing it if necessary.
+require_node() {
+  has_node || PATH=$CACHE/nodejs/bin:$PATH
+  if ! has_node && command -v micromamba >/dev/null; then
+    say "installing Node.js from conda-forge"
+    micromamba create -q -y -p "$CACHE/nodejs" -c conda-forge 'nodejs>=20' >/dev/null
+  fi
+  has_node || install_optional nodejs npm
+  has_node || die "Node.js 20 or later and npm are required"
 }
 
 # Points cargo at the native libraries that scripts/setup prepared. Without them, the crates compile their own copies.
