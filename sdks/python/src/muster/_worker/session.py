@@ -120,10 +120,12 @@ class Session:
                 continue
             asked_at = time.monotonic()
             status = run(nodes.status(self.node, self._channel, 2 * interval))
-            if isinstance(status, Failure):
+            # A node that withholds its status from this caller is still alive.
+            if isinstance(status, Failure) and not (status.from_cluster and status.code == "PERMISSION_DENIED"):
                 continue
+            has_leader = not isinstance(status, Failure) and status.leader_id
             # A cluster without a leader revokes no leases, but this node may just be cut off from the leader.
-            if status.leader_id or not run(nodes.has_leader_elsewhere(self.node, min(1, interval / 2))):
+            if has_leader or not run(nodes.has_leader_elsewhere(self.node, min(1, interval / 2))):
                 self.alive_at = max(self.alive_at, asked_at)
 
 
