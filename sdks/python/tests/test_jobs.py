@@ -149,7 +149,7 @@ def test_postponed_jobs(how, outcome):
 )
 def test_invalid_payload_fails_its_job_permanently(app, payload, message):
     job = app.enqueue(muster.NewJob("add", payload)).wait(TIMEOUT)
-    assert (job.state, job.attempts, job.error.type) == ("dead", 1, "PayloadInvalid")
+    assert (job.state, job.attempts, job.error.type) == ("dead", 1, "InvalidPayload")
     assert message in job.error.message
 
 

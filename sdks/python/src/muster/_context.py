@@ -20,7 +20,7 @@ from ._info import Event, Parent, error_info, job_state
 from ._notes import Notes
 from ._ops import Op, arun, awaitable, blocking, run
 from ._options import NewJob, forbid
-from ._outcomes import CheckpointTooLarge, ChildRefused, StepRejected, StepUnreadable, Stopped
+from ._outcomes import CheckpointTooLarge, ChildRefused, StepNotKept, StepUnreadable, Stopped
 from ._proto import batches_pb2, jobs_pb2, workers_pb2
 from ._values import Duration
 
@@ -257,7 +257,7 @@ class Context:
         except NotDone as error:
             # A rejected feature level is temporary: an operator can raise it before the next attempt.
             if error.code == "INVALID_ARGUMENT" and error.field != "level":
-                raise StepRejected(f"step {name!r} cannot be stored: {error}") from None
+                raise StepNotKept(f"step {name!r} cannot be stored: {error}") from None
             raise
         self._steps[name] = data
 

@@ -10,8 +10,8 @@ from typing import Any
 from . import _json
 from . import _values as check
 from ._context import Context
-from ._errors import DecodeError, InvalidArgument
-from ._outcomes import PayloadInvalid
+from ._errors import DecodeError, DecryptionError, InvalidArgument
+from ._outcomes import Encrypted, InvalidPayload
 
 
 class Handler:
@@ -88,7 +88,9 @@ class Handler:
             payload = context.payload
             arguments = {} if self.raw else self._decode(payload)
         except DecodeError as error:
-            raise PayloadInvalid(str(error)) from None
+            raise InvalidPayload(str(error)) from None
+        except DecryptionError as error:
+            raise Encrypted(str(error)) from None
         return self.function(context) if self.raw else self.function(**arguments)
 
 

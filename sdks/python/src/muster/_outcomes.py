@@ -46,7 +46,11 @@ def _delay(value: Duration) -> float:
     return min(seconds("after", value, 0, float("inf")), MONTH)
 
 
-class PayloadInvalid(Permanent):
+class Encrypted(Exception):
+    """The payload cannot be decrypted. The job is retried, because another worker may have the key."""
+
+
+class InvalidPayload(Permanent):
     """The payload does not match the handler's parameters."""
 
 
@@ -66,7 +70,7 @@ class StepUnreadable(Permanent):
     """A step's result cannot be serialised, or does not have the expected type."""
 
 
-class StepRejected(Permanent):
+class StepNotKept(Permanent):
     """The cluster rejected a step's name or size, and would do so again."""
 
 
