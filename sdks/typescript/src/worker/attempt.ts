@@ -183,8 +183,16 @@ export class Attempt<State> implements JobContext<State> {
     this.#note({ checkpoint: this.#seal("checkpoint", this.#encode("checkpoint", value), "CheckpointTooLarge") });
   };
 
-  readonly resume = <T>(): T | undefined =>
-    decodeJsonOrBytes(this.#scope.codec.openResult(this, this.#job.checkpoint)) as T | undefined;
+  readonly resume = <T>(): T | undefined => {
+    try {
+      return decodeJsonOrBytes(this.#scope.codec.openResult(this, this.#job.checkpoint)) as T | undefined;
+    } catch (error) {
+      if (!(error instanceof DecryptionError)) throw error;
+      // Every later attempt would receive the same checkpoint, so failing would make the job dead.
+      this.log(`Restarting without the checkpoint: ${error.message}`);
+      return undefined;
+    }
+  };
 
   readonly step = async <T>(name: string, run: () => T | Promise<T>): Promise<T> => {
     const names = (this.#stepNames ??= new Set());

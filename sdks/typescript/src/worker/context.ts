@@ -57,7 +57,7 @@ export interface JobContext<State = undefined> {
   readonly step: <T>(name: string, run: () => T | Promise<T>) => Promise<T>;
   /** Stores a JSON value of up to 64 KiB for the next attempt. It is sent within a second. */
   readonly checkpoint: (value: unknown) => void;
-  /** The checkpoint that an earlier attempt stored. */
+  /** The checkpoint that an earlier attempt stored, or `undefined` if there is none or it cannot be decrypted. */
   readonly resume: <T = unknown>() => T | undefined;
   readonly progress: (done: number, total?: number, options?: { unit?: string; message?: string }) => void;
   /** Renews the lease of a job that has a `heartbeatTimeout`. */
