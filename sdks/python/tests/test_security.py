@@ -7,7 +7,7 @@ from harness import TIMEOUT, Cluster, WorkerProcess, eventually, run_cli
 import muster
 
 
-def test_tls_with_keys_and_client_certificates(tmp_path):
+def test_tls_with_keys_and_client_certificates(tmp_path, monkeypatch):
     run_cli(tmp_path, "tls", "init")
     run_cli(tmp_path, "tls", "issue", 1, "--host", "127.0.0.1")
     run_cli(tmp_path, "tls", "issue", "--client", "shop")
@@ -23,6 +23,11 @@ def test_tls_with_keys_and_client_certificates(tmp_path):
         assert anonymous.value.code == "UNAUTHENTICATED"
         with pytest.raises(muster.NotDone, match="NO_NODE_REACHABLE"):
             muster.Client(address=cluster.address, key=key, timeout=0.5).enqueue(jobs.add.prepare(a=1))
+
+        # `ca` adds to the system's trust store.
+        run_cli(tmp_path, "tls", "init", "--dir", "unrelated")
+        monkeypatch.setenv("SSL_CERT_FILE", str(connection["ca"]))
+        assert muster.Client(**{**connection, "ca": tmp_path / "unrelated/ca.pem"}, key=key).list_jobs()
 
         cluster.kill(1)
         config = tmp_path / "cluster.toml"

@@ -41,6 +41,22 @@ test("TLS, client certificates and API keys", async (t) => {
     name: "NotDoneError",
     reason: "TLS_FAILED",
   });
+
+  // `ca` adds to the authorities that Node.js trusts.
+  await cluster.cli("tls", "init", "--dir", join(cluster.directory, "unrelated"));
+  process.env.NODE_EXTRA_CA_CERTS = join(cluster.directory, "tls", "ca.pem");
+  const tls = { ...options.tls, ca: readFileSync(join(cluster.directory, "unrelated", "ca.pem")) };
+  const trusting = new Muster({ ...options, key, tls });
+  delete process.env.NODE_EXTRA_CA_CERTS;
+  await trusting.enqueue(echo, 1);
+  await trusting.close();
+
+  writeFileSync(keyFile, "mst_expired");
+  const renewed = new Muster({ ...options, keyFile });
+  writeFileSync(keyFile, key);
+  await until("the client uses the replaced key", () => renewed.enqueue(echo, 1).catch(() => false));
+  await renewed.close();
+
   chmodSync(keyFile, 0o644);
   assert.throws(() => new Muster({ ...options, keyFile }), /chmod o-rwx/);
 });

@@ -6,6 +6,7 @@ import ipaddress
 import logging
 import os
 import re
+import ssl
 import time
 from collections.abc import Sequence
 from pathlib import Path
@@ -112,7 +113,7 @@ class Config:
         if (certificate is None) != (private_key is None):
             raise InvalidArgument("certificate", "certificate and private_key must be given together")
         self._tls = (
-            None if ca is None else _pem("ca", read_file("ca", Path(ca))),
+            None if ca is None else _pem("ca", read_file("ca", Path(ca))) + b"\n" + _system_roots(),
             None if private_key is None else _pem("private_key", read_secret("private_key", Path(private_key))),
             None if certificate is None else _pem("certificate", read_file("certificate", Path(certificate))),
         )
@@ -143,6 +144,12 @@ class Config:
 
 def _seconds(field: str, value: check.Duration | None, default: float) -> float:
     return default if value is None else check.seconds(field, value, 0.001, check.DAY)
+
+
+def _system_roots() -> bytes:
+    """Returns the system's trust store, which gRPC does not use when it is given any other root certificate."""
+    certificates = ssl.create_default_context().get_ca_certs(binary_form=True)
+    return "".join(map(ssl.DER_cert_to_PEM_cert, certificates)).encode()
 
 
 def _pem(field: str, content: str) -> bytes:

@@ -1,10 +1,13 @@
+import { existsSync } from "node:fs";
+import { rootCertificates } from "node:tls";
 import * as check from "../core/check.js";
 import { InvalidArgumentError } from "../core/errors.js";
 import { readSecret, readText } from "../core/files.js";
+import { now, SECOND } from "../core/time.js";
 
 /** Certificates and keys in PEM format. */
 export interface TlsOptions {
-  /** The authority of the nodes' certificates. Default: the file named by `MUSTER_CA`, or Node.js's trusted authorities. */
+  /** Certificate authorities to trust in addition to those of Node.js. Default: the file named by `MUSTER_CA`. */
   ca?: string | Uint8Array;
   /** The client certificate, for clusters that require one. */
   cert?: string | Uint8Array;
@@ -19,7 +22,7 @@ export interface ConnectionOptions {
   onlyGivenAddresses?: boolean;
   /** An API key or token. Default: `MUSTER_KEY`. */
   key?: string;
-  /** A file that holds the API key. */
+  /** A file that holds the API key or token. It is reread at most every 5 seconds, so it can be replaced. */
   keyFile?: string;
   tls?: TlsOptions;
   /** The time limit of a request, including its retries. Default: 30 s. */
@@ -31,9 +34,13 @@ export interface Settings {
   addresses: string[];
   onlyGivenAddresses: boolean;
   key: string | undefined;
+  /** The source of `key`, and when to read it again. */
+  keyFile: { path: string; rereadAt: number } | undefined;
   tls: { ca?: string; cert?: string; key?: string } | undefined;
   timeout: number;
 }
+
+const KEY_REREAD_INTERVAL = 5 * SECOND;
 
 export const CONNECTION_OPTIONS = ["address", "onlyGivenAddresses", "key", "keyFile", "tls", "timeout"];
 
@@ -57,7 +64,19 @@ export function isExposed(address: string): boolean {
   return protocol === "http:" && !/^(localhost|127(\.\d+){3}|\[::1\])$/.test(hostname);
 }
 
+/** Tokens are short-lived, so a long-running client must notice when its key file is replaced. */
+function rereadKey(settings: Settings): void {
+  if (!settings.keyFile || now() < settings.keyFile.rereadAt) return;
+  settings.keyFile.rereadAt = now() + KEY_REREAD_INTERVAL;
+  try {
+    settings.key = resolveKey({ keyFile: settings.keyFile.path });
+  } catch {
+    // The file may be in the middle of being replaced. The previous key remains in use.
+  }
+}
+
 export function headers(settings: Settings, tenant: string | undefined): Record<string, string> {
+  rereadKey(settings);
   return {
     ...(settings.key !== undefined && { authorization: `Bearer ${settings.key}` }),
     ...(tenant !== undefined && { "muster-tenant": tenant }),
@@ -70,6 +89,13 @@ function pem(field: string, value: string | Uint8Array): string {
   throw new InvalidArgumentError(field, "expected the contents of a PEM file");
 }
 
+/** Node.js does not use its default authorities when it is given others, so they are added explicitly. */
+function withDefaultAuthorities(ca: string): string {
+  const extraFile = environment("NODE_EXTRA_CA_CERTS");
+  const extra = extraFile && existsSync(extraFile) ? [readText("NODE_EXTRA_CA_CERTS", extraFile)] : [];
+  return [ca, ...rootCertificates, ...extra].join("\n");
+}
+
 function resolveTls(options: TlsOptions): Settings["tls"] {
   check.options("tls", options, ["ca", "cert", "key"]);
   const caFile = environment("MUSTER_CA");
@@ -77,7 +103,7 @@ function resolveTls(options: TlsOptions): Settings["tls"] {
   const cert = check.optional(pem, "tls.cert", options.cert);
   const key = check.optional(pem, "tls.key", options.key);
   if (!cert !== !key) throw new InvalidArgumentError("tls", "cert and key must be given together");
-  return ca || cert ? { ca, cert, key } : undefined;
+  return ca || cert ? { ca: ca && withDefaultAuthorities(ca), cert, key } : undefined;
 }
 
 function resolveKey({ key, keyFile }: ConnectionOptions): string | undefined {
@@ -105,6 +131,8 @@ export function resolveSettings(options: ConnectionOptions): Settings {
   return {
     addresses,
     key,
+    keyFile:
+      options.keyFile === undefined ? undefined : { path: options.keyFile, rereadAt: now() + KEY_REREAD_INTERVAL },
     onlyGivenAddresses: check.boolean("onlyGivenAddresses", options.onlyGivenAddresses ?? false),
     tls: resolveTls(options.tls ?? {}),
     timeout: check.milliseconds("timeout", options.timeout ?? "30s", 1, check.TIMER_MAX),
