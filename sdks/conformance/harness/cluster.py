@@ -1,0 +1,65 @@
+"""Three real nodes on loopback ports."""
+
+import contextlib
+import json
+import os
+import random
+import socket
+import subprocess
+from pathlib import Path
+from typing import Any
+
+from .program import environment
+from .waiting import TIMEOUT
+
+_NODES = (1, 2, 3)
+
+
+def _free_ports(count: int) -> list[int]:
+    """Chooses ports below the ephemeral range, so that no outgoing connection takes one while its node is down."""
+    ports: list[int] = []
+    for port in random.sample(range(10_000, 32_000), 1_000):
+        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            ports.append(port)
+        if len(ports) == count:
+            break
+    return ports
+
+
+class Cluster:
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._processes: dict[int, subprocess.Popen[bytes]] = {}
+        self.addresses: dict[int, str] = {}
+        free = (f"127.0.0.1:{port}" for port in _free_ports(3 * len(_NODES)))
+        config = 'cluster = "conformance"\n'
+        for node in _NODES:
+            self.addresses[node] = next(free)
+            config += f'[[node]]\nid = {node}\ndata = "node-{node}"\napi = "{self.addresses[node]}"\n'
+            config += f'peer = "{next(free)}"\nmetrics = "{next(free)}"\n'
+        (directory / "cluster.toml").write_text(config)
+        for node in _NODES:
+            self.start(node)
+
+    def start(self, node: int) -> None:
+        command = [os.environ["MUSTER_BIN"], "server", "--node", str(node)]
+        with (self._directory / f"node-{node}.log").open("ab") as log:
+            self._processes[node] = subprocess.Popen(
+                command, cwd=self._directory, env=environment({}), stdout=log, stderr=log
+            )
+
+    def kill(self, node: int) -> None:
+        self._processes[node].kill()
+        self._processes[node].wait()
+
+    def close(self) -> None:
+        for node in self._processes:
+            self.kill(node)
+
+    def cli(self, *arguments: str) -> Any:
+        """Runs a command of the `muster` binary, and returns its JSON output."""
+        variables = {"MUSTER_ADDRESS": ",".join(self.addresses.values()), "XDG_CONFIG_HOME": str(self._directory)}
+        command = [os.environ["MUSTER_BIN"], *arguments, "--timeout", f"{TIMEOUT}s", "--output", "json"]
+        result = subprocess.run(command, env=environment(variables), capture_output=True, timeout=2 * TIMEOUT)
+        assert result.returncode == 0, result.stderr
+        return json.loads(result.stdout)

@@ -1,0 +1,160 @@
+"""A node that records requests, and responds as a test tells it to."""
+
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import grpc
+from google.protobuf.json_format import MessageToDict, Parse
+from google.protobuf.message import Message
+
+from muster._proto import admin_pb2, jobs_pb2
+from muster._proto import workers_pb2 as pb
+
+from .faults import Fault, Loss, Rejection
+from .listener import Listener
+from .session import Session
+from .waiting import eventually
+
+_MESSAGE_BYTES_MAX = 20 << 20
+
+
+class Method:
+    """The requests of one method, and the faults that it has yet to inject."""
+
+    def __init__(self, lose: Callable[[Loss], None]) -> None:
+        self._lose = lose
+        self.requests: list[Any] = []
+        self.arrivals: list[float] = []
+        #: Each of the next requests gets one of these faults. After them, every request gets `always`.
+        self.faults: list[Fault] = []
+        self.always: Fault | None = None
+
+    def receive(self, request: Message) -> None:
+        """Records the request. Raises a `Rejection`, or loses the response, if the script has a fault for it."""
+        self.arrivals.append(time.monotonic())
+        self.requests.append(request)
+        fault = self.faults.pop(0) if self.faults else self.always
+        if isinstance(fault, Rejection):
+            raise fault
+        if fault:
+            self._lose(fault)
+
+
+class Node(grpc.GenericRpcHandler):
+    def __init__(self, node_id: int) -> None:
+        self.status = admin_pb2.GetStatusResponse(cluster_id="scripted", node_id=node_id, leader_id=1)
+        #: The TTL in the next welcome, in seconds. The default is too long to elapse during a test.
+        self.session_ttl = 600
+        self.get_status, self.hello, self.enqueue, self.keep_step = (Method(self._lose) for _ in range(4))
+        self.sessions: list[Session] = []
+        self._returned = 0
+        self._closed = threading.Event()
+        self._unary: dict[str, tuple[type[Message], Callable[[Any], Message]]] = {
+            "/muster.v1.ClusterService/GetStatus": (admin_pb2.GetStatusRequest, self._get_status),
+            "/muster.v1.JobService/Enqueue": (jobs_pb2.EnqueueRequest, self._enqueue),
+            "/muster.v1.JobService/EnqueueMany": (jobs_pb2.EnqueueManyRequest, self._enqueue_many),
+            "/muster.v1.WorkerService/KeepStep": (pb.KeepStepRequest, self._keep_step),
+        }
+        options = [("grpc.max_receive_message_length", _MESSAGE_BYTES_MAX), ("grpc.so_reuseport", 0)]
+        self._server = grpc.server(ThreadPoolExecutor(32), [self], options=options)
+        port = self._server.add_insecure_port("127.0.0.1:0")
+        self._server.start()
+        self._listener = Listener(port, self._serve_json)
+        self.address = self._listener.address
+
+    def next_session(self) -> Session:
+        """Waits for a newer session than the last one returned, on which the worker has sent a frame."""
+        self._returned = eventually(
+            "the worker opens a session",
+            lambda: next((at for at, item in enumerate(self.sessions, 1) if at > self._returned and item.frames), None),
+        )
+        return self.sessions[self._returned - 1]
+
+    def disconnect(self) -> None:
+        """Cuts all connections without any message, as a network failure does."""
+        self._listener.disconnect()
+
+    def close(self) -> None:
+        self._listener.close()
+        self._closed.set()
+        self._server.stop(0).wait()
+
+    def _lose(self, loss: Loss) -> None:
+        if loss is Loss.DISCONNECT:
+            self.disconnect()
+        else:
+            self._closed.wait()
+
+    def _get_status(self, request: admin_pb2.GetStatusRequest) -> Message:
+        self.get_status.receive(request)
+        return self.status
+
+    def _keep_step(self, request: pb.KeepStepRequest) -> Message:
+        self.keep_step.receive(request)
+        return pb.KeepStepResponse()
+
+    def _accept(self, spec: jobs_pb2.JobSpec) -> jobs_pb2.Enqueued:
+        self.enqueue.receive(spec)
+        return jobs_pb2.Enqueued(id=spec.id, state=jobs_pb2.JOB_STATE_AVAILABLE)
+
+    def _result(self, spec: jobs_pb2.JobSpec) -> jobs_pb2.EnqueueResult:
+        try:
+            return jobs_pb2.EnqueueResult(job=self._accept(spec))
+        except Rejection as rejection:
+            return jobs_pb2.EnqueueResult(error=rejection.as_item())
+
+    def _enqueue(self, request: jobs_pb2.EnqueueRequest) -> Message:
+        return jobs_pb2.EnqueueResponse(job=self._accept(request.job))
+
+    def _enqueue_many(self, request: jobs_pb2.EnqueueManyRequest) -> Message:
+        return jobs_pb2.EnqueueManyResponse(results=[self._result(spec) for spec in request.jobs])
+
+    def _enqueue_stream(self, requests: Iterator[bytes], context: grpc.ServicerContext) -> Iterator[bytes]:
+        context.send_initial_metadata(())
+        for request in map(jobs_pb2.EnqueueStreamRequest.FromString, requests):
+            results = [self._result(spec) for spec in request.jobs]
+            yield jobs_pb2.EnqueueStreamResponse(sequence=request.sequence, results=results).SerializeToString()
+
+    def _work(self, messages: Iterator[bytes], context: grpc.ServicerContext) -> Iterator[bytes]:
+        requests = map(pb.WorkRequest.FromString, messages)
+        session = Session(next(requests).hello, dict(context.invocation_metadata()).get("muster-tenant"))
+        try:
+            self.hello.receive(session.hello)
+        except Rejection as rejection:
+            rejection.abort(context)
+        self.sessions.append(session)
+        threading.Thread(target=session.receive, args=(requests,), daemon=True).start()
+        welcome = pb.WorkerWelcome(node_id=self.status.node_id, session_ttl={"seconds": self.session_ttl})
+        yield pb.WorkResponse(welcome=welcome).SerializeToString()
+        while isinstance(item := session.outgoing.get(), pb.NodeFrame):
+            yield pb.WorkResponse(work=item).SerializeToString()
+        if item is not None:
+            item.abort(context)
+
+    def service(self, handler_call_details: grpc.HandlerCallDetails) -> "grpc.RpcMethodHandler[Any, Any] | None":
+        path = handler_call_details.method
+        if path == "/muster.v1.WorkerService/Work":
+            return grpc.stream_stream_rpc_method_handler(self._work)
+        if path == "/muster.v1.JobService/EnqueueStream":
+            return grpc.stream_stream_rpc_method_handler(self._enqueue_stream)
+        if path not in self._unary:
+            return None
+        request_type, respond = self._unary[path]
+
+        def serve(request: bytes, context: grpc.ServicerContext) -> bytes:
+            try:
+                return respond(request_type.FromString(request)).SerializeToString()
+            except Rejection as rejection:
+                rejection.abort(context)
+
+        return grpc.unary_unary_rpc_method_handler(serve)
+
+    def _serve_json(self, path: str, body: bytes) -> tuple[int, object]:
+        request_type, respond = self._unary[path]
+        try:
+            return 200, MessageToDict(respond(Parse(body, request_type())))
+        except Rejection as rejection:
+            return rejection.as_json()

@@ -1,0 +1,81 @@
+"""Runs a client's test program and collects its events."""
+
+import json
+import os
+import subprocess
+import threading
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from muster._proto import workers_pb2 as pb
+
+from .waiting import TIMEOUT, eventually
+
+Event = dict[str, Any]
+
+
+def environment(variables: Mapping[str, str]) -> dict[str, str]:
+    """Returns the environment of a child process, without the caller's own Muster settings."""
+    return {name: value for name, value in os.environ.items() if not name.startswith("MUSTER_")} | dict(variables)
+
+
+class Program:
+    def __init__(self, command: Sequence[str], variables: Mapping[str, str], log: Path) -> None:
+        self.events: list[Event] = []
+        self._log = log
+        self._requests = 0
+        with log.open("wb") as stderr:
+            self.process = subprocess.Popen(
+                command,
+                cwd=log.parent,
+                env=environment(variables),
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=stderr,
+            )
+        self._reader = threading.Thread(target=self._read, daemon=True)
+        self._reader.start()
+
+    def _read(self) -> None:
+        assert self.process.stdout
+        with self.process.stdout as lines:
+            for line in lines:
+                self.events.append(json.loads(line))
+
+    def printed(self, name: str, job: pb.LeasedJob | None = None) -> list[Event]:
+        """Returns the events with this name so far, optionally only those of one attempt."""
+        named = (event for event in self.events if event["event"] == name)
+        return [event for event in named if job is None or event["fence"] == str(job.fence)]
+
+    def event(self, name: str, job: pb.LeasedJob | None = None) -> Event:
+        """Waits for the first event with this name."""
+        return eventually(f"the program prints {name}", lambda: next(iter(self.printed(name, job)), None))
+
+    def submit(self, **request: object) -> int:
+        """Makes a producer start an enqueue, and returns the number of the request."""
+        assert self.process.stdin
+        self._requests += 1
+        self.process.stdin.write(json.dumps({"number": self._requests, **request}).encode() + b"\n")
+        self.process.stdin.flush()
+        return self._requests
+
+    def outcome(self, number: int) -> Event:
+        """Waits for the outcome of an enqueue."""
+        return eventually(
+            f"enqueue {number} returns", lambda: next((item for item in self.events if item["number"] == number), None)
+        )
+
+    def enqueue(self, **request: object) -> Event:
+        return self.outcome(self.submit(**request))
+
+    def exit_status(self) -> int:
+        return self.process.wait(TIMEOUT)
+
+    def close(self) -> None:
+        """Kills the program, and prints its last output for the report of a failed test."""
+        assert self.process.stdin
+        self.process.kill()
+        self.process.wait()
+        self.process.stdin.close()
+        print(*self.events[-20:], self._log.read_text(errors="replace")[-4000:], sep="\n")

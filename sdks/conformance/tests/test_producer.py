@@ -1,0 +1,54 @@
+"""The producer rules."""
+
+import socket
+import uuid
+
+from harness.faults import NO_LEADER, Loss, Rejection
+
+JOB = {"kind": "pay", "json": {"order": 17}}
+SUSPENDED = Rejection("FAILED_PRECONDITION", "TENANT_SUSPENDED")
+TIMED_OUT = Rejection("DEADLINE_EXCEEDED", "DEADLINE_EXCEEDED")
+
+
+def test_producer_1_retries_repeat_the_id_and_nonce(node, launch):
+    node.enqueue.faults = [Loss.DISCONNECT, NO_LEADER, TIMED_OUT]
+    producer = launch("produce")
+    outcome = producer.enqueue(**JOB)
+    first, *retries = node.enqueue.requests
+    assert (outcome["event"], outcome["id"], outcome["existed"]) == ("enqueued", first.id, False)
+    assert len(retries) >= 3
+    assert all(retry == first for retry in retries)
+    assert uuid.UUID(first.id).version == 7
+
+    # The nonce tells the cluster that this is another call with the same id, not a retry.
+    producer.enqueue(**JOB, id=first.id)
+    assert node.enqueue.requests[-1].nonce not in (0, first.nonce)
+
+
+def test_producer_1_silent_node_is_retried(node, launch):
+    node.enqueue.faults = [Loss.SILENCE]
+    assert launch("produce").enqueue(**JOB)["event"] == "enqueued"
+    assert node.enqueue.requests[1] == node.enqueue.requests[0]
+
+
+def test_producer_2_retry_waits_for_retry_after(node, launch):
+    node.enqueue.faults = [Rejection("RESOURCE_EXHAUSTED", "QUOTA_EXCEEDED", retry_after=2)]
+    assert launch("produce").enqueue(**JOB)["event"] == "enqueued"
+    assert node.enqueue.arrivals[1] - node.enqueue.arrivals[0] > 1.95
+
+
+def test_producer_3_not_done_only_if_no_attempt_can_have_arrived(node, launch):
+    producer = launch("produce")
+    node.enqueue.always = SUSPENDED
+    cases = [([], "not_done"), ([NO_LEADER], "not_done"), ([TIMED_OUT], "unknown"), ([Loss.DISCONNECT], "unknown")]
+    for node.enqueue.faults, expected in cases:
+        outcome = producer.enqueue(**JOB)
+        assert (outcome["event"], outcome["reason"]) == (expected, "TENANT_SUSPENDED")
+
+
+def test_producer_3_not_done_if_no_node_is_reachable(launch):
+    # A socket that is bound but does not listen refuses connections.
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        outcome = launch("produce", f"127.0.0.1:{closed.getsockname()[1]}", timeout=2).enqueue(**JOB)
+    assert outcome["event"] == "not_done"
