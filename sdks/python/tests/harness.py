@@ -109,10 +109,10 @@ class Cluster:
 
 
 class WorkerProcess:
-    def __init__(self, directory, *arguments, target="jobs:app", python=sys.executable, **variables):
+    def __init__(self, directory, *arguments, target="jobs:app", python=sys.executable, program=None, **variables):
         self._log = directory / f"worker-{time.monotonic_ns()}.log"
         with self._log.open("w") as log:
-            command = [python, "-m", "muster", "work", target, *arguments]
+            command = [python, *(program or ["-m", "muster", "work", target]), *arguments]
             self.process = subprocess.Popen(
                 command, cwd=directory, env=environment(**variables), stdout=log, stderr=log
             )

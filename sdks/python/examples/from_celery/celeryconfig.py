@@ -1,0 +1,2 @@
+broker_transport = "muster.celery:Transport"
+result_backend = "muster.celery:Backend"

@@ -1,0 +1,9 @@
+"""Runs a Celery application on Muster.
+
+Set `broker_transport = "muster.celery:Transport"` and `result_backend = "muster.celery:Backend"`.
+"""
+
+from ._backend import Backend
+from ._transport import Transport, Unsupported
+
+__all__ = ["Backend", "Transport", "Unsupported"]

@@ -1,0 +1,198 @@
+"""The result backend.
+
+A task's return value is the result of its job, so storing it and finishing the job are one atomic step. Celery also
+stores states that have no place in a job, even for tasks that were never sent. Each of those becomes a *record*: a job
+that never runs and is cancelled immediately, so that the history retains its payload. A task's jobs and records have
+the task id as their correlation id.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+from collections.abc import Iterator
+from typing import Any
+
+from celery import states
+from celery.backends.base import BaseBackend
+from celery.exceptions import BackendStoreError, TaskRevokedError
+from celery.result import result_from_tuple
+from celery.utils.serialization import create_exception_cls
+from kombu.utils.encoding import ensure_bytes
+
+from .. import _values as check
+from .._context import DATA_BYTES_MAX
+from .._errors import ClusterError, MusterError, NotFound
+from .._handles import describe
+from .._info import JobInfo
+from .._ops import run
+from .._options import NewJob, WaitFor
+from .._proto import jobs_pb2, workers_pb2
+from ._config import Config
+from ._leases import log
+from ._message import ATTEMPT, VERSION
+
+_RECORD = "celery.state"
+_FORGOTTEN = "muster.forgotten"
+# A task's final state is among its latest jobs and records, even if a retry overtakes the record of that retry.
+_LATEST = 20
+
+
+class Backend(BaseBackend):
+    # Retention rules delete old results, so Celery's cleanup task is not needed.
+    supports_autoexpire = True
+    supports_result_compression = True
+
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        self._client = Config(self.app.conf.broker_transport_options).client
+        self._connection = self._client._connection
+
+    def as_uri(self, include_password: bool = False) -> str:
+        return f"muster+{self._connection.config.addresses[0]}"
+
+    def exception_safe_to_retry(self, exc: Exception) -> bool:
+        cause = exc.__cause__ or exc
+        return isinstance(cause, ClusterError) and cause.code in ("UNAVAILABLE", "DEADLINE_EXCEEDED")
+
+    def mark_as_done(
+        self, task_id: str, result: Any, request: Any = None, store_result: bool = True, state: str = states.SUCCESS
+    ) -> None:
+        # Unlike `update_state(state=SUCCESS)`, this call means that the task has returned.
+        if store_result and not getattr(request, "ignore_result", False):
+            attempt = (getattr(request, "properties", None) or {}).get(ATTEMPT)
+            own = attempt if attempt and request.id == task_id else None
+            self.store_result(task_id, result, state, request=request, attempt=own)
+
+    def _store_result(
+        self,
+        task_id: str,
+        result: Any,
+        state: str,
+        traceback: str | None = None,
+        request: Any = None,
+        attempt: dict[str, Any] | None = None,
+        **_: Any,
+    ) -> None:
+        meta = self._get_result_meta(result=result, state=state, traceback=traceback, request=request)
+        data = ensure_bytes(self.encode({**meta, "task_id": str(task_id)}))
+        try:
+            if not (attempt and self._succeed(attempt, data)):
+                self._write(task_id, state, data)
+        except MusterError as error:
+            raise BackendStoreError(str(error), state=state, task_id=task_id) from error
+
+    def _succeed(self, attempt: dict[str, Any], data: bytes) -> bool:
+        """Finishes the job with this result. Returns false if the result is too large for that."""
+        result = self._connection.codec(attempt["tenant"], attempt["kind"]).encrypt_result(attempt["id"], data)
+        if len(result) > DATA_BYTES_MAX:
+            return False
+        report = workers_pb2.AttemptReport(job_id=attempt["id"], fence=attempt["fence"], succeeded={"result": result})
+        try:
+            run(
+                self._connection.call(
+                    workers_pb2.ReportAttemptRequest(report=report), workers_pb2.ReportAttemptResponse
+                )
+            )
+        except ClusterError as error:
+            if error.reason != "LEASE_LOST":
+                raise
+            log.warning("Job %s lost its lease, so the result of this attempt is discarded", attempt["id"])
+        return True
+
+    def _write(self, key: str, state: str, data: bytes = b"") -> None:
+        record: NewJob[Any] = NewJob(
+            _RECORD,
+            data,
+            content_type=None if self.compression else self.content_type,
+            queue=_RECORD,
+            metadata={"correlation_id": str(key), "state": check.truncate(str(state), 128)},
+            # This event is never published. If the process dies before it cancels the record, the record expires.
+            wait_for=WaitFor(_RECORD, check.new_id(), timeout=10),
+        )
+        handle = self._client.enqueue(record)
+        with contextlib.suppress(ClusterError):
+            handle.cancel()
+
+    def _latest(self, key: str) -> list[JobInfo]:
+        """Returns the latest jobs and records with this correlation id, newest first."""
+        request = jobs_pb2.ListJobsRequest(correlation_id=check.text("task_id", str(key), 1_000, 1), page_size=_LATEST)
+        jobs: list[JobInfo] = []
+        while True:
+            response = run(self._connection.call(request, jobs_pb2.ListJobsResponse))
+            jobs += (
+                describe(self._connection, job)
+                for job in response.jobs
+                if job.kind == _RECORD or job.schema_version == VERSION
+            )
+            request.page_token = response.next_page_token
+            if len(jobs) >= _LATEST or not request.page_token:
+                return list(itertools.takewhile(lambda job: job.metadata.get("state") != _FORGOTTEN, jobs))
+
+    def _read(self, job: JobInfo) -> Any:
+        """Returns the decoded content of a record or the result of a task's job. Lists contain neither."""
+        job = self._client.handle(job.id).get()
+        # Reading the result also raises an error if the key may not read job data.
+        data = job.result_bytes
+        if job.kind == _RECORD:
+            data = job._codec.read_payload(job._message.payload)[0]
+        return self.decode(data) if data else None
+
+    def _get_task_meta_for(self, task_id: str) -> dict[str, Any]:
+        for job in _sources(self._latest(task_id)):
+            # Retention can delete the job between two calls.
+            with contextlib.suppress(NotFound):
+                if job.kind != _RECORD and job.state != "succeeded":
+                    return _unrecorded_failure(task_id, self._client.handle(job.id).get())
+                # The job of a task that was retried, replaced or ignored has no result.
+                if meta := self._read(job):
+                    return dict(self.meta_from_decoded(meta))
+        return {"status": states.PENDING, "result": None}
+
+    def _forget(self, task_id: str) -> None:
+        self._write(task_id, _FORGOTTEN)
+
+    def _save_group(self, group_id: str, result: Any) -> Any:
+        self._write(f"group:{group_id}", states.SUCCESS, ensure_bytes(self.encode({"result": result.as_tuple()})))
+        return result
+
+    def _restore_group(self, group_id: str) -> dict[str, Any] | None:
+        records = self._latest(f"group:{group_id}")
+        return {"result": result_from_tuple(self._read(records[0])["result"], self.app)} if records else None
+
+    def _delete_group(self, group_id: str) -> None:
+        self._write(f"group:{group_id}", _FORGOTTEN)
+
+
+def _sources(jobs: list[JobInfo]) -> Iterator[JobInfo]:
+    """Yields the possible sources of a task's state: final states from newest to oldest, then the latest record."""
+    records = [job for job in jobs if job.kind == _RECORD]
+    final = [record for record in records if record.metadata.get("state") in states.READY_STATES]
+    live = any(job.kind != _RECORD and not job.finished for job in jobs)
+    for job in jobs:
+        if job in final or job.state == "succeeded":
+            yield job
+        elif job.kind != _RECORD and not live:
+            # A record of this job's failure has the original exception.
+            yield final[0] if final and _enqueued(final[0]) >= _enqueued(job) else job
+    yield from records[:1]
+
+
+def _enqueued(job: JobInfo) -> int:
+    return job._message.enqueued_at.ToNanoseconds()
+
+
+def _unrecorded_failure(task_id: str, job: JobInfo) -> dict[str, Any]:
+    """Describes a job that finished without Celery's involvement, for example because an operator cancelled it."""
+    if job.state == "dead" and job.error:
+        status, error = states.FAILURE, create_exception_cls(job.error.type, __package__)(job.error.message)
+    else:
+        status, error = states.REVOKED, TaskRevokedError(job.state)
+    return {
+        "task_id": task_id,
+        "status": status,
+        "result": error,
+        "traceback": (job.error and job.error.details) or None,
+        "children": [],
+        "date_done": job.ended_at,
+    }

@@ -1,0 +1,63 @@
+"""Converts between kombu's messages and jobs."""
+
+from __future__ import annotations
+
+import base64
+from typing import Any
+
+from celery.utils.time import maybe_iso8601, maybe_make_aware
+from kombu.utils import json
+
+from .. import _json
+from .._codec import Codec
+from .._errors import DecodeError
+from .._frameworks import kind_of
+from .._options import NewJob, Priority
+from .._proto import workers_pb2 as pb
+from .._values import MONTH
+
+#: The schema version of task messages. Celery workers accept only this version, so they never receive other jobs.
+VERSION = 5_000
+#: The message property that identifies the attempt to the result backend, which runs in a pool process.
+ATTEMPT = "muster_attempt"
+
+# An exception is final. Only the loss of a pool process leads to another attempt.
+_ATTEMPTS = 3
+
+
+def to_job(message: dict[str, Any], queue: str, priority: Priority | None) -> NewJob[Any]:
+    headers, body = message["headers"], message["body"]
+    # A text body stays readable in the dashboard.
+    encoding = "utf-8" if isinstance(body, str) else "base64"
+    envelope = {
+        **message,
+        "body": body if isinstance(body, str) else base64.b64encode(body).decode(),
+        "properties": {**message["properties"], "body_encoding": encoding},
+    }
+    return NewJob(
+        kind_of(headers["task"]),
+        json.dumps(envelope).encode(),
+        content_type=_json.CONTENT_TYPE,
+        version=VERSION,
+        queue=queue,
+        priority=priority,
+        run_at=maybe_make_aware(maybe_iso8601(headers["eta"])) if headers.get("eta") else None,
+        # Retries and replacements reuse the task id, so it cannot be the job id.
+        metadata={"correlation_id": str(headers["id"])},
+        max_attempts=_ATTEMPTS,
+        # Celery enforces its own time limits, and has none by default.
+        timeout=MONTH,
+    )
+
+
+def from_job(job: pb.LeasedJob, codec: Codec) -> dict[str, Any]:
+    payload, _ = codec.read_payload(job.payload)
+    try:
+        message: dict[str, Any] = json.loads(payload)
+        properties = message["properties"]
+        properties["delivery_tag"] = job.fence
+        properties["delivery_info"]["redelivered"] = job.attempt > 1
+        properties[ATTEMPT] = {"id": job.id, "fence": job.fence, "tenant": job.tenant, "kind": job.kind}
+    except (ValueError, LookupError, TypeError) as error:
+        raise DecodeError(f"payload: not a Celery task message: {error!r}") from None
+    return message

@@ -1,0 +1,278 @@
+"""The Celery transport and result backend, with real prefork workers."""
+
+import contextlib
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import uuid
+from datetime import datetime, timedelta, timezone
+
+import celery_app
+import pytest
+from celery import chord, group
+from celery.exceptions import ChordError, TaskRevokedError
+from celery.result import GroupResult
+from harness import TESTS, TIMEOUT, Cluster, WorkerProcess, environment, eventually, free_ports, is_alive, run_cli
+from kombu.exceptions import OperationalError
+
+import muster
+from muster.celery import Unsupported
+
+WAIT = {"timeout": TIMEOUT, "interval": 0.02}
+PATIENT = {"timeout": TIMEOUT, "attempt_timeout": TIMEOUT, "lease": "10m"}
+
+
+class Site:
+    """A producer and its workers, which share their transport options."""
+
+    def __init__(self, directory, **options):
+        self.directory, self.options = directory, options
+        self.app = celery_app.create_app({**options, "priorities": {9: "high"}})
+        self.client = muster.Client(**{name: value for name, value in options.items() if name != "lease"})
+
+    def __getattr__(self, name):
+        return self.app.tasks[getattr(celery_app, name).name]
+
+    def worker(self, *arguments, **options):
+        program = ["-m", "celery", "-A", "celery_app", "worker", "--loglevel=info", "--concurrency=2"]
+        options = json.dumps({**self.options, **options})
+        return WorkerProcess(self.directory, *arguments, program=program, TRANSPORT_OPTIONS=options)
+
+    def jobs(self, result):
+        """Returns the jobs of a task without its records, oldest first."""
+        jobs = [job for job in self.client.list_jobs(limit=10_000) if job.metadata.get("correlation_id") == result.id]
+        return sorted((job for job in jobs if job.kind != "celery.state"), key=lambda job: job.enqueued_at)
+
+    def handle(self, result):
+        return self.client.handle(self.jobs(result)[-1].id)
+
+
+@pytest.fixture(scope="module")
+def shared(cluster):
+    cluster.cli("tenant", "create", "celery")
+    site = Site(cluster.directory, address=cluster.address, tenant="celery", **PATIENT)
+    with site.worker() as worker:
+        worker.wait_for_log("ready.")
+        yield site
+
+
+@pytest.fixture
+def site(shared):
+    shared.app.set_current()
+    return shared
+
+
+def started(directory):
+    return {int(path.name.removeprefix("started-")) for path in directory.glob("started-*")}
+
+
+def outcomes(handle):
+    # If a job is assigned just as a poll ends, the node takes it back with the outcome `worker_left`.
+    return [attempt.outcome for attempt in handle.get().history if attempt.outcome != "worker_left"]
+
+
+def test_task_is_one_job_with_its_result(site):
+    result = site.add.apply_async((1, 2), priority=9)
+    assert result.get(**WAIT) == 3
+    [job] = site.jobs(result)
+    assert (job.kind, job.queue, job.priority, job.state) == ("celery_app.add", "celery", "high", "succeeded")
+    assert site.client.handle(job.id).get().result["result"] == 3
+    result.forget()
+    assert site.app.AsyncResult(result.id).state == "PENDING"
+
+
+def test_large_result_binary_message_and_custom_id(site):
+    result = site.text.apply_async((100_000,), compression="zlib", task_id="report 17")
+    assert result.get(**WAIT) == "x" * 100_000
+    assert site.handle(result).wait(TIMEOUT).state == "succeeded"
+    result = site.text.delay(2 << 20)
+    assert "BackendStoreError" in repr(result.get(propagate=False, **WAIT))
+    assert site.handle(result).wait(TIMEOUT).state == "dead"
+
+
+def test_failure_is_a_dead_job_and_calls_the_error_callback(site, tmp_path):
+    result = site.decline.apply_async(link_error=site.touch.s(path=str(tmp_path / "called")))
+    with pytest.raises(celery_app.Declined) as raised:
+        result.get(**WAIT)
+    job = site.handle(result).wait(TIMEOUT)
+    assert (job.state, job.attempts, job.error.type) == ("dead", 1, "Declined")
+    assert job.error.message == "('card declined', 402)"
+    assert 'raise Declined("card declined", 402)' in job.error.details
+    assert raised.value.args == site.app.AsyncResult(result.id).result.args == ("card declined", 402)
+    eventually((tmp_path / "called").exists)
+    assert site.handle(result).redrive().wait(TIMEOUT).error.type == "Declined"
+
+
+def test_retries(site):
+    recovers, exhausted = site.flaky.delay(2), site.flaky.delay(3)
+    assert recovers.get(**WAIT) == 2
+    assert isinstance(exhausted.get(propagate=False, **WAIT), celery_app.Declined)
+    eventually(lambda: [job.state for job in site.jobs(exhausted)] == ["succeeded", "succeeded", "dead"])
+    assert site.app.AsyncResult(exhausted.id).state == "FAILURE"
+
+
+def test_cluster_holds_delayed_tasks_and_revoke_cancels_them(site):
+    eta = (datetime.now(timezone.utc) + timedelta(days=40)).replace(microsecond=0)
+    later, soon = site.add.apply_async((1, 1), eta=eta), site.add.apply_async((2, 2), countdown=0.5)
+    assert soon.get(**WAIT) == 4
+    [job] = site.jobs(later)
+    assert (job.state, job.available_at, later.state) == ("scheduled", eta, "PENDING")
+    later.revoke()
+    with pytest.raises(TaskRevokedError):
+        later.get(**WAIT)
+
+
+def test_expired_task_is_cancelled(site):
+    result = site.add.apply_async((1, 1), countdown=0.3, expires=0.1)
+    assert site.handle(result).wait(TIMEOUT).state == "cancelled"
+    assert result.state == "REVOKED"
+
+
+def test_chain_group_chord_and_replace(site):
+    chained = (site.add.s(1, 1) | site.replaced.s() | site.add.s(10))()
+    grouped = group(site.add.s(number, number) for number in range(5))()
+    joined = chord([site.add.s(1, 2), site.flaky.s(1)], site.total.s() | site.add.s(100))()
+    assert chained.get(**WAIT) == 13
+    assert joined.get(**WAIT) == 104
+    grouped.save()
+    assert GroupResult.restore(grouped.id, app=site.app).get(**WAIT) == [0, 2, 4, 6, 8]
+    grouped.delete()
+    assert GroupResult.restore(grouped.id, app=site.app) is None
+
+
+def test_failure_reaches_tasks_that_were_never_sent(site):
+    chained = (site.decline.s() | site.add.s(1))()
+    joined = chord([site.add.s(1, 2), site.decline.s()], site.total.s())()
+    assert isinstance(chained.get(propagate=False, **WAIT), celery_app.Declined)
+    assert isinstance(joined.get(propagate=False, **WAIT), ChordError)
+
+
+def test_topic_routing_and_purge(site):
+    result = site.add.apply_async((1, 2), exchange="topics", routing_key="mail.eu")
+    assert result.get(**WAIT) == 3
+    assert site.jobs(result)[0].queue == "mail"
+    waiting = site.add.apply_async((1, 2), queue="unserved")
+    with site.app.connection_for_write() as connection:
+        assert connection.default_channel.queue_purge("unserved") == 1
+    assert waiting.state == "REVOKED"
+
+
+def test_time_limit_is_a_failure(site, tmp_path):
+    result = site.block.apply_async((str(tmp_path),), time_limit=0.5)
+    job = site.handle(result).wait(TIMEOUT)
+    assert (job.state, job.attempts, job.error.type) == ("dead", 1, "TimeLimitExceeded")
+
+
+def test_killed_pool_process_runs_its_task_again(site, tmp_path):
+    result = site.block.delay(str(tmp_path))
+    [pid] = eventually(lambda: started(tmp_path))
+    assert (result.state, result.info) == ("PROGRESS", {"done": 1})
+    os.kill(pid, signal.SIGKILL)
+    (tmp_path / "release").touch()
+    assert result.get(**WAIT) != pid
+    assert outcomes(site.handle(result)) == ["failed", "succeeded"]
+
+
+def test_unusable_messages_are_dead_and_other_jobs_are_left_alone(site):
+    other = site.client.enqueue(muster.NewJob("celery_app.add", {}, queue="celery"))
+    garbage = site.client.enqueue(muster.NewJob("celery_app.add", [], queue="celery", version=5_000))
+    unknown = site.handle(site.app.send_task("missing"))
+    pickled = site.handle(site.add.apply_async((1, 2), serializer="pickle"))
+    classes = [handle.wait(TIMEOUT).error.type for handle in (garbage, unknown, pickled)]
+    assert classes == ["DecodeError", "NotRegistered", "ContentDisallowed"]
+    assert other.get().state == "available"
+
+
+def test_unsupported_features_and_bad_settings_raise(site):
+    with pytest.raises(Unsupported, match="remote control command 'ping'"):
+        site.app.control.ping()
+    with pytest.raises(Unsupported, match="terminate"):
+        site.app.control.revoke("id", terminate=True)
+    with pytest.raises(Unsupported, match="event monitors"), site.app.connection() as connection:
+        site.app.events.Receiver(connection).capture(limit=1, timeout=1, wakeup=False)
+    with pytest.raises(muster.InvalidArgument, match="queue"):
+        site.add.apply_async((1, 2), queue="a b")
+    with pytest.warns(UserWarning, match="ignores priority 3"):
+        site.add.apply_async((1, 2), priority=3)
+    with pytest.raises(Unsupported, match="task_protocol 2"):
+        celery_app.create_app(site.options, task_protocol=1).send_task("add")
+    with pytest.raises(muster.InvalidArgument, match="visibility_timeout: unknown option"):
+        celery_app.create_app({"visibility_timeout": 60}).send_task("add")
+    with pytest.raises(OperationalError, match="NO_NODE_REACHABLE"):
+        celery_app.create_app({"address": f"127.0.0.1:{free_ports(1)[0]}", "timeout": 0.1}).send_task("add")
+
+
+def test_shutdown_finishes_running_tasks_and_hands_back_reserved_ones(site, queue, tmp_path):
+    running = site.block.apply_async((str(tmp_path),), queue=queue)
+    with site.worker("--queues", queue, "--concurrency=1") as worker:
+        eventually(lambda: started(tmp_path))
+        reserved = site.handle(site.add.apply_async((1, 2), queue=queue))
+        worker.wait_for_log("received", 2)
+        worker.terminate()
+        eventually(lambda: reserved.get().state != "running")
+        (tmp_path / "release").touch()
+        assert worker.wait() == 0
+    assert running.state == "SUCCESS"
+    assert set(outcomes(reserved)) == {"handed_back"}
+
+
+def test_lease_is_renewed_until_the_worker_is_killed(site, queue, tmp_path):
+    result = site.block.apply_async((str(tmp_path),), queue=queue)
+    handle = site.handle(result)
+    first_expiry = {}
+
+    def renewed():
+        job = handle.get()
+        expiry = job._message.lease_until.ToNanoseconds()
+        return expiry and expiry > first_expiry.setdefault(job.history[-1].fence, expiry)
+
+    with site.worker("--queues", queue, "--concurrency=1", lease=8):
+        pids = eventually(lambda: started(tmp_path))
+        eventually(renewed)
+    eventually(lambda: not any(map(is_alive, pids)))
+    (tmp_path / "release").touch()
+    with site.worker("--queues", queue, "--concurrency=1"):
+        assert result.get(**WAIT) not in pids
+    assert outcomes(handle)[-2:] == ["crashed", "succeeded"]
+
+
+def test_leader_kill_loses_no_encrypted_task_while_the_pool_forks(tmp_path):
+    run_cli(tmp_path, "keyring", "create", "keyring.json")
+    with Cluster(tmp_path, 3) as cluster:
+        site = Site(tmp_path, address=cluster.address, timeout=TIMEOUT, keyring=str(tmp_path / "keyring.json"))
+        with site.worker("--max-tasks-per-child=10", lease=10):
+            running = site.block.delay(str(tmp_path))
+            eventually(lambda: started(tmp_path))
+            assert running.info == {"done": 1}
+            chains = [(site.add.s(number, 1) | site.add.s(1))() for number in range(10)]
+            cluster.kill(cluster.json("cluster", "status")["leader_id"])
+            chains += [(site.add.s(number, 1) | site.add.s(1))() for number in range(10, 20)]
+            (tmp_path / "release").touch()
+            assert [chain.get(**WAIT) for chain in chains] == list(range(2, 22))
+            assert running.get(**WAIT) in started(tmp_path)
+        assert all(len(site.jobs(chain.parent)) == 1 for chain in chains)
+        assert site.handle(running).get()._message.result.startswith(b"\0encrypted")
+
+
+def test_migration_example_on_both_systems(cluster, tmp_path):
+    page = (TESTS.parents[2] / "docs/migrating/celery.md").read_text()
+    for path in (TESTS.parent / "examples/from_celery").glob("*.py"):
+        assert f"```python\n{path.read_text()}```" in page, f"the page does not show the current {path.name}"
+        shutil.copy(path, tmp_path)
+    tenant = f"shop-{uuid.uuid4()}"
+    cluster.cli("tenant", "create", tenant)
+    variables = {"MUSTER_ADDRESS": cluster.address, "MUSTER_TENANT": tenant}
+    # Both versions run side by side with the same kinds, as they do during a migration.
+    with contextlib.ExitStack() as stack:
+        celery = ["-m", "celery", "-A", "tasks", "worker", "--concurrency=1"]
+        stack.enter_context(WorkerProcess(tmp_path, program=celery, **variables))
+        stack.enter_context(WorkerProcess(tmp_path, target="ported:app", **variables))
+        options = {"cwd": tmp_path, "env": environment(**variables), "stdout": subprocess.PIPE}
+        runs = [
+            stack.enter_context(subprocess.Popen([sys.executable, "-c", f"import {name}; {name}.main()"], **options))
+            for name in ("tasks", "ported")
+        ]
+        assert [run.communicate(timeout=3 * TIMEOUT)[0] for run in runs] == [b"Order 17: 950 cents\n"] * 2
