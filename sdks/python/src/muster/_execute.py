@@ -16,6 +16,9 @@ from ._outcomes import Permanent, ResultInvalid, ResultTooLarge, Retry, Snooze, 
 from ._proto import jobs_pb2
 from ._proto import workers_pb2 as pb
 
+#: The attribute of an exception that replaces the name of its type as the error class.
+ERROR_CLASS = "_muster_error_class"
+
 
 def execute(app: App, handler: Handler, context: Context) -> Any:
     token = CURRENT.set(context)
@@ -78,7 +81,8 @@ def failure_report(context: Context, exception: BaseException) -> pb.AttemptRepo
         message = str(exception)
     except Exception:
         message = "str() of the exception failed"
-    error = job_error(type(exception).__name__, context._codec.encrypt_text(message))
+    error_class = vars(exception).get(ERROR_CLASS, type(exception).__name__)
+    error = job_error(error_class, context._codec.encrypt_text(message))
     report = pb.AttemptReport(job_id=context.id, fence=context.fence)
     if isinstance(exception, Snooze):
         report.snoozed.CopyFrom(pb.Snoozed(delay=check.duration("after", exception.after), error=error))

@@ -1,0 +1,8 @@
+"""A backend for Django's tasks framework.
+
+Add `muster.django` to `INSTALLED_APPS`, and set the `BACKEND` in `TASKS` to `muster.django.Backend`.
+"""
+
+from ._backend import Backend
+
+__all__ = ["Backend"]

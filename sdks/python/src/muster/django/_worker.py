@@ -1,0 +1,86 @@
+"""The application that `muster_worker` runs. Each handler process creates it."""
+
+from __future__ import annotations
+
+import os
+import socket
+import traceback
+from typing import Any
+
+import django
+from django.apps import apps
+from django.db import close_old_connections
+from django.tasks import TaskContext, TaskResult, TaskResultStatus, task_backends
+from django.tasks.base import TaskError
+from django.tasks.signals import task_finished, task_started
+from django.utils import timezone
+from django.utils.json import normalize_json
+
+from .._app import App
+from .._context import Context
+from .._execute import ERROR_CLASS
+from .._outcomes import Permanent, Snooze, Stopped, Throttled
+from ._backend import VERSION, Backend, update
+
+#: The environment variables that pass the command's options to the handler processes.
+ALIAS_VARIABLE = "MUSTER_DJANGO_BACKEND"
+ISOLATE_VARIABLE = "MUSTER_DJANGO_ISOLATE"
+
+
+def create_app() -> App:
+    if not apps.ready:
+        django.setup()
+    backend: Backend = task_backends[os.environ[ALIAS_VARIABLE]]
+    app = App(**backend.client_settings)
+
+    @app.raw_handler("*", versions=(VERSION, VERSION), isolate=bool(os.environ[ISOLATE_VARIABLE]))
+    def handle(job: Context) -> Any:
+        # Database connections have the same lifetime as in a request.
+        close_old_connections()
+        try:
+            return _run(_start(backend, job), job)
+        except BaseException as error:
+            vars(error)[ERROR_CLASS] = _class_path(error)
+            raise
+        finally:
+            close_old_connections()
+
+    return app
+
+
+def _start(backend: Backend, job: Context) -> TaskResult:
+    if job.attempt > 1:
+        # Only the cluster knows the earlier attempts.
+        return backend.get_result(job.id)
+    now = timezone.now()
+    return update(
+        backend.load(job.id, job.queue, job.payload),
+        status=TaskResultStatus.RUNNING,
+        started_at=now,
+        last_attempted_at=now,
+        worker_ids=[f"{socket.gethostname()}:{os.getppid()}"],
+    )
+
+
+def _run(result: TaskResult, job: Context) -> Any:
+    sender = type(result.task.get_backend())
+    task_started.send_robust(sender, task_result=result)
+    context = [TaskContext(task_result=result)] if result.task.takes_context else []
+    try:
+        value = normalize_json(result.task.call(*context, *result.args, **result.kwargs))
+    except (Snooze, Throttled, Stopped):
+        raise
+    except BaseException as error:
+        if job.attempt >= job.max_attempts or isinstance(error, Permanent):
+            trace = "".join(traceback.format_exception(error))
+            result.errors.append(TaskError(exception_class_path=_class_path(error), traceback=trace))
+            update(result, status=TaskResultStatus.FAILED, finished_at=timezone.now())
+            task_finished.send_robust(sender, task_result=result)
+        raise
+    update(result, status=TaskResultStatus.SUCCESSFUL, finished_at=timezone.now(), _return_value=value)
+    task_finished.send_robust(sender, task_result=result)
+    return value
+
+
+def _class_path(error: BaseException) -> str:
+    return f"{type(error).__module__}.{type(error).__qualname__}"

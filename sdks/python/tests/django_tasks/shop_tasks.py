@@ -1,0 +1,48 @@
+import os
+from pathlib import Path
+
+from django.db import connection
+from django.dispatch import receiver
+from django.tasks import task
+from django.tasks.signals import task_finished, task_started
+from harness import eventually
+
+import muster
+
+
+class Declined(Exception):
+    pass
+
+
+@receiver([task_started, task_finished])
+def log_signal(task_result, **_):
+    muster.current().log(f"signal {task_result.status}")
+
+
+@task
+def add(a, b):
+    with connection.cursor() as cursor:
+        return cursor.execute("SELECT %s + %s", [a, b]).fetchone()[0]
+
+
+@task(queue_name="mail", takes_context=True)
+async def describe(context):
+    return [context.task_result.id, context.attempt, muster.current().queue]
+
+
+@task
+def decline():
+    raise Declined("card declined")
+
+
+@task(backend="retrying", queue_name="retrying", takes_context=True)
+def flaky(context):
+    if context.attempt == 1:
+        raise muster.Retry("try again", after=0)
+    return [error.exception_class.__name__ for error in context.task_result.errors]
+
+
+@task(backend="retrying", queue_name="retrying")
+def block(directory):
+    Path(directory, f"started-{os.getpid()}").touch()
+    eventually(Path(directory, "release").exists)

@@ -1,0 +1,153 @@
+"""The Django tasks backend, with real workers."""
+
+import asyncio
+import os
+import re
+import subprocess
+import sys
+import uuid
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import django
+import pytest
+from django.core.exceptions import ImproperlyConfigured
+from django.core.management import CommandError, call_command
+from django.tasks import TaskResultStatus, default_task_backend
+from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
+from django.test import override_settings
+from harness import SOURCE, TESTS, TIMEOUT, WorkerProcess, environment, eventually, is_alive
+
+import muster
+from muster.django import Backend
+
+os.environ["DJANGO_SETTINGS_MODULE"] = "shop_settings"
+django.setup()
+
+import shop_tasks as shop  # noqa: E402
+
+COMMAND = ["-m", "django", "muster_worker", "--session-ttl=2m"]
+
+
+def start_worker(cluster, *arguments):
+    path = os.pathsep.join(map(str, (SOURCE, TESTS, Path(__file__).parent)))
+    return WorkerProcess(
+        cluster.directory, *arguments, program=COMMAND, MUSTER_ADDRESS=cluster.address, PYTHONPATH=path
+    )
+
+
+@pytest.fixture(scope="module", autouse=True)
+def client(cluster):
+    with pytest.MonkeyPatch.context() as patch, start_worker(cluster):
+        patch.setenv("MUSTER_ADDRESS", cluster.address)
+        yield muster.Client(timeout=TIMEOUT, attempt_timeout=TIMEOUT)
+
+
+def finished(result):
+    eventually(lambda: result.refresh() or result.is_finished)
+    return result
+
+
+def test_result_and_signals(client):
+    result = shop.add.enqueue(1, b=2)
+    assert result.status == TaskResultStatus.READY
+    assert (finished(result).return_value, result.attempts, result.errors) == (3, 1, [])
+    assert result.enqueued_at < result.finished_at and result.started_at <= result.finished_at
+    stored = shop.add.get_result(result.id)
+    assert (stored.task, stored.args, stored.kwargs) == (shop.add, [1], {"b": 2})
+    job = client.handle(result.id).get()
+    assert job.kind == "shop_tasks.add"
+    assert [line for line in job.history[0].log if line.startswith("signal")] == ["signal RUNNING", "signal SUCCESSFUL"]
+
+
+def test_async_task_with_context():
+    result = asyncio.run(shop.describe.aenqueue())
+    assert finished(result).return_value == [result.id, 1, "mail"]
+
+
+def test_failure_is_a_dead_job(client):
+    result = finished(shop.decline.enqueue())
+    [error] = result.errors
+    assert (result.status, error.exception_class) == (TaskResultStatus.FAILED, shop.Declined)
+    job = client.handle(result.id).get()
+    assert (job.state, str(job.error)) == ("dead", "shop_tasks.Declined: card declined")
+    assert 'raise Declined("card declined")' in error.traceback == job.error.details
+    assert "signal FAILED" in job.history[0].log
+
+
+@pytest.mark.parametrize(
+    ("number", "priority"), [(51, "critical"), (50, "high"), (0, "normal"), (-50, "low"), (-51, "bulk")]
+)
+def test_priority_run_after_and_cancellation(client, number, priority):
+    later = shop.add.using(priority=number, run_after=datetime.now(UTC).replace(microsecond=0) + timedelta(days=1))
+    result = later.enqueue(1, 2)
+    job = client.handle(result.id).get()
+    assert (job.state, job.priority, job.available_at) == ("scheduled", priority, later.run_after)
+    assert later.get_result(result.id).task == later
+    client.handle(result.id).cancel()
+    assert [error.exception_class for error in finished(result).errors] == [muster.JobFailed]
+
+
+def test_naive_times_without_time_zone_support(client):
+    with override_settings(USE_TZ=False, TIME_ZONE="Asia/Tokyo"):
+        result = shop.add.using(run_after=datetime(2031, 1, 1, 9)).enqueue(1, 2)
+        assert shop.add.get_result(result.id).task.run_after == datetime(2031, 1, 1, 9)
+    assert client.handle(result.id).get().available_at == datetime(2031, 1, 1, tzinfo=UTC)
+
+
+def test_retries_and_killed_worker(cluster, client, tmp_path):
+    blocked = shop.block.enqueue(str(tmp_path))
+    with start_worker(cluster, "--backend=retrying"):
+        [marker] = eventually(lambda: list(tmp_path.glob("started-*")))
+        assert shop.block.get_result(blocked.id).status == TaskResultStatus.RUNNING
+    eventually(lambda: not is_alive(marker.name.removeprefix("started-")))
+    (tmp_path / "release").touch()
+    with start_worker(cluster, "--backend=retrying", "--isolate", "--concurrency=1") as worker:
+        assert finished(shop.flaky.enqueue()).return_value == ["Retry"]
+        assert (finished(blocked).status, blocked.attempts) == (TaskResultStatus.SUCCESSFUL, 2)
+        worker.terminate()
+        assert worker.wait() == 0
+
+
+def test_only_tasks_are_run(client):
+    other = client.enqueue(muster.NewJob("shop_tasks.add", {"a": 1, "b": 2}))
+    function = client.enqueue(muster.NewJob("os.getpid", {"task": "os.getpid"}, version=6_000, max_attempts=1))
+    assert function.wait(TIMEOUT).error.message == "os.getpid is not a task"
+    assert other.get().state == "available"
+    for result_id in (other.id, str(uuid.uuid4()), "nonsense"):
+        with pytest.raises(TaskResultDoesNotExist):
+            default_task_backend.get_result(result_id)
+
+
+def test_bad_input():
+    with pytest.raises(TypeError):
+        shop.add.enqueue(object(), 1)
+    with pytest.raises(InvalidTask, match="not valid"):
+        shop.add.using(queue_name="other")
+    for options, field in [({"address": "x"}, "address"), ({"job": {"max_attempts": 0}}, "max_attempts")]:
+        with pytest.raises(ImproperlyConfigured, match=field):
+            Backend("default", {"OPTIONS": options})
+    for argument, problem in [("--backend=immediate", "does not use"), ("--queue=other", "does not contain other")]:
+        with pytest.raises(CommandError, match=problem):
+            call_command("muster_worker", argument)
+
+
+def test_guide(cluster, tmp_path):
+    cluster.cli("tenant", "create", "guide")
+    variables = {
+        "MUSTER_ADDRESS": cluster.address,
+        "MUSTER_TENANT": "guide",
+        "DJANGO_SETTINGS_MODULE": "site_.settings",
+    }
+    options = {"cwd": tmp_path, "env": environment(**variables), "timeout": TIMEOUT, "text": True}
+    subprocess.check_call([sys.executable, "-m", "django", "startproject", "site_", "."], **options)
+    page = (TESTS.parents[2] / "docs/guides/django.md").read_text()
+    settings, tasks, enqueue, read = re.findall(r"```python\n(.*?)```", page, re.DOTALL)[:4]
+    with (tmp_path / "site_/settings.py").open("a") as file:
+        file.write(settings)
+    (tmp_path / "shop").mkdir()
+    (tmp_path / "shop/tasks.py").write_text(tasks)
+    wait = f"import muster\nmuster.Client().handle(result.id).wait({TIMEOUT})\n"
+    with WorkerProcess(tmp_path, program=["manage.py", "muster_worker"], **variables):
+        shell = [sys.executable, "manage.py", "shell", "--verbosity=0", "-c", enqueue + wait + read]
+        assert subprocess.check_output(shell, **options) == "Sent the receipt for order 17\n"
