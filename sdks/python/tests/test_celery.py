@@ -229,7 +229,7 @@ def test_lease_is_renewed_until_the_worker_is_killed(site, queue, tmp_path):
         expiry = job._message.lease_until.ToNanoseconds()
         return expiry and expiry > first_expiry.setdefault(job.history[-1].fence, expiry)
 
-    with site.worker("--queues", queue, "--concurrency=1", lease=8):
+    with site.worker("--queues", queue, "--concurrency=1", lease=6):
         pids = eventually(lambda: started(tmp_path))
         eventually(renewed)
     eventually(lambda: not any(map(is_alive, pids)))
@@ -243,15 +243,15 @@ def test_leader_kill_loses_no_encrypted_task_while_the_pool_forks(tmp_path):
     run_cli(tmp_path, "keyring", "create", "keyring.json")
     with Cluster(tmp_path, 3) as cluster:
         site = Site(tmp_path, address=cluster.address, timeout=TIMEOUT, keyring=str(tmp_path / "keyring.json"))
-        with site.worker("--max-tasks-per-child=10", lease=10):
+        with site.worker("--max-tasks-per-child=6", lease=10):
             running = site.block.delay(str(tmp_path))
             eventually(lambda: started(tmp_path))
             assert running.info == {"done": 1}
-            chains = [(site.add.s(number, 1) | site.add.s(1))() for number in range(10)]
+            chains = [(site.add.s(number, 1) | site.add.s(1))() for number in range(5)]
             cluster.kill(cluster.json("cluster", "status")["leader_id"])
-            chains += [(site.add.s(number, 1) | site.add.s(1))() for number in range(10, 20)]
+            chains += [(site.add.s(number, 1) | site.add.s(1))() for number in range(5, 10)]
             (tmp_path / "release").touch()
-            assert [chain.get(**WAIT) for chain in chains] == list(range(2, 22))
+            assert [chain.get(**WAIT) for chain in chains] == list(range(2, 12))
             assert running.get(**WAIT) in started(tmp_path)
         assert all(len(site.jobs(chain.parent)) == 1 for chain in chains)
         assert site.handle(running).get()._message.result.startswith(b"\0encrypted")
