@@ -1,4 +1,4 @@
-//! Asks the cluster, again and again.
+//! Polls the cluster for the data on the screen.
 
 use std::time::Duration;
 
@@ -171,9 +171,9 @@ pub(super) async fn troubles(wanted: Wanted) -> (Update, bool) {
 /// Pauses a queue or lets it go on; says what came of it.
 pub(super) async fn pause(client: &Client, queue: &str, paused: bool) -> String {
     let (done, outcome) = if paused {
-        ("is paused", client.pause_queue(queue, "paused from muster top").await)
+        ("paused", client.pause_queue(queue, "paused from muster top").await)
     } else {
-        ("is open", client.resume_queue(queue).await)
+        ("resumed", client.resume_queue(queue).await)
     };
     match outcome {
         Ok(()) => format!("queue {queue} {done}"),
