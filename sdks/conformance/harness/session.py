@@ -73,8 +73,8 @@ class Session:
         """Waits for the report of an attempt."""
         return eventually(f"attempt {leased.fence} is reported", lambda: self.reported(leased))
 
-    def outcome(self, leased: pb.LeasedJob) -> str | None:
-        return self.report(leased).WhichOneof("outcome")
+    def outcome(self, leased: pb.LeasedJob) -> str:
+        return str(self.report(leased).WhichOneof("outcome"))
 
     def run(self, leased: pb.LeasedJob) -> pb.AttemptReport:
         self.lease(leased)
