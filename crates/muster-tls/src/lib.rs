@@ -5,7 +5,7 @@
 
 mod authority;
 mod certificate;
-mod der;
+mod chain;
 mod enrolment;
 mod error;
 mod file;
@@ -26,7 +26,7 @@ pub use hosts::covers_host;
 pub use name::NodeName;
 pub use options::TlsOptions;
 pub use tls::Tls;
-pub use web::{web_authorities, web_client};
+pub use web::{root_cause, web_authorities, web_client, web_roots};
 
 /// What is pinned of an authority: the SHA-256 of its certificate.
 pub type Digest = [u8; 32];

@@ -12,6 +12,7 @@ use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::version::TLS13;
 use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
 
+use crate::chain::{VerifiedChain, first_expiry};
 use crate::name::NodeName;
 use crate::{Certificate, Digest, Error, TlsOptions, file, provider};
 
@@ -55,7 +56,7 @@ pub(crate) struct Material {
     pub(crate) own: Certificate,
     /// Of the authority that vouches for this node.
     pub(crate) authority: Digest,
-    /// Which certificates there are, and when they end.
+    /// Expiry times by metric label. A chain expires with its first certificate or intermediate certificate to expire.
     pub(crate) ends: Vec<(&'static str, SystemTime)>,
     /// For other nodes that connect. Whoever has no certificate is let in as well: a new node asks for one.
     pub(crate) peer: Arc<ServerConfig>,
@@ -88,19 +89,22 @@ impl Material {
             Error::file(&options.certificate, reason)
         })?;
         check(&chain, &name, &roots, options)?;
-        let (root, authority) = signer(&chain, &authorities).ok_or_else(|| {
-            let reason = "its last certificate is not signed by one in `authority`, but by one between: append that";
-            Error::file(&options.certificate, reason)
+        let verified = VerifiedChain::build(&chain, &authorities).ok_or_else(|| {
+            Error::file(
+                &options.certificate,
+                "has no valid path to a certificate in `authority`",
+            )
         })?;
         // New nodes know the authority by its digest alone.
         let mut shown = chain.clone();
-        shown.push(root.clone());
+        shown.push(verified.root_der.clone());
 
-        let mut ends = vec![("node", own.until), ("authority", authority.until)];
+        let mut ends = vec![("node", verified.until), ("authority", verified.root.until)];
         let (api_chain, api_key) = match (&files.api, &options.api_certificate, &options.api_key) {
             (Some(files), Some(certificate), Some(key)) => {
                 let (chain, key) = pair(files, certificate, key)?;
-                ends.push(("api", read(&chain, certificate)?.until));
+                let leaf = read(&chain, certificate)?;
+                ends.push(("api", api_expiry(&chain, &authorities).unwrap_or(leaf.until)));
                 (chain, key)
             }
             _ => (chain.clone(), key.clone_key()),
@@ -108,7 +112,7 @@ impl Material {
         Ok(Self {
             domain: name.domain,
             own,
-            authority: authority.digest,
+            authority: verified.root.digest,
             ends,
             peer: Arc::new(peer(shown, key.clone_key(), &roots, options)?),
             dial: Arc::new(dial(chain, key, &roots, options)?),
@@ -117,16 +121,10 @@ impl Material {
     }
 }
 
-/// Which authority signed the last certificate of a chain.
-fn signer<'a>(
-    chain: &Chain,
-    authorities: &'a [CertificateDer<'static>],
-) -> Option<(&'a CertificateDer<'static>, Certificate)> {
-    let last = Certificate::parse(chain.last()?).ok()?;
-    let mut read = authorities
-        .iter()
-        .filter_map(|der| Some((der, Certificate::parse(der).ok()?)));
-    read.find(|(_, authority)| authority.subject_der == last.issuer_der)
+/// Clients may trust a root that this node does not know. In that case every certificate in the file is assumed to be needed.
+fn api_expiry(chain: &Chain, authorities: &[CertificateDer<'static>]) -> Option<SystemTime> {
+    let roots = [authorities, webpki_root_certs::TLS_SERVER_ROOT_CERTS].concat();
+    VerifiedChain::build(chain, &roots).map_or_else(|| first_expiry(chain), |verified| Some(verified.until))
 }
 
 fn pair(files: &Pair, certificate: &Path, key: &Path) -> Result<(Chain, PrivateKeyDer<'static>), Error> {
@@ -169,7 +167,7 @@ fn verifier(
     verifier.build().map_err(|error| Error::file(&options.authority, error))
 }
 
-/// In words of files.
+/// Explains a verification error in terms of the configured files.
 fn why(error: &rustls::Error) -> String {
     use CertificateError::{
         Expired, ExpiredContext, InvalidPurpose, InvalidPurposeContext, NotValidYet, NotValidYetContext, UnknownIssuer,
@@ -179,14 +177,16 @@ fn why(error: &rustls::Error) -> String {
     };
     match reason {
         UnknownIssuer => "was not signed by an authority whose certificate is in `authority`".to_owned(),
-        Expired | ExpiredContext { .. } => "has expired: `muster tls show` says when".to_owned(),
+        Expired | ExpiredContext { .. } => {
+            "has expired, or one of its intermediate certificates has; see `muster tls show`".to_owned()
+        }
         NotValidYet | NotValidYetContext { .. } => {
-            "is not good yet: `muster tls show` says from when. Is the clock of this machine right?".to_owned()
+            "is not valid yet; see `muster tls show`, and check this machine's clock".to_owned()
         }
         InvalidPurpose | InvalidPurposeContext { .. } => {
-            "must be good for both ends of a connection: extended key usages serverAuth and clientAuth".to_owned()
+            "must have both extended key usages, serverAuth and clientAuth".to_owned()
         }
-        other => format!("cannot be used: {other:?}"),
+        _ => format!("cannot be used: {}", crate::root_cause(error)),
     }
 }
 
@@ -248,4 +248,87 @@ fn api(
     let mut config = config.with_single_cert(chain, key).map_err(mismatch(certificate))?;
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(config)
+}
+
+#[cfg(test)]
+mod tests {
+    use muster_text::file::Readers;
+    use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+    use time::{Duration, OffsetDateTime};
+
+    use super::*;
+
+    struct Issued {
+        certificate: rcgen::Certificate,
+        issuer: Issuer<'static, KeyPair>,
+        until: SystemTime,
+    }
+
+    /// Issues a node certificate if `name` is a node's name, and a CA certificate otherwise.
+    fn issue(name: &str, days: i64, parent: Option<&Issued>) -> Issued {
+        let mut params = CertificateParams::default();
+        if NodeName::parse(name).is_some() {
+            params = CertificateParams::new([name.to_owned()]).unwrap();
+        } else {
+            params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        }
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.not_after = (OffsetDateTime::now_utc() + Duration::days(days))
+            .replace_nanosecond(0)
+            .unwrap();
+        let key = KeyPair::generate().unwrap();
+        let certificate = parent.map_or_else(|| params.self_signed(&key), |by| params.signed_by(&key, &by.issuer));
+        Issued {
+            certificate: certificate.unwrap(),
+            until: params.not_after.into(),
+            issuer: Issuer::new(params, key),
+        }
+    }
+
+    fn load(chain: &[&Issued], roots: &[&Issued]) -> Result<Material, Error> {
+        let dir = tempfile::tempdir().unwrap();
+        let mut options = TlsOptions::default().beside(dir.path()).of_node(1);
+        (options.api_certificate, options.api_key) = (Some(options.certificate.clone()), Some(options.key.clone()));
+        let pem = |all: &[&Issued]| all.iter().map(|one| one.certificate.pem()).collect::<String>();
+        file::write(&options.authority, &pem(roots), Readers::All)?;
+        file::write(&options.certificate, &pem(chain), Readers::All)?;
+        file::write(&options.key, &chain[0].issuer.key().serialize_pem(), Readers::Owner)?;
+        Material::new(&Files::read(&options)?, &options, 1)
+    }
+
+    #[test]
+    fn expiry_and_root_come_from_the_verified_path() {
+        let (namesake, root) = (issue("Root", 5, None), issue("Root", 900, None));
+        let intermediate = issue("Intermediate", 10, Some(&root));
+        let leaf = issue("node-1.jobs.example", 100, Some(&intermediate));
+        let unused = issue("Unrelated", 1, None);
+        for chain in [
+            &[&leaf, &intermediate][..],
+            &[&leaf, &intermediate, &unused],
+            &[&leaf, &root, &intermediate],
+        ] {
+            let material = load(chain, &[&namesake, &root]).unwrap();
+            let expected = [
+                ("node", intermediate.until),
+                ("authority", root.until),
+                ("api", intermediate.until),
+            ];
+            assert_eq!(material.ends, expected);
+            assert_eq!(material.authority, crate::digest(root.certificate.der()));
+        }
+    }
+
+    #[test]
+    fn an_unsupported_signature_algorithm_is_explained_in_one_sentence() {
+        let error = rustls::Error::from(CertificateError::UnsupportedSignatureAlgorithmContext {
+            signature_algorithm_id: vec![6, 9, 42, 134, 72, 134, 247, 13, 1, 1, 5],
+            supported_algorithms: vec![rustls::pki_types::alg_id::ED25519],
+        });
+        let text = why(&error);
+        assert!(
+            text.contains("unsupported signature algorithm") && !text.contains('['),
+            "{text}"
+        );
+        assert!(text.ends_with(&crate::root_cause(&std::io::Error::other(std::io::Error::other(error)))));
+    }
 }

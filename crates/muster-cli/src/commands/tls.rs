@@ -182,6 +182,7 @@ fn value(file: &Path, certificate: &Certificate) -> Value {
         "file": file.display().to_string(),
         "subject": certificate.subject,
         "names": places(certificate),
+        "uris": certificate.uris,
         "issuer": certificate.issuer,
         "authority": certificate.is_authority,
         "valid_from": show::rfc3339(certificate.from),

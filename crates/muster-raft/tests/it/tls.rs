@@ -32,7 +32,7 @@ fn options(dir: &Path, node: u64) -> TlsOptions {
 }
 
 fn issue(authority: &Authority, dir: &Path, node: u64) {
-    let hosts = vec!["127.0.0.1".to_owned()];
+    let hosts = vec!["127.0.0.1".to_owned(), format!("node-{node}.example.com")];
     let own = options(dir, node);
     let holder = Subject::Node { node, hosts };
     authority.issue(&holder, 30, &own.certificate, &own.key).unwrap();
@@ -129,7 +129,8 @@ async fn a_member_gets_its_next_certificate() {
     enrolment.finish(&signed, &own).unwrap();
     let after = Certificate::read(&own.certificate).unwrap().remove(0);
     assert_ne!(after.digest, before.digest);
-    assert_eq!((after.hosts(), after.life()), (before.hosts(), before.life()));
+    assert_eq!(after.life(), before.life());
+    assert_eq!((after.names, after.addresses), (before.names, before.addresses));
     cluster.stop_all().await;
 }
 
