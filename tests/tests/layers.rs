@@ -52,6 +52,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "muster-raft",
             "muster-store",
             "muster-text",
+            "muster-tls",
         ],
     ),
     (
@@ -89,6 +90,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         &[
             "muster-backup",
             "muster-client",
+            "muster-cron",
             "muster-oidc",
             "muster-print",
             "muster-server",

@@ -156,6 +156,12 @@ async fn backup_ids(repository: &Repository) -> Result<Vec<String>> {
     Ok(ids)
 }
 
+/// The log index of the oldest backup, or `None` if there is no backup.
+pub(crate) async fn oldest_backup_index(repository: &Repository) -> Result<Option<LogIndex>> {
+    let ids = backup_ids(repository).await?;
+    Ok(ids.iter().filter_map(|id| id.split('-').next()?.parse().ok()).min())
+}
+
 /// Names of all stretches of log, by first entry.
 pub(crate) async fn segments(repository: &Repository) -> Result<Vec<Segment>> {
     Ok(named(&repository.list("log", None).await?))

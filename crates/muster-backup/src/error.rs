@@ -20,8 +20,8 @@ pub enum Error {
         /// What is wrong, and what is allowed.
         reason: String,
     },
-    /// The object store said no, or did not answer.
-    #[error("{doing}: {source}")]
+    /// The object store rejected a request or did not respond.
+    #[error("{doing}: {}", with_cause(.source))]
     ObjectStore {
         /// What was being done.
         doing: String,
@@ -105,6 +105,29 @@ pub enum Error {
     Missing {
         /// The object.
         object: String,
+    },
+    /// A large payload was not found, but the store that responded may not be the one that it was written to.
+    #[error(
+        "the payload was not found, and {url} has no other object from the time it was stored; check that `url` in [payloads] \
+         still leads to the same store"
+    )]
+    StoreUnconfirmed {
+        /// The location.
+        url: String,
+    },
+    /// Jobs in a backup refer to large payloads that cannot be read.
+    #[error(
+        "{lost} of the {total} large payloads that its jobs need are missing or corrupt, for example that of job {job}: {first}"
+    )]
+    PayloadsLost {
+        /// The number of payloads that cannot be read.
+        lost: u64,
+        /// The number of payloads that were checked.
+        total: u64,
+        /// The job of the first lost payload.
+        job: muster_core::JobId,
+        /// Why that payload cannot be read.
+        first: Box<Error>,
     },
     /// Written by a newer program.
     #[error("{object} is of format {found}, this program knows formats up to {newest}; use a newer program")]
@@ -226,6 +249,16 @@ pub enum Error {
         /// The file.
         path: PathBuf,
     },
+}
+
+/// Appends the root cause, which the library's message omits for TLS and connection errors.
+fn with_cause(error: &object_store::Error) -> String {
+    let (text, cause) = (error.to_string(), muster_tls::root_cause(error));
+    if text.contains(&cause) {
+        text
+    } else {
+        format!("{text}: {cause}")
+    }
 }
 
 /// Result of an operation on backups.

@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::age::Secrecy;
+use crate::age::{self, DecryptKey, Opener, Secrecy};
 use crate::keys::Trust;
 use crate::manifest::Manifest;
 use crate::sealed;
@@ -23,7 +23,21 @@ pub const TARGETS: &[Target] = &[
     ("backup-manifest", document::<Manifest>),
     ("backup-segment", segment),
     ("backup-entries", entries),
+    ("backup-age", encrypted),
 ];
+
+/// The result must not depend on how the bytes are split into chunks.
+fn encrypted(bytes: &[u8]) {
+    let keys = [DecryptKey::for_fuzzing()];
+    let (mut opener, mut plain) = (Opener::new("it", &keys), Vec::new());
+    let pushed = bytes.chunks(61).try_for_each(|chunk| opener.push(chunk, &mut plain));
+    let in_chunks = pushed.and_then(|()| opener.finish(&mut plain));
+    let whole = age::open("it", bytes, &keys);
+    // The limit on the header's length is checked between chunks.
+    if in_chunks.is_ok() || bytes.len() < 8 << 10 {
+        assert_eq!(whole.ok(), in_chunks.ok().map(|()| plain));
+    }
+}
 
 fn document<T: Serialize + DeserializeOwned + Debug + PartialEq>(bytes: &[u8]) {
     let Ok(opened) = sealed::open::<T>("it", &Bytes::copy_from_slice(bytes), &Trust::Unsigned) else {
@@ -121,7 +135,13 @@ mod tests {
         for entry in &entries {
             segment::put_entry(&mut raw, entry);
         }
+        let encrypted = age::seal(&DecryptKey::for_fuzzing().encrypt_key(), b"text").unwrap();
+        let stanzas = "-> X25519 AAAA\nAAAA\n-> other a b\n\n".repeat(100);
+        let many_recipients = format!("age-encryption.org/v1\n{stanzas}--- AAAA\n0123456789abcdef");
         vec![
+            ("backup-age", encrypted),
+            ("backup-age", many_recipients.into_bytes()),
+            ("backup-manifest", "[".repeat(5_000).into_bytes()),
             ("backup-manifest", sealed::seal(&manifest(), None, b"").unwrap().into()),
             ("backup-segment", stretch.into()),
             ("backup-entries", raw.into()),

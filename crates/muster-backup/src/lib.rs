@@ -35,6 +35,8 @@ mod progress;
 mod prune;
 mod repository;
 mod restore;
+#[cfg(feature = "cloud")]
+mod roots;
 mod sealed;
 mod segment;
 mod service;

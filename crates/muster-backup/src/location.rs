@@ -1,7 +1,7 @@
 //! Where backups lie: a directory, a bucket, or the memory of this process.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path as FilePath, PathBuf};
 use std::sync::Arc;
 
 use jiff::Timestamp;
@@ -16,6 +16,8 @@ use url::Url;
 use crate::age::{DecryptKey, EncryptKey, Secrecy};
 use crate::error::{Error, Result};
 use crate::repository::{DEADLINE, Repository, within};
+#[cfg(feature = "cloud")]
+use crate::roots::Roots;
 
 const ALLOWED: &str =
     "write a directory, file:///directory, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix";
@@ -83,32 +85,32 @@ pub(crate) fn instant(ms: i64) -> Timestamp {
 impl Location {
     /// Opens a place by its URL, or a directory by its path, which must exist. Credentials and endpoints come from the
     /// environment, under the names that each provider's own tools use (`AWS_…`, `GOOGLE_…`, `AZURE_…`). Nothing is sent
-    /// yet.
-    pub fn open(url: &str) -> Result<Self> {
-        Self::find_or_make(url, false)
+    /// yet. `ca` is a PEM file with additional root certificates.
+    pub fn open(url: &str, ca: Option<&FilePath>) -> Result<Self> {
+        Self::find_or_make(url, ca, false)
     }
 
     /// The same; a directory that does not exist is made.
-    pub fn create(url: &str) -> Result<Self> {
-        Self::find_or_make(url, true)
+    pub fn create(url: &str, ca: Option<&FilePath>) -> Result<Self> {
+        Self::find_or_make(url, ca, true)
     }
 
     /// Whether a URL can be used, as far as that is known without sending or making anything.
-    pub fn check(url: &str) -> Result<()> {
+    pub fn check(url: &str, ca: Option<&FilePath>) -> Result<()> {
         let wrong = wrong(url);
         let parsed = parse(url, &wrong)?;
         if parsed.scheme() == "file" {
             return directory(&parsed, &wrong).map(drop);
         }
-        bucket(&parsed, &wrong).map(drop)
+        bucket(&parsed, ca, &wrong).map(drop)
     }
 
-    fn find_or_make(url: &str, make: bool) -> Result<Self> {
+    fn find_or_make(url: &str, ca: Option<&FilePath>, make: bool) -> Result<Self> {
         let wrong = wrong(url);
         let parsed = parse(url, &wrong)?;
         let (store, root) = match parsed.scheme() {
             "file" => (local(directory(&parsed, &wrong)?, make, &wrong)?, Path::default()),
-            _ => bucket(&parsed, &wrong)?,
+            _ => bucket(&parsed, ca, &wrong)?,
         };
         Ok(Self {
             url: without_credentials(url).into(),
@@ -248,12 +250,12 @@ fn directory(url: &Url, wrong: &impl Fn(String) -> Error) -> Result<PathBuf> {
 }
 
 /// A client for a bucket, and the folder in it.
-fn bucket(url: &Url, wrong: &impl Fn(String) -> Error) -> Result<(Arc<dyn ObjectStore>, Path)> {
+fn bucket(url: &Url, ca: Option<&FilePath>, wrong: &impl Fn(String) -> Error) -> Result<(Arc<dyn ObjectStore>, Path)> {
     if url.host_str().is_none_or(str::is_empty) {
         return Err(wrong(format!("it names no bucket; {ALLOWED}")));
     }
     let root = Path::from_url_path(url.path()).map_err(|error| wrong(error.to_string()))?;
-    Ok((cloud(url.scheme(), url, wrong)?, root))
+    Ok((cloud(url.scheme(), url, ca, wrong)?, root))
 }
 
 fn local(dir: PathBuf, make: bool, wrong: &impl Fn(String) -> Error) -> Result<Arc<dyn ObjectStore>> {
@@ -301,7 +303,12 @@ fn with_checksums(builder: object_store::aws::AmazonS3Builder) -> object_store::
 }
 
 #[allow(unused_variables, reason = "without any provider nothing is looked at")]
-fn cloud(scheme: &str, url: &Url, wrong: &impl Fn(String) -> Error) -> Result<Arc<dyn ObjectStore>> {
+fn cloud(
+    scheme: &str,
+    url: &Url,
+    ca: Option<&FilePath>,
+    wrong: &impl Fn(String) -> Error,
+) -> Result<Arc<dyn ObjectStore>> {
     #[cfg(feature = "cloud")]
     {
         // The one crypto library of this program. It may be set already.
@@ -312,17 +319,20 @@ fn cloud(scheme: &str, url: &Url, wrong: &impl Fn(String) -> Error) -> Result<Ar
         #[cfg(feature = "s3")]
         "s3" | "s3a" => {
             let builder = object_store::aws::AmazonS3Builder::from_env().with_url(url.as_str());
+            let builder = builder.with_http_connector(Roots::load(scheme, ca).map_err(wrong)?);
             Ok(Arc::new(s3(builder).map_err(failed)?))
         }
         #[cfg(feature = "gcs")]
         "gs" => {
             let builder = object_store::gcp::GoogleCloudStorageBuilder::from_env().with_url(url.as_str());
+            let builder = builder.with_http_connector(Roots::load(scheme, ca).map_err(wrong)?);
             let builder = builder.with_config(object_store::gcp::GoogleConfigKey::Client(Timeout), REQUEST_MAX);
             Ok(Arc::new(builder.with_retry(retry()).build().map_err(failed)?))
         }
         #[cfg(feature = "azure")]
         "az" | "abfs" | "abfss" => {
             let builder = object_store::azure::MicrosoftAzureBuilder::from_env().with_url(url.as_str());
+            let builder = builder.with_http_connector(Roots::load(scheme, ca).map_err(wrong)?);
             let builder = builder.with_config(object_store::azure::AzureConfigKey::Client(Timeout), REQUEST_MAX);
             Ok(Arc::new(builder.with_retry(retry()).build().map_err(failed)?))
         }
@@ -347,7 +357,7 @@ mod tests {
     #[test]
     fn what_is_wrong_with_a_location_is_said_without_its_secrets() {
         let check = |url: &str, part: &str| {
-            let error = Location::open(url).unwrap_err().to_string();
+            let error = Location::open(url, None).unwrap_err().to_string();
             assert!(error.contains(part), "{url}: {error}");
             assert!(!error.contains("hunter2"), "{error}");
         };
@@ -400,7 +410,7 @@ mod tests {
     #[tokio::test]
     async fn clusters_lie_apart() {
         let dir = tempfile::tempdir().unwrap();
-        let location = Location::open(&dir.path().display().to_string()).unwrap();
+        let location = Location::open(&dir.path().display().to_string(), None).unwrap();
         assert!(matches!(location.find(None).await, Err(Error::NoSuchCluster { .. })));
         for cluster in [7, 9] {
             let repository = location.repository(cluster);

@@ -57,6 +57,16 @@ pub struct Jobs {
     pub running: u64,
     /// Waiting for their backoff.
     pub retrying: u64,
+    /// Waiting for other jobs. Manifests written by release 0.2 lack this count.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blocked: Option<u64>,
+}
+
+impl Jobs {
+    /// The number of live jobs in all states.
+    pub fn total(&self) -> u64 {
+        self.scheduled + self.available + self.running + self.retrying + self.blocked.unwrap_or(0)
+    }
 }
 
 impl From<LiveCounts> for Jobs {
@@ -66,6 +76,7 @@ impl From<LiveCounts> for Jobs {
             available: live.available,
             running: live.running,
             retrying: live.retrying,
+            blocked: Some(live.blocked),
         }
     }
 }
@@ -190,9 +201,13 @@ impl Manifest {
             facts.now.to_string(),
             self.replicated_time_ms.to_string(),
         )?;
+        let jobs = Jobs {
+            blocked: self.jobs.blocked.and(Some(facts.live.blocked)),
+            ..facts.live.into()
+        };
         check(
             "the number of live jobs",
-            format!("{:?}", Jobs::from(facts.live)),
+            format!("{jobs:?}"),
             format!("{:?}", self.jobs),
         )
     }

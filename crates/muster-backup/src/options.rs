@@ -18,6 +18,9 @@ use crate::prune::Retention;
 pub struct BackupOptions {
     /// Where: a directory that all nodes share, or an object store. Absent: no backups. Credentials come from the environment.
     pub url: Option<String>,
+    /// PEM file with additional root certificates for the object store, relative to the configuration file. Default for S3:
+    /// `AWS_CA_BUNDLE`.
+    pub ca: Option<PathBuf>,
     /// File with the key that signs backups, made by `muster backup keygen`; relative to the configuration file.
     pub sign_key: Option<PathBuf>,
     /// The public key to which jobs, history and log in the location are encrypted, made by `muster backup keygen --encryption`. Default:
@@ -54,6 +57,7 @@ impl Default for BackupOptions {
     fn default() -> Self {
         Self {
             url: None,
+            ca: None,
             sign_key: None,
             encrypt_to: None,
             unsigned: false,
@@ -73,6 +77,9 @@ impl BackupOptions {
     /// Checks ranges and relations.
     pub fn validate(&self) -> std::result::Result<(), String> {
         if self.url.is_none() {
+            if let Some(ca) = &self.ca {
+                return Err(format!("ca is {}, but there is no url", ca.display()));
+            }
             return match (&self.sign_key, self.encrypt_to) {
                 (Some(key), _) => Err(format!("sign_key is {}, but there is no url", key.display())),
                 (None, Some(key)) => Err(format!("encrypt_to is {key}, but there is no url")),
@@ -114,7 +121,10 @@ impl BackupOptions {
     /// join a cluster: afterwards would be late.
     pub fn check(&self) -> Result<()> {
         self.validate().map_err(Error::Invalid)?;
-        self.url.as_deref().map(Location::check).transpose()?;
+        self.url
+            .as_deref()
+            .map(|url| Location::check(url, self.ca.as_deref()))
+            .transpose()?;
         self.sign_key.as_deref().map(SigningKey::load).transpose()?;
         Ok(())
     }

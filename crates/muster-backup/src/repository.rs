@@ -64,7 +64,7 @@ impl Repository {
         self.exists(&self.backup(id)).await
     }
 
-    fn at(&self, folder: &str, name: &str) -> Path {
+    pub(crate) fn at(&self, folder: &str, name: &str) -> Path {
         self.root.clone().join(folder).join(name)
     }
 

@@ -102,7 +102,7 @@ impl Backups {
     pub fn start(options: BackupOptions, raft: Raft) -> Result<Option<Self>> {
         options.validate().map_err(Error::Invalid)?;
         let Some(url) = &options.url else { return Ok(None) };
-        let location = Location::create(url)?.encrypting_to(options.encrypt_to);
+        let location = Location::create(url, options.ca.as_deref())?.encrypting_to(options.encrypt_to);
         let key = options.sign_key.as_deref().map(SigningKey::load).transpose()?;
         Ok(Some(Self::start_at(options, location, key, raft)))
     }
@@ -164,6 +164,11 @@ impl Backups {
     /// Makes a backup of all that this node has applied. One at a time.
     pub async fn create(&self, progress: &ProgressSink, stop: &CancellationToken) -> Result<Created> {
         self.0.shared.create(progress, stop).await
+    }
+
+    /// The repository that holds this cluster's backups.
+    pub fn repository(&self) -> &Repository {
+        self.0.shared.repository()
     }
 
     /// How backups stand, as this node knows it.

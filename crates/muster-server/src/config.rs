@@ -198,6 +198,8 @@ impl ServerConfig {
         config.tls = config.tls.map(|tls| tls.beside(base));
         config.identity = config.identity.beside(base);
         config.metrics.key_file = config.metrics.key_file.map(|file| base.join(file));
+        config.backup.ca = config.backup.ca.map(|file| base.join(file));
+        config.payloads.ca = config.payloads.ca.map(|file| base.join(file));
         config.backup.sign_key = config.backup.sign_key.map(|key| base.join(key));
         for worker in &mut config.server.http_workers {
             worker.ca = worker.ca.take().map(|file| base.join(file));

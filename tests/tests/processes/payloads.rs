@@ -124,3 +124,40 @@ async fn small_jobs_do_not_starve_a_large_one_and_a_redrive_that_waits_copies_it
     .await;
     assert_eq!(objects(dir.path()).len(), stored + 1);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_that_temporarily_finds_nothing_kills_no_job() {
+    let dir = tempfile::tempdir().unwrap();
+    let (place, away) = (dir.path().join("payloads"), dir.path().join("away"));
+    std::fs::create_dir(&place).unwrap();
+    let cluster = Cluster::start_with(&format!("[payloads]\nurl = {:?}", place.display().to_string())).await;
+    let client = cluster.client().await;
+    let enqueue = async || {
+        client
+            .enqueue_raw(RawJob::new("scan", vec![b'1'; 2 << 20]), Enqueue::new())
+            .await
+            .ok()
+    };
+    let id = eventually("the cluster takes large payloads", LONG, enqueue).await.id;
+
+    // Like a gateway without a route, an empty mount point reports every object as not found.
+    std::fs::rename(&place, &away).unwrap();
+    std::fs::create_dir(&place).unwrap();
+    let handler = |_: RawPayload, _: Context| async { Ok(Bytes::new()) };
+    let worker = Working::run(Worker::builder(&client).raw_handler("scan", handler).build().unwrap());
+    let has_failed = async || {
+        client
+            .get(id)
+            .await
+            .ok()
+            .filter(|job| job.attempt_failure.is_some() || job.failure.is_some())
+    };
+    let job = eventually("the payload is not found", LONG, has_failed).await;
+    assert!(!job.state.is_terminal(), "{job:?}");
+    std::fs::rename(&away, &place).unwrap();
+    assert_eq!(
+        client.wait(id, LONG).await.unwrap().state,
+        muster_client::JobState::Succeeded
+    );
+    worker.stop().await;
+}

@@ -125,7 +125,7 @@ fn backup(created: &Created) -> v1::Backup {
         bytes: manifest.bytes,
         new_files: created.new_files,
         new_bytes: created.new_bytes,
-        live_jobs: jobs.scheduled + jobs.available + jobs.running + jobs.retrying,
+        live_jobs: jobs.total(),
         took: Some(convert::duration(created.took)),
         signed_by: created.signed_by.map(|key| key.to_string()).unwrap_or_default(),
     }

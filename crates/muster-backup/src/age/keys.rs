@@ -73,6 +73,12 @@ impl fmt::Debug for DecryptKey {
 }
 
 impl DecryptKey {
+    /// A fixed key, so that the fuzzer's corpus can be decrypted.
+    #[cfg(any(test, fuzzing))]
+    pub(crate) fn for_fuzzing() -> Self {
+        Self(StaticSecret::from([7; 32]))
+    }
+
     /// Makes a new key and writes it to a file that only its owner can read. An existing file is never replaced.
     pub fn create(file: &Path) -> Result<Self> {
         use std::os::unix::fs::OpenOptionsExt;

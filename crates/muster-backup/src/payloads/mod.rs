@@ -1,7 +1,11 @@
 //! Payloads of jobs that are too large for the log. Each has an object of its own, by tenant, content, time and job:
 //! `payloads-CLUSTER/TENANT/HASH-TIME-JOB`.
 
+mod loss;
 mod sweep;
+
+use std::path::PathBuf;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::TryStreamExt;
@@ -9,6 +13,7 @@ use futures::stream::BoxStream;
 use muster_core::{Blob, JobId, JobSpec, TenantId, Timestamp};
 use object_store::ObjectMeta;
 use object_store::path::Path;
+use parking_lot::Mutex;
 use serde::Deserialize;
 
 use crate::error::{Error, Result};
@@ -23,12 +28,19 @@ pub struct PayloadOptions {
     /// Where payloads go that are larger than a tenant may have in the log: a directory that all nodes share, or a bucket. Default: nowhere, and
     /// they are refused.
     pub url: Option<String>,
+    /// PEM file with additional root certificates for the object store, relative to the configuration file. Default for S3:
+    /// `AWS_CA_BUNDLE`.
+    pub ca: Option<PathBuf>,
 }
 
 impl PayloadOptions {
     /// Whether the place can be used, as far as that is known without sending anything.
     pub fn validate(&self) -> std::result::Result<(), String> {
-        match self.url.as_deref().map(Location::check) {
+        if let (None, Some(ca)) = (&self.url, &self.ca) {
+            return Err(format!("ca is {}, but there is no url", ca.display()));
+        }
+        // `ca` is read when the store is opened: its path is not resolved yet.
+        match self.url.as_deref().map(|url| Location::check(url, None)) {
             None | Some(Ok(())) => Ok(()),
             Some(Err(Error::Location { url, reason })) => Err(format!("url is {url:?}: {reason}")),
             Some(Err(error)) => Err(error.to_string()),
@@ -38,7 +50,11 @@ impl PayloadOptions {
 
 /// The place for large payloads. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Payloads(Location);
+pub struct Payloads {
+    location: Location,
+    /// The cluster and time of the earliest marker that this process has seen or written.
+    marked: Arc<Mutex<Option<(u128, Timestamp)>>>,
+}
 
 /// A payload that lies there.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,18 +74,26 @@ pub struct StoredPayloads {
 impl Payloads {
     /// Opens the place, if there is one. Nothing is sent yet.
     pub fn open(options: &PayloadOptions) -> Result<Option<Self>> {
-        let location = options.url.as_deref().map(Location::open).transpose()?;
-        Ok(location.map(Self))
+        let location = options
+            .url
+            .as_deref()
+            .map(|url| Location::open(url, options.ca.as_deref()));
+        Ok(location.transpose()?.map(Self::at))
+    }
+
+    fn at(location: Location) -> Self {
+        let marked = Arc::default();
+        Self { location, marked }
     }
 
     /// A place in the memory of this process, for tests.
     pub fn in_memory() -> Self {
-        Self(Location::in_memory())
+        Self::at(Location::in_memory())
     }
 
     /// Writes, reads and removes something.
     pub async fn check(&self) -> Result<()> {
-        let repository = self.0.payloads(0);
+        let repository = self.location.payloads(0);
         let path = repository.payload(TenantId(0), &format!("check-{:016x}", rand::random::<u64>()));
         let bytes = Bytes::from_static(b"muster");
         repository.put(&path, bytes.clone()).await?;
@@ -102,12 +126,17 @@ impl Payloads {
 
     /// Stores a payload.
     pub async fn put(&self, blob: &Blob, data: Bytes) -> Result<()> {
+        self.mark(blob).await?;
         let (repository, path) = self.place(blob);
         repository.put(&path, data).await
     }
 
-    /// Fetches a payload, as it was stored or not at all.
+    /// Fetches a payload and checks its hash. [`Error::Missing`] and [`Error::Tampered`] mean that it is permanently lost.
     pub async fn get(&self, blob: &Blob) -> Result<Bytes> {
+        self.confirming_loss(blob, || self.read(blob)).await
+    }
+
+    async fn read(&self, blob: &Blob) -> Result<Bytes> {
         let (repository, path) = self.place(blob);
         let data = repository.get(&path).await?;
         if *blake3::hash(&data).as_bytes() == blob.hash {
@@ -121,25 +150,26 @@ impl Payloads {
 
     /// Gives a job that revives another one a copy of its payload.
     pub async fn copy(&self, from: &Blob, to: &Blob) -> Result<()> {
-        let ((repository, from), (_, to)) = (self.place(from), self.place(to));
-        repository.copy(&from, &to).await
+        let ((repository, source), (_, target)) = (self.place(from), self.place(to));
+        self.confirming_loss(from, || repository.copy(&source, &target)).await?;
+        self.mark(to).await
     }
 
     /// All that a cluster has stored, in no order.
     pub fn stored(&self, cluster: u128) -> StoredPayloads {
         StoredPayloads {
-            objects: self.0.payloads(cluster).objects(),
+            objects: self.location.payloads(cluster).objects(),
         }
     }
 
     /// Removes payloads; those that are gone already are removed.
     pub async fn remove(&self, cluster: u128, payloads: &[StoredPayload]) -> Result<()> {
         let paths: Vec<_> = payloads.iter().map(|payload| payload.path.clone()).collect();
-        self.0.payloads(cluster).delete_all(&paths).await
+        self.location.payloads(cluster).delete_all(&paths).await
     }
 
     fn place(&self, blob: &Blob) -> (Repository, Path) {
-        let repository = self.0.payloads(blob.cluster);
+        let repository = self.location.payloads(blob.cluster);
         let name = format!(
             "{}-{:016x}-{:032x}",
             hex::encode(&blob.hash),
@@ -193,7 +223,7 @@ mod tests {
     async fn each_job_has_a_payload_of_its_own_until_it_is_removed() {
         let dir = tempfile::tempdir().unwrap();
         let url = Some(dir.path().display().to_string());
-        let payloads = Payloads::open(&PayloadOptions { url }).unwrap().unwrap();
+        let payloads = Payloads::open(&PayloadOptions { url, ca: None }).unwrap().unwrap();
         payloads.check().await.unwrap();
         let (first, second) = (blob(1, b"large"), blob(2, b"large"));
         payloads.put(&first, Bytes::from_static(b"large")).await.unwrap();
@@ -234,6 +264,7 @@ mod tests {
         let check = |url: &str| {
             PayloadOptions {
                 url: Some(url.to_owned()),
+                ca: None,
             }
             .validate()
         };
@@ -244,5 +275,38 @@ mod tests {
             wrong.contains("ftp://host/dir") && wrong.contains("s3://bucket/prefix"),
             "{wrong}"
         );
+    }
+
+    #[tokio::test]
+    async fn a_payload_is_lost_only_if_the_store_is_the_one_it_was_written_to() {
+        let (right, wrong) = (Payloads::in_memory(), Payloads::in_memory());
+        let (old, copy) = (blob(1, b"large"), blob(2, b"large"));
+        right.put(&old, Bytes::from_static(b"large")).await.unwrap();
+        assert!(matches!(wrong.get(&old).await, Err(Error::StoreUnconfirmed { .. })));
+        assert!(matches!(
+            wrong.copy(&old, &copy).await,
+            Err(Error::StoreUnconfirmed { .. })
+        ));
+
+        let newer = Blob {
+            stored_at: 2_000,
+            ..copy
+        };
+        wrong.put(&newer, Bytes::from_static(b"large")).await.unwrap();
+        assert!(matches!(wrong.get(&old).await, Err(Error::StoreUnconfirmed { .. })));
+
+        right.remove(7, &right.stored(7).next(10).await.unwrap()).await.unwrap();
+        assert!(matches!(right.get(&old).await, Err(Error::Missing { .. })));
+    }
+
+    #[tokio::test]
+    async fn without_a_marker_an_older_payload_confirms_the_store() {
+        let payloads = Payloads::in_memory();
+        let (repository, path) = payloads.place(&blob(1, b"large"));
+        repository.put(&path, Bytes::from_static(b"large")).await.unwrap();
+        assert!(matches!(
+            payloads.get(&blob(2, b"large")).await,
+            Err(Error::Missing { .. })
+        ));
     }
 }

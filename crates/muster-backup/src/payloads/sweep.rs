@@ -1,16 +1,28 @@
-//! Removes payloads whose jobs are forgotten, or never came to be.
+//! Removes payloads that no job and no backup refers to.
+//!
+//! If the cluster has backups, a payload is removed in two steps. The first sweep that finds it unused records the current log
+//! index in a tombstone, `payloads-CLUSTER/unused/JOB.TIME.INDEX`. A later sweep removes both once every backup is at or beyond
+//! that index, so that every restorable point in time still has its payloads.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
-use muster_core::{BLOB_WAIT_MAX, Millis};
+use bytes::Bytes;
+use muster_core::{BLOB_WAIT_MAX, LogIndex, Millis};
 use muster_raft::{Raft, blocking};
+use object_store::ObjectMeta;
+use object_store::path::Path;
 use tokio::time::Instant;
 
-use super::Payloads;
+use super::{Payloads, StoredPayload};
+use crate::catalog::oldest_backup_index;
 use crate::error::{Error, Result};
+use crate::repository::Repository;
 
 /// Payloads that are looked at together.
 const PAGE: usize = 1_000;
+/// The folder of the tombstones.
+const UNUSED: &str = "unused";
 /// Time for the leader to answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -18,10 +30,14 @@ impl Payloads {
     /// Younger payloads are left alone: their jobs may be on their way. Older ones can get none any more, since the core refuses them.
     pub const AGE_MIN: Millis = 2 * BLOB_WAIT_MAX;
 
-    /// Removes what the cluster of this node stored more than `age_min` ago and belongs to no job that it knows; returns how many. Any node can do it, also
-    /// several at once.
-    pub async fn sweep(&self, raft: &Raft, age_min: Millis) -> Result<usize> {
+    /// Removes payloads that were stored more than `age_min` ago and that neither a known job nor a backup in `backups` can refer to.
+    /// Returns their number. Several nodes may sweep at the same time.
+    pub async fn sweep(&self, raft: &Raft, age_min: Millis, backups: Option<&Repository>) -> Result<usize> {
         let cluster = raft.status().cluster;
+        let mut tombstones = match backups {
+            Some(backups) => Some(Tombstones::load(self.location.payloads(cluster), backups).await?),
+            None => None,
+        };
         let mut stored = self.stored(cluster);
         let mut removed = 0;
         loop {
@@ -53,9 +69,55 @@ impl Payloads {
             let found = search
                 .await
                 .map_err(|error| Error::Invalid(format!("{}: {error}", doing())))?;
-            let unknown = found.map_err(|source| Error::Store { doing: doing(), source })?;
-            self.remove(cluster, &unknown).await?;
-            removed += unknown.len();
+            let mut unused = found.map_err(|source| Error::Store { doing: doing(), source })?;
+            let mut expired = Vec::new();
+            if let Some(tombstones) = &mut tombstones {
+                let index = raft.read(|core| core.meta().applied);
+                (unused, expired) = tombstones.expired(unused, index).await?;
+            }
+            self.remove(cluster, &unused).await?;
+            self.location.payloads(cluster).delete_all(&expired).await?;
+            removed += unused.len();
         }
+    }
+}
+
+/// The log indexes at which payloads were first found unused.
+struct Tombstones {
+    repository: Repository,
+    /// By `JOB.TIME`.
+    unused_at: HashMap<String, LogIndex>,
+    oldest_backup: Option<LogIndex>,
+}
+
+impl Tombstones {
+    async fn load(repository: Repository, backups: &Repository) -> Result<Self> {
+        let parse = |tombstone: &ObjectMeta| {
+            let (payload, index) = tombstone.location.filename()?.rsplit_once('.')?;
+            Some((payload.to_owned(), index.parse().ok()?))
+        };
+        Ok(Self {
+            unused_at: repository.list(UNUSED, None).await?.iter().filter_map(parse).collect(),
+            oldest_backup: oldest_backup_index(backups).await?,
+            repository,
+        })
+    }
+
+    /// Returns the payloads that no backup refers to, and their tombstones. Writes a tombstone for each payload that has none.
+    async fn expired(&mut self, unused: Vec<StoredPayload>, now: LogIndex) -> Result<(Vec<StoredPayload>, Vec<Path>)> {
+        let (mut payloads, mut tombstones) = (Vec::new(), Vec::new());
+        for payload in unused {
+            let name = format!("{:032x}.{:016x}", payload.job.0, payload.stored_at);
+            let path = |index: LogIndex| self.repository.at(UNUSED, &format!("{name}.{index}"));
+            match self.unused_at.remove(&name) {
+                None => self.repository.put(&path(now), Bytes::new()).await?,
+                Some(index) if self.oldest_backup.is_none_or(|oldest| oldest >= index) => {
+                    tombstones.push(path(index));
+                    payloads.push(payload);
+                }
+                Some(_) => {}
+            }
+        }
+        Ok((payloads, tombstones))
     }
 }

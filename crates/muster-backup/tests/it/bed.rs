@@ -220,7 +220,7 @@ impl Bed {
     pub async fn start(options: BackupOptions, change: impl FnOnce(&mut RaftOptions)) -> Self {
         let dir = TempDir::new().unwrap();
         let node = Node::start(&dir.path().join("node"), change).await;
-        let location = Location::create(&dir.path().join("backups").display().to_string()).unwrap();
+        let location = Location::create(&dir.path().join("backups").display().to_string(), None).unwrap();
         let location = location.encrypting_to(options.encrypt_to);
         let key = SigningKey::create(&dir.path().join("key")).unwrap();
         let backups = Backups::start_at(options, location.clone(), Some(key.clone()), node.raft.clone());

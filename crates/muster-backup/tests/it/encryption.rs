@@ -52,6 +52,7 @@ async fn only_the_private_key_reads_jobs_and_log() {
         &repository,
         Some(&first.manifest.id),
         &bed.trust(),
+        None,
         dir.path(),
         &silent(),
     )

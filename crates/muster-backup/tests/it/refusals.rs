@@ -26,7 +26,7 @@ async fn with_changed(bed: &Bed, file: &Path, change: impl FnOnce(Vec<u8>) -> Op
         None => std::fs::remove_file(file).unwrap(),
     }
     refused(bed, "changed", None, |_| (), part).await;
-    let verified = verify(&bed.repository(), None, &bed.trust(), bed.dir.path(), &silent()).await;
+    let verified = verify(&bed.repository(), None, &bed.trust(), None, bed.dir.path(), &silent()).await;
     assert!(verified.is_err(), "{}", file.display());
     std::fs::write(file, good).unwrap();
 }

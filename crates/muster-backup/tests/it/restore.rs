@@ -63,7 +63,7 @@ async fn every_point_after_a_backup_is_restored_exactly() {
     assert_eq!((alone.replayed, alone.state_hash), (0, first.manifest.state_hash));
 
     let (repository, trust, scratch) = (bed.repository(), bed.trust(), bed.dir.path());
-    let verified = verify(&repository, Some(&first.manifest.id), &trust, scratch, &silent()).await;
+    let verified = verify(&repository, Some(&first.manifest.id), &trust, None, scratch, &silent()).await;
     let verified = verified.unwrap();
     assert_eq!(
         (verified.met, verified.reaches),
@@ -71,7 +71,7 @@ async fn every_point_after_a_backup_is_restored_exactly() {
         "the second backup lies on the way"
     );
     assert!(verified.rows > 500 && verified.segments > 0 && verified.signed_by == Some(bed.key.verify_key()));
-    let verified = verify(&bed.repository(), None, &bed.trust(), bed.dir.path(), &silent())
+    let verified = verify(&bed.repository(), None, &bed.trust(), None, bed.dir.path(), &silent())
         .await
         .unwrap();
     assert_eq!((verified.manifest.id, verified.ended), (second.manifest.id, 50));

@@ -30,6 +30,10 @@ impl ConfigFile {
     pub(super) fn load(&self, action: &str) -> Result<ServerConfig, Failure> {
         ServerConfig::load(&self.config).map_err(|error| Failure::usage(action, error.to_string()))
     }
+
+    pub(crate) fn load_if_present(&self, action: &str) -> Result<Option<ServerConfig>, Failure> {
+        self.config.exists().then(|| self.load(action)).transpose()
+    }
 }
 
 /// Where the backups are, and whose are believed.
@@ -78,7 +82,8 @@ impl Source {
                 ),
             )
         })?;
-        let location = Location::open(&url).map_err(|error| failed(action, &error))?;
+        let ca = config.as_ref().and_then(|config| config.backup.ca.as_deref());
+        let location = Location::open(&url, ca).map_err(|error| failed(action, &error))?;
         let trust = self.trust(config.as_ref()).map_err(|error| failed(action, &error))?;
         Ok((location, trust))
     }
@@ -225,7 +230,7 @@ fn show(bar: &ProgressBar, step: &str, done: u64, total: u64) {
             bar.set_style(style);
         }
         bar.reset();
-        bar.set_message(step.to_owned());
+        bar.set_message(muster_print::escape_line(step).into_owned());
     }
     bar.set_length(total);
     bar.set_position(done);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use muster_backup::Payloads;
+use muster_backup::{Backups, Payloads};
 use muster_raft::Role;
 
 use crate::api::WeakApi;
@@ -19,7 +19,8 @@ pub(crate) async fn sweep(api: WeakApi) {
         if !matches!(*api.raft().role().borrow(), Role::Leader { .. }) {
             continue;
         }
-        match payloads.sweep(api.raft(), Payloads::AGE_MIN).await {
+        let backups = api.backups().map(Backups::repository);
+        match payloads.sweep(api.raft(), Payloads::AGE_MIN, backups).await {
             Ok(0) => {}
             Ok(removed) => tracing::info!(removed, "payloads of forgotten jobs are removed"),
             Err(error) => {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
-use muster_backup::{At, Catalog, DecryptKey, Location, RestoreRequest, Retention, SigningKey};
+use muster_backup::{At, Catalog, DecryptKey, Location, Payloads, RestoreRequest, Retention, SigningKey};
 use muster_client::{Client, MemberInfo};
 use serde_json::{Value, json};
 
@@ -81,6 +81,9 @@ pub struct VerifyArgs {
     /// Directory with room for the backup while it is read [default: the system's temporary directory]
     #[arg(long, value_name = "DIR")]
     scratch: Option<PathBuf>,
+    /// Location of the large payloads that the backup's jobs refer to [default: `url` of [payloads] in the configuration]
+    #[arg(long, value_name = "URL")]
+    payloads_url: Option<String>,
 }
 
 /// `muster backup restore`
@@ -238,7 +241,15 @@ async fn verify(run: &Run, args: &VerifyArgs) -> Result<(), Failure> {
     let bar = Bar::new(run.output.format);
     bar.show(LISTING, 0, 0);
     let scratch = args.scratch.clone().unwrap_or_else(std::env::temp_dir);
-    let verified = muster_backup::verify(&repository, named, &trust, &scratch, &bar.sink()).await;
+    let mut options = args
+        .source
+        .config
+        .load_if_present(&action)?
+        .map(|config| config.payloads)
+        .unwrap_or_default();
+    options.url = args.payloads_url.clone().or(options.url);
+    let payloads = Payloads::open(&options).map_err(wrong)?;
+    let verified = muster_backup::verify(&repository, named, &trust, payloads.as_ref(), &scratch, &bar.sink()).await;
     drop(bar);
     let verified = verified.map_err(wrong)?;
     run.output.text(verified_json(&verified), &verified_text(&verified));
@@ -289,13 +300,7 @@ async fn prune(run: &Run, args: &PruneArgs) -> Result<(), Failure> {
     let action = "remove old backups";
     let (location, trust) = args.source.open(action)?;
     let wrong = |error| failed(action, &error);
-    let configured = args
-        .source
-        .config
-        .config
-        .exists()
-        .then(|| args.source.config.load(action))
-        .transpose()?;
+    let configured = args.source.config.load_if_present(action)?;
     let default = configured.map_or_else(
         || muster_backup::BackupOptions::default().retention(),
         |config| config.backup.retention(),

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use muster_backup::{Catalog, Listed, Manifest, Pruned, Restored, Verified};
+use muster_backup::{Catalog, Listed, Pruned, Restored, Verified};
 use muster_client::{BackupInfo, BackupStatus};
 use serde_json::{Value, json};
 
@@ -136,7 +136,7 @@ pub(super) fn listed_row(listed: &Listed) -> Vec<String> {
             manifest.node.to_string(),
             human::count(manifest.position.index),
             instant(manifest.time_of_day()),
-            human::count(live(manifest)),
+            human::count(manifest.jobs.total()),
             human::size(manifest.bytes),
             signed_by.map_or_else(|| "nobody".to_owned(), |key| key.to_string()[..12].to_owned()),
         ],
@@ -147,11 +147,6 @@ pub(super) fn listed_row(listed: &Listed) -> Vec<String> {
             row
         }
     }
-}
-
-fn live(manifest: &Manifest) -> u64 {
-    let jobs = &manifest.jobs;
-    jobs.scheduled + jobs.available + jobs.running + jobs.retrying
 }
 
 fn instant(ms: u64) -> String {
@@ -219,13 +214,27 @@ pub(super) fn verified_json(verified: &Verified) -> Value {
         "archive_entries": verified.entries,
         "reaches_index": verified.reaches,
         "later_backups_met": verified.met,
+        "large_payloads": verified.payloads,
+        "large_payloads_checked": verified.payloads_checked,
     })
 }
 
 pub(super) fn verified_text(verified: &Verified) -> String {
     let manifest = &verified.manifest;
+    let count = human::count(verified.payloads);
+    let (verdict, payloads) = match verified.payloads {
+        0 => ("is whole", String::new()),
+        _ if verified.payloads_checked => (
+            "is whole",
+            format!("\n  payloads  {count} large payloads read back and checked"),
+        ),
+        _ => (
+            "is readable, but its large payloads were not checked",
+            format!("\n  payloads  its jobs refer to {count} large payloads; to check them, add --payloads-url"),
+        ),
+    };
     format!(
-        "backup {} is whole\n  files     {} in {} files, each with the hash it was sent with\n  state     {} rows and {} ended jobs read; state hash {:016x} at log index {}\n  archive   {} entries in {} objects follow without a gap, up to log index {}; {} later backups met\n  signed by {}",
+        "backup {} {verdict}\n  files     {} in {} files, each with the hash it was sent with\n  state     {} rows and {} ended jobs read; state hash {:016x} at log index {}\n  archive   {} entries in {} objects follow without a gap, up to log index {}; {} later backups met{payloads}\n  signed by {}",
         manifest.id,
         human::size(manifest.bytes),
         manifest.files.len(),
@@ -268,7 +277,7 @@ pub(super) fn restored_text(restored: &Restored, config: &ConfigFile, rest: &[u6
     use std::fmt::Write;
     let jobs = &restored.jobs;
     let mut text = format!(
-        "restored from backup {} of cluster {:032x} and {} entries of archived log\n  state     as of {}, log index {}, hash {:016x}\n  live jobs {} scheduled, {} available, {} running (they run again), {} retrying\n  missing   {}\n  cluster   {:032x}, new; it begins at log index {}\n",
+        "restored from backup {} of cluster {:032x} and {} entries of archived log\n  state     as of {}, log index {}, hash {:016x}\n  live jobs {} scheduled, {} blocked, {} available, {} running (they run again), {} retrying\n  missing   {}\n  cluster   {:032x}, new; it begins at log index {}\n",
         restored.backup.id,
         restored.from_cluster,
         human::count(restored.replayed),
@@ -276,6 +285,7 @@ pub(super) fn restored_text(restored: &Restored, config: &ConfigFile, rest: &[u6
         human::count(restored.position.index),
         restored.state_hash,
         human::count(jobs.scheduled),
+        human::count(jobs.blocked.unwrap_or(0)),
         human::count(jobs.available),
         human::count(jobs.running),
         human::count(jobs.retrying),
