@@ -1,12 +1,21 @@
-//! Targets for the fuzzer: values as people type them.
+//! Targets for the fuzzer: command-line values, schedule files and workflow files.
 
+use crate::commands::schedules;
+use crate::input::options_file::Source;
 use crate::input::parse;
 
 /// A name, and what is to do no harm with any bytes.
 pub type Target = (&'static str, fn(&[u8]));
 
 /// All of this crate.
-pub const TARGETS: &[Target] = &[("cli-values", values)];
+pub const TARGETS: &[Target] = &[("cli-values", values), ("cli-schedules", schedule_file)];
+
+fn schedule_file(bytes: &[u8]) {
+    if let Ok(text) = &muster_text::file::decode(bytes) {
+        let error = schedules::file::read(Source { text, dir: None }).err();
+        assert!(error.is_none_or(|error| !error.is_empty()));
+    }
+}
 
 /// The first byte chooses the kind of value.
 fn values(bytes: &[u8]) {
@@ -41,6 +50,19 @@ mod tests {
             "\x033*stripe:acct_7",
             "\x048MiB",
         ];
-        texts.map(|text| ("cli-values", text.as_bytes().to_vec())).to_vec()
+        let mut seeds = texts.map(|text| ("cli-values", text.as_bytes().to_vec())).to_vec();
+        let options = [
+            "payload = { a = [1, 2026-12-25] }\ntag = ['a']\nrequire = { gpu = 1 }\nbackoff = 'linear:2s:1m'"
+                .to_owned(),
+            "wait = false\ndelay = '--é <x>'".to_owned(),
+            format!("payload = {}{}", "[".repeat(2_000), "]".repeat(2_000)),
+            format!("payload = {}1{}", "{a=".repeat(1_000), "}".repeat(1_000)),
+            format!("payload{} = 1", ".a".repeat(2_000)),
+        ];
+        for options in options {
+            let schedule = "[calendar]\nc = [2026-12-25]\n[schedule.a]\ncron = '0 2 * * *'\nexcept = 'c'";
+            seeds.push(("cli-schedules", format!("{schedule}\nkind = 'k'\n{options}").into()));
+        }
+        seeds
     }
 }

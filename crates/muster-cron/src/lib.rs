@@ -4,17 +4,23 @@
 //! version may have other rules. The zone database is built in, so the machine's own does not count.
 //!
 //! # Daylight saving
-//! A pattern with a fixed hour, such as `0 2 * * *`, runs once a day: where the clocks skip its time, at the next instant that there is; where
-//! they show it twice, the first time. One whose hour is `*` or `*/n`, and every interval, follows the time that passes.
+//! A pattern with a fixed hour, such as `0 2 * * *`, fires once per local time: at the end of the gap if the clocks skip that time, and
+//! at the first occurrence if they repeat it. Intervals, and patterns whose hour is `*`, `*/n` or `0-23`, follow elapsed time.
 
+#[cfg(any(test, fuzzing))]
+#[doc(hidden)]
+pub mod fuzz;
 mod local;
+mod pattern;
 mod plan;
 #[cfg(test)]
 mod tests;
 mod times;
 mod zone;
 
-pub use local::{day_of as day, day_text, local_text};
+pub use local::{calendar_days, day_of as day, day_text, local_text};
+pub use muster_core::ranges::CALENDARS_MAX;
+pub use pattern::{Description, describe, needs_third_release};
 pub use plan::advance;
 pub use times::{Times, check_jitter};
 pub use zone::rules;

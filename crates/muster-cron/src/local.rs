@@ -3,7 +3,8 @@
 use jiff::Timestamp as Instant;
 use jiff::civil::{Date, DateTime};
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
-use muster_core::{Day, Timestamp};
+use muster_core::ranges::CALENDAR_DAYS_MAX;
+use muster_core::{Day, Timestamp, is_name};
 
 use crate::zone::zone;
 
@@ -50,7 +51,26 @@ pub fn day_of(text: &str) -> Option<Day> {
     Day::try_from(midnight.as_second().div_euclid(86_400)).ok()
 }
 
-/// The other way round.
+/// Checks a calendar as the cluster would, and returns its days as the cluster lists them: sorted, and each once.
+pub fn calendar_days(name: &str, days: &[String]) -> Result<Vec<String>, String> {
+    if !is_name(name) {
+        return Err("the name must have 1 to 128 characters from A-Z a-z 0-9 . _ -".to_owned());
+    }
+    let parse = |text: &String| day_of(text).ok_or_else(|| format!("{text:?} is not a date like 2026-12-25"));
+    let days = days
+        .iter()
+        .map(parse)
+        .collect::<Result<std::collections::BTreeSet<Day>, _>>()?;
+    if days.len() > CALENDAR_DAYS_MAX {
+        return Err(format!(
+            "it has {} days, and the limit is {CALENDAR_DAYS_MAX}",
+            days.len()
+        ));
+    }
+    Ok(days.into_iter().map(day_text).collect())
+}
+
+/// Formats a day as `2026-12-25`.
 pub fn day_text(day: Day) -> String {
     let midnight = Instant::from_second(i64::from(day) * 86_400).unwrap_or_default();
     Offset::UTC.to_datetime(midnight).date().to_string()

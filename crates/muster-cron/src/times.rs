@@ -4,13 +4,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use croner::Cron;
-use croner::parser::{CronParser, Seconds, Year};
 use jiff::Timestamp as Instant;
 use jiff::tz::TimeZone;
 use muster_core::ranges::OutOfRange;
 use muster_core::{Day, Millis, ScheduleSpec, Timestamp, Timing};
 
 use crate::local::{day, first_instant, instant, millis, next_day};
+use crate::pattern::{needs_third_release, parse};
 use crate::zone::zone;
 
 /// First look back for the latest instants; further ones reach four times as far.
@@ -146,22 +146,16 @@ impl Times {
 }
 
 fn read(text: &str) -> Result<Pattern, OutOfRange> {
-    let parser = CronParser::builder()
-        .seconds(Seconds::Optional)
-        .year(Year::Disallowed)
-        .build();
-    let cron = parser.parse(text).map_err(|error| {
-        let allowed = format!("five fields, or six with seconds first, e.g. `0 2 * * MON-FRI` ({error})");
-        fault("cron", text, &allowed)
-    })?;
-    let fields: Vec<&str> = text.split_whitespace().collect();
-    let hour = match fields[..] {
-        [_, hour, _, _, _] | [_, _, hour, _, _, _] => hour,
-        // `@daily` and its like have a fixed one, but for `@hourly`.
-        _ if text.trim().eq_ignore_ascii_case("@hourly") => "*",
-        _ => "0",
+    let cron = parse(text).map_err(|allowed| fault("cron", text, &allowed))?;
+    if needs_third_release(text) {
+        let allowed = "ascending ranges, three-letter names, and steps that follow a range or *, such as `5-59/15`";
+        return Err(fault("cron", text, allowed));
+    }
+    let follows_elapsed_time = match text.split_whitespace().collect::<Vec<_>>()[..] {
+        [_, hour, _, _, _] | [_, _, hour, _, _, _] => hour.starts_with('*') || hour == "0-23",
+        _ => text.trim().eq_ignore_ascii_case("@hourly"),
     };
-    Ok(if hour.starts_with('*') || hour == "0-23" {
+    Ok(if follows_elapsed_time {
         Pattern::Elapsed(cron)
     } else {
         Pattern::Fixed(cron)

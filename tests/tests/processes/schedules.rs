@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
+mod files;
+
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 

@@ -29,6 +29,12 @@ fn times(schedule: &ScheduleInfo) -> String {
     schedule.cron.clone().or(every).unwrap_or_default()
 }
 
+/// When the schedule fires, in words.
+pub(crate) fn in_words(schedule: &ScheduleInfo) -> String {
+    let description = schedule.cron.as_deref().and_then(muster_cron::describe);
+    description.map_or_else(|| times(schedule), |description| description.text)
+}
+
 pub(crate) fn next(schedule: &ScheduleInfo, now: SystemTime) -> String {
     match schedule.next {
         _ if schedule.paused => "paused".to_owned(),
@@ -41,12 +47,13 @@ pub(crate) fn page(schedule: &ScheduleInfo, now: SystemTime) -> String {
     let mut page = String::new();
     let mut line = |name: &str, value: Option<String>| {
         if let Some(value) = value.filter(|value| !value.is_empty()) {
-            let _ = writeln!(page, "{name:<14}{value}");
+            let _ = writeln!(page, "{}", crate::output::table::fact(name, value));
         }
     };
     let instant = |at: Option<SystemTime>| Some(format!("{} ({})", json::rfc3339(at?)?, human::relative(at, now)));
     line("schedule", Some(schedule.name.clone()));
     line("times", Some(times(schedule)));
+    line("meaning", schedule.cron.as_ref().map(|_| in_words(schedule)));
     line("zone", Some(schedule.zone.clone()));
     line("starts", instant(schedule.starts_at));
     line("ends", instant(schedule.ends_at));

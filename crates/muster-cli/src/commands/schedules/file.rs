@@ -1,39 +1,266 @@
-//! Schedules kept in a file.
-//!
-//! Its keys are the options of `muster schedule create`, and are read as those: so the file can say all that the command line can.
+//! `muster schedule apply`: schedules and calendars that are defined in a file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::SystemTime;
 
-use clap::{Args, FromArgMatches};
-use muster_client::Schedule;
+use muster_client::{Error, Schedule, ScheduleInfo};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::commands::Run;
 use crate::commands::schedules::Described;
+use crate::exit;
 use crate::failure::Failure;
+use crate::input::options_file::{Key, Options, Source, in_file_terms, scalar};
 use crate::views::schedules;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct File {
     #[serde(default)]
-    schedule: BTreeMap<String, BTreeMap<String, toml::Value>>,
+    schedule: BTreeMap<Key, Options>,
     #[serde(default)]
-    calendar: BTreeMap<String, Vec<String>>,
+    calendar: BTreeMap<Key, Vec<toml::Value>>,
 }
 
-/// What becomes of one schedule or calendar.
+/// The contents of a file.
+#[derive(Debug, Default)]
+pub(crate) struct Wanted {
+    schedules: BTreeMap<String, Schedule>,
+    /// Each calendar's days, sorted and in the form that the cluster returns.
+    calendars: BTreeMap<String, Vec<String>>,
+    /// The calendars that the schedules refer to, and the first schedule that refers to each.
+    excepted: BTreeMap<String, String>,
+}
+
+/// What happens to one schedule or calendar.
 struct Change {
     name: String,
     what: String,
     next: String,
+    times: String,
 }
 
 fn unreadable(file: &Path, why: impl ToString) -> Failure {
     Failure::usage(format!("read {}", file.display()), why.to_string())
+}
+
+pub(crate) fn read(source: Source<'_>) -> Result<Wanted, String> {
+    let file: File = toml::from_str(source.text).map_err(|error| error.to_string())?;
+    let mut wanted = Wanted::default();
+    for (name, days) in &file.calendar {
+        let days = days
+            .iter()
+            .map(scalar)
+            .collect::<Result<Vec<_>, _>>()
+            .map_err(|why| format!("each day {why}"));
+        let days = days.and_then(|days| muster_cron::calendar_days(name.get_ref(), &days));
+        let days = days.map_err(|why| source.error(name, format!("calendar {name}: {why}")))?;
+        wanted.calendars.insert(name.to_string(), days);
+    }
+    for (name, options) in &file.schedule {
+        let described: Described = source.parse("schedule", name, options)?;
+        for calendar in &described.times.except {
+            wanted
+                .excepted
+                .entry(calendar.clone())
+                .or_insert_with(|| name.to_string());
+        }
+        let schedule = described.schedule(name.get_ref());
+        let invalid =
+            |failure: Failure| source.error(name, format!("schedule {name}: {}", in_file_terms(&failure.message())));
+        wanted.schedules.insert(name.to_string(), schedule.map_err(invalid)?);
+    }
+    Ok(wanted)
+}
+
+/// The tenant's schedules and calendars before the file is applied.
+struct Known {
+    schedules: Vec<ScheduleInfo>,
+    calendars: BTreeMap<String, Vec<String>>,
+}
+
+struct ApplyArgs {
+    file: std::path::PathBuf,
+    dry_run: bool,
+    prune: bool,
+}
+
+pub(super) async fn apply(run: &Run, file: &Path, dry_run: bool, prune: bool) -> Result<(), Failure> {
+    let args = &ApplyArgs {
+        file: file.to_owned(),
+        dry_run,
+        prune,
+    };
+    let text = muster_text::file::read(file).map_err(|error| unreadable(file, error))?;
+    let wanted = read(Source {
+        text: &text,
+        dir: file.parent(),
+    })
+    .map_err(|why| unreadable(file, why))?;
+    if args.prune && wanted.schedules.is_empty() && wanted.calendars.is_empty() {
+        let why = "the file defines nothing, so --prune would delete every schedule and calendar";
+        return Err(unreadable(file, why));
+    }
+    let known = check(run, args, &wanted).await?;
+    let mut changes = Vec::new();
+    let outcome = make_changes(run, args, wanted, &known, &mut changes).await;
+    let action = format!("apply {}", file.display());
+    let made = changes
+        .iter()
+        .filter(|change| !args.dry_run && change.what != UNCHANGED)
+        .count();
+    match outcome {
+        Err(error) if made > 0 => {
+            let message = format!("{error}; the file was applied only in part (changes made: {made})");
+            return Err(Failure::local(action, message, exit::UNKNOWN).advise(REPEAT));
+        }
+        other => other.map_err(|error| Failure::new(action, error).if_unknown(REPEAT))?,
+    }
+    tell(run, changes);
+    if args.dry_run {
+        run.output.remark("nothing was changed");
+    }
+    Ok(())
+}
+
+const UNCHANGED: &str = "unchanged";
+const REPEAT: &str = "repeating the command is safe";
+
+/// Checks everything that could make the cluster reject a part of the file, so that a rejected file changes nothing.
+async fn check(run: &Run, args: &ApplyArgs, wanted: &Wanted) -> Result<Known, Failure> {
+    let client = &run.client;
+    for (name, schedule) in &wanted.schedules {
+        let tried = client.put_schedule(schedule.clone(), true).await;
+        tried.map_err(|error| Failure::new(format!("check schedule {name}; nothing was changed"), error))?;
+    }
+    let failed = |error| Failure::new("read the tenant's schedules and calendars", error);
+    let tenant = client.chosen_tenant().await.map_err(failed)?;
+    let tenant = client.get_tenant(&tenant).await.map_err(failed)?;
+    let known = Known {
+        schedules: client.schedules().await.map_err(failed)?,
+        calendars: client.calendars().await.map_err(failed)?.into_iter().collect(),
+    };
+    let rejected = |why: String| unreadable(&args.file, format!("{why}; nothing was changed"));
+    let remains = |name| wanted.calendars.contains_key(name) || (!args.prune && known.calendars.contains_key(name));
+    if let Some((missing, schedule)) = wanted.excepted.iter().find(|(calendar, _)| !remains(*calendar)) {
+        return Err(rejected(format!(
+            "schedule {schedule}: calendar {missing:?} is not under [calendar]"
+        )));
+    }
+    // Pruning comes last, so the old and the new definitions exist together for a moment.
+    let schedules: BTreeSet<_> = known
+        .schedules
+        .iter()
+        .map(|old| &old.name)
+        .chain(wanted.schedules.keys())
+        .collect();
+    let calendars: BTreeSet<_> = known.calendars.keys().chain(wanted.calendars.keys()).collect();
+    for (noun, before, total, limit) in [
+        (
+            "schedules",
+            known.schedules.len(),
+            schedules.len(),
+            tenant.schedules_max as usize,
+        ),
+        (
+            "calendars",
+            known.calendars.len(),
+            calendars.len(),
+            muster_cron::CALENDARS_MAX,
+        ),
+    ] {
+        if total > before.max(limit) {
+            return Err(rejected(format!(
+                "the tenant would have {total} {noun}, including those not in the file, and its limit is {limit}"
+            )));
+        }
+    }
+    Ok(known)
+}
+
+/// Applies the file, or in a dry run only determines the changes. `changes` lists the completed ones even after an error.
+async fn make_changes(
+    run: &Run,
+    args: &ApplyArgs,
+    wanted: Wanted,
+    known: &Known,
+    changes: &mut Vec<Change>,
+) -> Result<(), Error> {
+    let (client, now) = (&run.client, SystemTime::now());
+    for (name, days) in &wanted.calendars {
+        let what = match known.calendars.get(name) {
+            None => "new",
+            Some(before) if before != days => "other days",
+            Some(_) => UNCHANGED,
+        };
+        if what != UNCHANGED && !args.dry_run {
+            client.set_calendar(name, days).await?;
+        }
+        changes.push(change(&format!("calendar {name}"), what));
+    }
+    for schedule in wanted.schedules.values() {
+        let put = client.put_schedule(schedule.clone(), args.dry_run).await?;
+        changes.push(Change {
+            next: schedules::next(&put.schedule, now),
+            times: schedules::in_words(&put.schedule),
+            what: match put.changed.join(", ") {
+                _ if put.created => "new".to_owned(),
+                fields if fields.is_empty() => UNCHANGED.to_owned(),
+                fields => format!("other {fields}"),
+            },
+            name: put.schedule.name,
+        });
+    }
+    let deletes = args.prune && !args.dry_run;
+    let what = if args.prune {
+        "deleted"
+    } else {
+        "not in the file; --prune deletes it"
+    };
+    for old in known
+        .schedules
+        .iter()
+        .filter(|old| !wanted.schedules.contains_key(&old.name))
+    {
+        if deletes {
+            client.delete_schedule(&old.name).await?;
+        }
+        changes.push(change(&old.name, what));
+    }
+    for name in known
+        .calendars
+        .keys()
+        .filter(|name| !wanted.calendars.contains_key(*name))
+    {
+        if deletes {
+            client.delete_calendar(name).await?;
+        }
+        changes.push(change(&format!("calendar {name}"), what));
+    }
+    Ok(())
+}
+
+fn change(name: &str, what: &str) -> Change {
+    Change {
+        name: name.to_owned(),
+        what: what.to_owned(),
+        next: String::new(),
+        times: String::new(),
+    }
+}
+
+fn tell(run: &Run, changes: Vec<Change>) {
+    let value = changes
+        .iter()
+        .map(|change| json!({ "name": change.name, "change": change.what }));
+    let value = value.collect::<Value>();
+    let rows = changes
+        .into_iter()
+        .map(|change| vec![change.name, change.what, change.next, change.times]);
+    run.output
+        .rows(value, &["SCHEDULE", "CHANGE", "NEXT", "TIMES"], rows.collect());
 }
 
 /// A value as it is typed on the command line.
@@ -89,138 +316,19 @@ pub(crate) fn first(text: impl ToString) -> String {
     lines.join(" ").trim_start_matches("error: ").to_owned()
 }
 
-fn schedule(name: &str, options: &BTreeMap<String, toml::Value>) -> Result<Schedule, String> {
-    let command = Described::augment_args(clap::Command::new("schedule").no_binary_name(true));
-    let matches = crate::refuse_empty(command).try_get_matches_from(words(options));
-    let described = matches.and_then(|matches| Described::from_arg_matches(&matches));
-    let described = described.map_err(first)?;
-    described
-        .schedule(name)
-        .map_err(|failure| first(failure.render(crate::input::global::Format::Table)))
-}
-
-pub(crate) async fn apply(run: &Run, file: &Path, dry_run: bool, prune: bool) -> Result<(), Failure> {
-    let text = muster_text::file::read(file).map_err(|error| unreadable(file, error))?;
-    let wanted: File = toml::from_str(&text).map_err(|error| unreadable(file, error))?;
-    let described = wanted.schedule.iter().map(|(name, options)| {
-        let schedule = schedule(name, options);
-        schedule.map_err(|why| unreadable(file, format!("schedule {name}: {why}")))
-    });
-    let described = described.collect::<Result<Vec<Schedule>, _>>()?;
-    let client = &run.client;
-    let failed = |what: &str, error| Failure::new(what, error).if_unknown("repeating the command is safe");
-    // All are tried first: a mistake in the last one changes none.
-    for schedule in &described {
-        let tried = client.put_schedule(schedule.clone(), true).await;
-        tried.map_err(|error| failed("check the schedules; nothing was changed", error))?;
-    }
-    let mut changes = Vec::new();
-    let known = client
-        .calendars()
-        .await
-        .map_err(|error| failed("list the calendars", error))?;
-    let stays =
-        |name: &str| wanted.calendar.contains_key(name) || (!prune && known.iter().any(|(known, _)| known == name));
-    for (name, options) in &wanted.schedule {
-        let words = words(options);
-        let mut calendars = words.iter().filter_map(|word| word.strip_prefix("--except="));
-        if let Some(missing) = calendars.find(|calendar| !stays(calendar)) {
-            let why = format!("schedule {name}: calendar {missing:?} is not under [calendar]; nothing was changed");
-            return Err(unreadable(file, why));
-        }
-    }
-    for (name, days) in &wanted.calendar {
-        let before = known.iter().find(|(known, _)| known == name).map(|(_, days)| days);
-        let mut sorted = days.clone();
-        sorted.sort_unstable();
-        sorted.dedup();
-        if before != Some(&sorted) && !dry_run {
-            let set = client.set_calendar(name, days).await;
-            set.map_err(|error| failed("set a calendar", error))?;
-        }
-        let what = match before {
-            None => "new",
-            Some(before) if *before != sorted => "other days",
-            Some(_) => "unchanged",
-        };
-        changes.push(change(&format!("calendar {name}"), what.to_owned()));
-    }
-    let now = SystemTime::now();
-    for schedule in described {
-        let put = client.put_schedule(schedule, dry_run).await;
-        let put = put.map_err(|error| failed("change a schedule", error))?;
-        changes.push(Change {
-            next: schedules::next(&put.schedule, now),
-            what: match put.changed.join(", ") {
-                _ if put.created => "new".to_owned(),
-                fields if fields.is_empty() => "unchanged".to_owned(),
-                fields => format!("other {fields}"),
-            },
-            name: put.schedule.name,
-        });
-    }
-    let all = client
-        .schedules()
-        .await
-        .map_err(|error| failed("list the schedules", error))?;
-    let what = if prune {
-        "deleted"
-    } else {
-        "not in the file; --prune deletes it"
-    };
-    for schedule in all.iter().filter(|known| !wanted.schedule.contains_key(&known.name)) {
-        if prune && !dry_run {
-            let deleted = client.delete_schedule(&schedule.name).await;
-            deleted.map_err(|error| failed("delete a schedule", error))?;
-        }
-        changes.push(change(&schedule.name, what.to_owned()));
-    }
-    for (name, _) in known.iter().filter(|(name, _)| !wanted.calendar.contains_key(name)) {
-        if prune && !dry_run {
-            let deleted = client.delete_calendar(name).await;
-            deleted.map_err(|error| failed("delete a calendar", error))?;
-        }
-        changes.push(change(&format!("calendar {name}"), what.to_owned()));
-    }
-    tell(run, changes);
-    if dry_run {
-        run.output.remark("nothing was changed");
-    }
-    Ok(())
-}
-
-fn change(name: &str, what: String) -> Change {
-    let (name, next) = (name.to_owned(), String::new());
-    Change { name, what, next }
-}
-
-fn tell(run: &Run, changes: Vec<Change>) {
-    let value = changes
-        .iter()
-        .map(|change| json!({ "name": change.name, "change": change.what }));
-    let value = value.collect::<Value>();
-    let rows = changes
-        .into_iter()
-        .map(|change| vec![change.name, change.what, change.next]);
-    run.output.rows(value, &["SCHEDULE", "CHANGE", "NEXT"], rows.collect());
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<(), String> {
-        let file: File = toml::from_str(text).map_err(|error| error.to_string())?;
-        file.schedule
-            .iter()
-            .try_for_each(|(name, options)| schedule(name, options).map(drop))
+        super::read(Source { text, dir: None }).map(drop)
     }
 
     #[test]
     fn a_file_has_the_options_of_the_command() {
         let good = r#"
             [calendar]
-            holidays = ["2026-12-25"]
+            holidays = ["2026-12-25", 2026-12-26]
             [schedule.nightly]
             cron = "0 2 * * *"
             zone = "Europe/Berlin"
@@ -236,25 +344,34 @@ mod tests {
         "#;
         assert_eq!(read(good), Ok(()));
         for (wrong, told) in [
-            ("[schedule.a]\ncron = \"@daily\"", "KIND"),
-            ("[schedule.a]\nkind = \"k\"", "--cron or --every"),
-            ("[schedule.a]\ncorn = \"@daily\"\nkind = \"k\"", "--corn"),
-            ("[schedule.a]\nevery = \"5\"\nkind = \"k\"", "--every"),
+            ("[schedule.a]\ncron = \"@daily\"", "`kind` is missing"),
+            ("[schedule.a]\nkind = \"k\"", "`cron` or `every` is missing"),
+            ("[schedule.a]\ncorn = \"@daily\"\nkind = \"k\"", "did you mean `cron`?"),
+            ("[schedule.a]\nevery = \"5\"\nkind = \"k\"", "for `every`"),
+            (
+                "[schedule.a]\nkind = 'k'\nenabled = false",
+                "line 3: schedule a: unknown key `enabled`",
+            ),
+            (
+                "[schedule.a]\nkind = 'k'\ncatch_up = false",
+                "line 3: schedule a: `catch_up` must be",
+            ),
+            (
+                "[schedule.a]\ntimezone = 'UTC'",
+                "line 2: schedule a: unknown key `timezone`; did you mean `zone`?",
+            ),
+            (
+                "[schedule.a]\nevery = '1h'\nkind = 'k'\npayload = { most = inf }",
+                "is not JSON",
+            ),
+            (
+                "[calendar]\nok = []\nbad = ['25.12.2027']",
+                "line 3: calendar bad: \"25.12.2027\" is not a date",
+            ),
             ("[schedules.a]\nkind = \"k\"", "schedules"),
         ] {
             let refused = read(wrong).unwrap_err();
             assert!(refused.contains(told), "{wrong}: {refused}");
         }
-    }
-
-    #[test]
-    fn a_payload_keeps_its_values_or_is_refused() {
-        let options = toml::from_str("payload = { day = 2026-12-25, of = [1, 0.5, true, 'a\"b'] }").unwrap();
-        assert_eq!(
-            words(&options),
-            [r#"--payload={"day":"2026-12-25","of":[1,0.5,true,"a\"b"]}"#]
-        );
-        let refused = read("[schedule.a]\nevery = '1h'\nkind = 'k'\npayload = { most = inf }").unwrap_err();
-        assert!(refused.contains("is not JSON"), "{refused}");
     }
 }
