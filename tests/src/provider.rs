@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::{Value, json};
@@ -28,6 +29,8 @@ struct State {
     calls: HashMap<String, usize>,
     /// What the next login, or the next token of one, says.
     person: Option<Value>,
+    /// The PKCE challenge of the login in progress.
+    challenge: String,
 }
 
 impl State {
@@ -38,6 +41,9 @@ impl State {
             if claims.get(name).is_none() {
                 claims[name] = value.clone();
             }
+        }
+        if let Some(claims) = claims.as_object_mut() {
+            claims.retain(|_, value| !value.is_null());
         }
         let key = self.keys.last().expect("there is always one");
         let header = json!({ "alg": "EdDSA", "kid": self.keys.len().to_string() });
@@ -50,8 +56,13 @@ impl State {
     fn answer(&mut self, issuer: &str, path: &str, form: &str) -> (u16, Value) {
         *self.calls.entry(path.to_owned()).or_default() += 1;
         if self.is_down {
-            return (503, json!("down"));
+            return (503, json!({ "error": "temporarily_unavailable" }));
         }
+        let field = |name: &str| {
+            form.split('&')
+                .find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
+        };
+        let verifier = digest(&SHA256, field("code_verifier").unwrap_or_default().as_bytes());
         match path {
             "/.well-known/openid-configuration" => (
                 200,
@@ -61,7 +72,7 @@ impl State {
                     "token_endpoint": format!("{issuer}/token"),
                     "device_authorization_endpoint": format!("{issuer}/device"),
                     "revocation_endpoint": format!("{issuer}/revoke"),
-                    "scopes_supported": ["openid", "offline_access"],
+                    "scopes_supported": ["openid", "groups", "offline_access"],
                 }),
             ),
             "/keys" => {
@@ -72,16 +83,28 @@ impl State {
                 let keys: Vec<_> = self.keys.iter().enumerate().map(key).collect();
                 (200, json!({ "keys": keys }))
             }
-            "/device" if form == "client_id=muster&scope=openid+offline_access" => (
-                200,
-                json!({
-                    "device_code": "secret", "user_code": "ABCD-EFGH", "verification_uri": format!("{issuer}/code"),
+            // Like Keycloak it requires PKCE and advertises scopes that this client may not request, and like Google it sends
+            // `verification_url`.
+            "/device" if field("scope").is_some_and(|scope| scope.contains("groups")) => {
+                (400, json!({ "error": "invalid_scope" }))
+            }
+            "/device" if field("client_id") == Some("muster") && field("code_challenge_method") == Some("S256") => {
+                field("code_challenge")
+                    .unwrap_or_default()
+                    .clone_into(&mut self.challenge);
+                let code = json!({
+                    "device_code": "secret", "user_code": "ABCD-EFGH", "verification_url": format!("{issuer}/code"),
                     "expires_in": 60, "interval": 1,
-                }),
-            ),
+                });
+                (200, code)
+            }
+            "/token" if field("device_code").is_some() && URL_SAFE_NO_PAD.encode(verifier) != self.challenge => {
+                (400, json!({ "error": "invalid_grant" }))
+            }
             "/revoke" if form.starts_with("token=again&") => (200, json!({})),
             "/token" if form.contains("device_code=secret") || form.contains("refresh_token=again") => {
                 match self.person.take() {
+                    None if field("refresh_token").is_some() => (400, json!({ "error": "invalid_grant" })),
                     None => (400, json!({ "error": "authorization_pending" })),
                     Some(claims) => {
                         let token = self.sign(issuer, claims);
@@ -131,7 +154,7 @@ impl IdentityProvider {
         self.with(|state| state.keys.push(key));
     }
 
-    /// A token that says this; `iss`, `aud` and `exp` are right unless given.
+    /// A token that says this; `iss`, `aud` and `exp` are right unless given, and a null claim is omitted.
     pub fn sign(&self, claims: Value) -> String {
         self.with(|state| state.sign(&self.issuer, claims))
     }

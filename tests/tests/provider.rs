@@ -33,7 +33,7 @@ async fn a_token_counts_for_its_time_its_audience_and_its_issuer() {
     }
     let refused = |claims| provider.check(&company.sign(claims)).expect_err("a bad token");
     assert_eq!(refused(json!({ "exp": 1_700_000_000 })), Refusal::Expired);
-    assert_eq!(refused(json!({ "exp": "soon" })), Refusal::Expired);
+    assert!(matches!(refused(json!({ "exp": "soon" })), Refusal::Unsupported(why) if why.contains("exp")));
     assert_eq!(refused(json!({ "nbf": 9_000_000_000_u64 })), Refusal::Early);
     assert_eq!(
         refused(json!({ "aud": ["web", "api"] })),
@@ -93,7 +93,7 @@ async fn a_provider_that_calls_itself_otherwise_is_not_believed() {
     eventually("the provider is asked", Duration::from_secs(10), is_asked).await;
     assert_eq!(company.calls("/keys"), 0);
     let token = company.sign(json!({ "iss": format!("{}/", company.issuer) }));
-    assert_eq!(provider.check(&token).err(), Some(Refusal::KeyUnknown));
+    assert_eq!(provider.check(&token).err(), Some(Refusal::KeysUnavailable));
     for address in ["http://login.example.com", "ftp://a", "login.example.com", ""] {
         assert!(Provider::check_address(address).is_err(), "{address}");
     }

@@ -8,10 +8,10 @@ use std::time::{Duration, SystemTime};
 use serde::Deserialize;
 use url::Url;
 
-use crate::login::{Given, revoke, token_endpoint};
+use crate::client::OAuthClient;
+use crate::login::{redeem, revoke};
 use crate::provider::Provider;
 use crate::token::expiry;
-use crate::web::Answer;
 
 /// What a page says when a login begins.
 #[derive(Deserialize)]
@@ -55,10 +55,10 @@ pub struct Tokens {
 /// Why a step of a login failed.
 #[derive(Debug, thiserror::Error)]
 pub enum LoginError {
-    /// The login is over.
-    #[error("the identity provider refuses the login: {0}")]
+    /// The code or refresh token is no longer valid, so the user must log in again.
+    #[error("the login has ended: {0}")]
     Refused(String),
-    /// Another try may help.
+    /// The provider is unavailable or misconfigured. The login may still be valid.
     #[error("the identity provider cannot be used: {0}")]
     Unusable(String),
 }
@@ -71,14 +71,14 @@ impl From<String> for LoginError {
 
 impl Provider {
     /// The provider's page on which somebody logs in.
-    pub async fn login_page(&self, client_id: &str, departure: &Departure) -> Result<Url, LoginError> {
+    pub async fn login_page(&self, client: &OAuthClient, departure: &Departure) -> Result<Url, LoginError> {
         let (web, found) = self.described().await?;
         let page = found.authorization_endpoint.as_deref();
         let mut page = web.endpoint(page.ok_or_else(|| "it names no page for logins".to_owned())?)?;
         page.query_pairs_mut().extend_pairs([
             ("response_type", "code"),
-            ("client_id", client_id),
-            ("scope", &found.scope()),
+            ("client_id", &client.id),
+            ("scope", &client.scope(&found)),
             ("redirect_uri", &departure.redirect_uri),
             ("state", &departure.state),
             ("code_challenge", &departure.challenge),
@@ -88,9 +88,9 @@ impl Provider {
     }
 
     /// Gets a token. Whether it is good is checked at each call that shows it.
-    pub async fn redeem(&self, client_id: &str, voucher: &Voucher) -> Result<Tokens, LoginError> {
+    pub async fn redeem(&self, client: &OAuthClient, voucher: &Voucher) -> Result<Tokens, LoginError> {
         let (web, found) = self.described().await?;
-        let mut form = vec![("client_id", client_id)];
+        let mut form = client.form(&[]);
         match voucher {
             Voucher::Code {
                 code,
@@ -104,10 +104,7 @@ impl Provider {
             ]),
             Voucher::RefreshToken(token) => form.extend([("grant_type", "refresh_token"), ("refresh_token", token)]),
         }
-        let (token, refresh_token) = match web.post::<Given>(&token_endpoint(web, &found)?, &form).await? {
-            Answer::Given(given) => given.tokens(),
-            Answer::Refused(why) => return Err(LoginError::Refused(why.to_string())),
-        };
+        let (token, refresh_token) = redeem(web, &found, &form).await?.tokens();
         let good_for = expiry(&token).and_then(|end| end.duration_since(SystemTime::now()).ok());
         Ok(Tokens {
             token,
@@ -117,8 +114,8 @@ impl Provider {
     }
 
     /// Tells the provider that no further tokens are to come of a login.
-    pub async fn end_login(&self, client_id: &str, refresh_token: &str) -> Result<(), LoginError> {
+    pub async fn end_login(&self, client: &OAuthClient, refresh_token: &str) -> Result<(), LoginError> {
         let (web, found) = self.described().await?;
-        Ok(revoke(web, &found, client_id, refresh_token).await?)
+        Ok(revoke(web, &found, client, refresh_token).await?)
     }
 }

@@ -96,6 +96,11 @@ impl Key {
     }
 }
 
+/// Whether tokens signed with this algorithm can be verified.
+pub(crate) fn is_supported(algorithm: &str) -> bool {
+    rsa(algorithm).is_some() || matches!(algorithm, "ES256" | "ES384" | "EdDSA")
+}
+
 /// The key that a token names. One that names none is signed with the only key.
 pub(crate) fn find<'a>(keys: &'a [Key], id: Option<&str>) -> Option<&'a Key> {
     match (id, keys) {

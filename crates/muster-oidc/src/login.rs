@@ -3,10 +3,16 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ring::digest::{SHA256, digest};
+use ring::rand::{self, SystemRandom};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use url::Url;
 
+use crate::browser::LoginError;
+use crate::client::OAuthClient;
 use crate::discovery::{Discovery, discover};
 use crate::token::expiry;
 use crate::web::{Answer, Web};
@@ -24,6 +30,8 @@ pub struct Login {
     tokens: Url,
     session: Session,
     code: Code,
+    /// The PKCE code verifier (RFC 7636). Some providers require it for this flow too; the others ignore it.
+    verifier: String,
 }
 
 #[derive(Deserialize)]
@@ -31,7 +39,9 @@ pub struct Login {
 struct Code {
     device_code: String,
     user_code: String,
-    verification_uri: String,
+    verification_uri: Option<String>,
+    /// Google's name for `verification_uri`.
+    verification_url: Option<String>,
     verification_uri_complete: Option<String>,
     expires_in: u64,
     interval: Option<u64>,
@@ -42,6 +52,8 @@ struct Code {
 pub struct Session {
     issuer: String,
     client_id: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    client_secret: Option<String>,
     ca: Option<PathBuf>,
     /// For the cluster.
     pub token: String,
@@ -66,8 +78,8 @@ impl Given {
 }
 
 impl Login {
-    /// Asks the provider for a code. `client_id`: what `muster` is called there.
-    pub async fn begin(issuer: &str, client_id: &str, ca: Option<&Path>) -> Result<Self, String> {
+    /// Requests a user code from the provider.
+    pub async fn begin(issuer: &str, client: &OAuthClient, ca: Option<&Path>) -> Result<Self, String> {
         let web = Web::new(issuer, ca).map_err(|error| format!("{issuer}: {error}"))?;
         let found = discover(&web, issuer).await?;
         let lacks = || {
@@ -75,19 +87,49 @@ impl Login {
         };
         let codes = web.endpoint(found.device_authorization_endpoint.as_deref().ok_or_else(lacks)?)?;
         let tokens = token_endpoint(&web, &found)?;
-        let scope = found.scope();
-        let form = [("client_id", client_id), ("scope", &*scope)];
-        let code = match web.post(&codes, &form).await? {
-            Answer::Given(code) => code,
-            Answer::Refused(why) => return Err(format!("{issuer} gives {client_id:?} no code: {why}")),
+        let random = rand::generate::<[u8; 32]>(&SystemRandom::new());
+        let verifier = URL_SAFE_NO_PAD.encode(
+            random
+                .map_err(|_| "the system random number generator failed")?
+                .expose(),
+        );
+        let challenge = URL_SAFE_NO_PAD.encode(digest(&SHA256, verifier.as_bytes()));
+        // A provider advertises the scopes of all its clients, and this client may be allowed fewer.
+        let mut fewer = ["openid profile email", "openid"]
+            .into_iter()
+            .filter(|_| client.scope.is_none());
+        let mut scope = client.scope(&found);
+        let code: Code = loop {
+            let form = [
+                ("scope", &*scope),
+                ("code_challenge", &challenge),
+                ("code_challenge_method", "S256"),
+            ];
+            let why = match web.post(&codes, &client.form(&form)).await? {
+                Answer::Given(code) => break code,
+                Answer::Refused(why) => why,
+            };
+            let next = fewer.next().filter(|_| why.error == "invalid_scope");
+            let rejected = || {
+                format!(
+                    "{issuer} rejected the login of client {:?} with the scopes {scope:?}: {why}",
+                    client.id
+                )
+            };
+            scope = next.ok_or_else(rejected)?.to_owned();
         };
+        if code.verification_uri.is_none() && code.verification_url.is_none() {
+            return Err(format!("the response of {codes} has no verification_uri"));
+        }
         Ok(Self {
             web,
             tokens,
             code,
+            verifier,
             session: Session {
                 issuer: issuer.to_owned(),
-                client_id: client_id.to_owned(),
+                client_id: client.id.clone(),
+                client_secret: client.secret.clone(),
                 ca: ca.map(Path::to_owned),
                 token: String::new(),
                 refresh_token: None,
@@ -101,9 +143,11 @@ impl Login {
         let code = &self.code;
         let whole = code.verification_uri_complete.as_ref();
         let short = whole.map_or_else(String::new, |whole| format!("\nOr open {whole}"));
+        let page = code.verification_uri.as_deref().or(code.verification_url.as_deref());
         format!(
             "Open {} on any device, and type the code {}{short}",
-            code.verification_uri, code.user_code
+            page.unwrap_or_default(),
+            code.user_code
         )
     }
 
@@ -111,11 +155,12 @@ impl Login {
     pub async fn finish(mut self) -> Result<Session, String> {
         let end = Instant::now() + Duration::from_secs(self.code.expires_in.min(3_600));
         let mut pause = Duration::from_secs(self.code.interval.unwrap_or(PAUSE).clamp(1, 60));
-        let form = [
+        let client = self.session.client();
+        let form = client.form(&[
             ("grant_type", "urn:ietf:params:oauth:grant-type:device_code"),
             ("device_code", &*self.code.device_code),
-            ("client_id", &*self.session.client_id),
-        ];
+            ("code_verifier", &self.verifier),
+        ]);
         while Instant::now() + pause < end {
             tokio::time::sleep(pause).await;
             match self.web.post(&self.tokens, &form).await {
@@ -127,7 +172,7 @@ impl Login {
                     "authorization_pending" => {}
                     "slow_down" => pause += SLOWER,
                     "expired_token" => break,
-                    _ => return Err(format!("{} refuses the login: {why}", self.session.issuer)),
+                    _ => return Err(format!("{} rejected the login: {why}", self.session.issuer)),
                 },
                 // Connections break; the code stays good.
                 Err(error) => {
@@ -136,7 +181,7 @@ impl Login {
                 }
             }
         }
-        Err("nobody typed the code in time; try again".to_owned())
+        Err("the code expired before it was entered; try again".to_owned())
     }
 }
 
@@ -146,23 +191,29 @@ impl Session {
         self.expires_at > SystemTime::now() + MARGIN
     }
 
-    /// Gets the next token.
-    pub async fn renew(&mut self) -> Result<(), String> {
-        let ended = "the login has ended";
-        let known = self.refresh_token.clone().ok_or(ended)?;
+    /// Whether the token has expired.
+    pub fn is_expired(&self) -> bool {
+        self.expires_at <= SystemTime::now()
+    }
+
+    /// Replaces the token. Many providers accept each refresh token only once, so callers must not renew copies of one session
+    /// concurrently.
+    pub async fn renew(&mut self) -> Result<(), LoginError> {
+        let none = || LoginError::Refused("the identity provider issued no refresh token".to_owned());
+        let known = self.refresh_token.clone().ok_or_else(none)?;
         let web = Web::new(&self.issuer, self.ca.as_deref())?;
-        let tokens = token_endpoint(&web, &discover(&web, &self.issuer).await?)?;
-        let form = [
-            ("grant_type", "refresh_token"),
-            ("refresh_token", &*known),
-            ("client_id", &*self.client_id),
-        ];
-        match web.post(&tokens, &form).await? {
-            Answer::Given(given) => {
-                self.take(given);
-                Ok(())
-            }
-            Answer::Refused(why) => Err(format!("{ended}: {why}")),
+        let found = discover(&web, &self.issuer).await?;
+        let client = self.client();
+        let form = client.form(&[("grant_type", "refresh_token"), ("refresh_token", &known)]);
+        self.take(redeem(&web, &found, &form).await?);
+        Ok(())
+    }
+
+    fn client(&self) -> OAuthClient {
+        OAuthClient {
+            id: self.client_id.clone(),
+            secret: self.client_secret.clone(),
+            scope: None,
         }
     }
 
@@ -173,7 +224,7 @@ impl Session {
         };
         let web = Web::new(&self.issuer, self.ca.as_deref())?;
         let found = discover(&web, &self.issuer).await?;
-        revoke(&web, &found, &self.client_id, known).await
+        revoke(&web, &found, &self.client(), known).await
     }
 
     fn take(&mut self, given: Given) {
@@ -185,20 +236,30 @@ impl Session {
     }
 }
 
-pub(crate) async fn revoke(web: &Web, found: &Discovery, client_id: &str, refresh_token: &str) -> Result<(), String> {
+/// Exchanges a code or a refresh token. Only `invalid_grant` means that the login has ended (RFC 6749, section 5.2).
+pub(crate) async fn redeem(web: &Web, found: &Discovery, form: &[(&str, &str)]) -> Result<Given, LoginError> {
+    match web.post(&token_endpoint(web, found)?, form).await? {
+        Answer::Given(given) => Ok(given),
+        Answer::Refused(why) if why.error == "invalid_grant" => Err(LoginError::Refused(why.to_string())),
+        Answer::Refused(why) => Err(LoginError::Unusable(why.to_string())),
+    }
+}
+
+pub(crate) async fn revoke(
+    web: &Web,
+    found: &Discovery,
+    client: &OAuthClient,
+    refresh_token: &str,
+) -> Result<(), String> {
     let revocations = found
         .revocation_endpoint
         .as_deref()
         .ok_or("the identity provider ends no logins on demand")?;
-    let form = [
-        ("token", refresh_token),
-        ("token_type_hint", "refresh_token"),
-        ("client_id", client_id),
-    ];
+    let form = client.form(&[("token", refresh_token), ("token_type_hint", "refresh_token")]);
     web.tell(&web.endpoint(revocations)?, &form).await
 }
 
-pub(crate) fn token_endpoint(web: &Web, found: &Discovery) -> Result<Url, String> {
+fn token_endpoint(web: &Web, found: &Discovery) -> Result<Url, String> {
     web.endpoint(
         found
             .token_endpoint

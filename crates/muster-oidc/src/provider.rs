@@ -66,6 +66,8 @@ struct Looks {
     last: Vec<Instant>,
     /// One is under way, which does for all who wait.
     under_way: bool,
+    /// Whether the last attempt to fetch the keys succeeded.
+    reachable: bool,
 }
 
 impl Provider {
@@ -82,6 +84,7 @@ impl Provider {
             looks: Mutex::new(Looks {
                 last: Vec::new(),
                 under_way: true,
+                reachable: false,
             }),
             wanted: Notify::new(),
             looked: watch::Sender::new(()),
@@ -98,7 +101,10 @@ impl Provider {
         let inner = &*self.0;
         loop {
             let fetched = self.fetch().await;
-            inner.looks.lock().under_way = false;
+            {
+                let mut looks = inner.looks.lock();
+                (looks.under_way, looks.reachable) = (false, fetched.is_ok());
+            }
             inner.looked.send_replace(());
             let pause = match fetched {
                 Ok(()) => PERIOD,
@@ -165,7 +171,10 @@ impl Provider {
                 Err(Refusal::Expired)
             };
         }
-        let token = Arc::new(Token::check(text, &self.0.issuer, &known.keys)?);
+        let token = match Token::check(text, &self.0.issuer, &known.keys) {
+            Err(Refusal::KeyUnknown) if !self.0.looks.lock().reachable => return Err(Refusal::KeysUnavailable),
+            checked => Arc::new(checked?),
+        };
         let mut tokens = known.tokens.lock();
         if tokens.len() >= TOKENS_MAX {
             tokens.retain(|_, token| token.until > now);

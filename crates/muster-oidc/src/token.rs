@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
-use crate::keys::{Key, find};
+use crate::keys::{Key, find, is_supported};
 use crate::provider::Issuer;
 
 /// By how much the clocks of provider and node may differ.
@@ -24,10 +24,7 @@ pub struct Token {
     pub until: SystemTime,
 }
 
-/// Why a token does not count.
-///
-/// Who shows one that the provider did not sign learns nothing: only [`Self::OtherIssuer`], [`Self::KeyUnknown`] and [`Self::Stranger`] are
-/// said of those.
+/// Why a token is rejected. Errors about its claims, other than the issuer, are reported only after its signature has been verified.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// Its time is over.
@@ -47,6 +44,12 @@ pub enum Refusal {
     /// Its key is not known, or not yet.
     #[error("the token is signed with an unknown key")]
     KeyUnknown,
+    /// The token's key is unknown, and the provider's current keys cannot be fetched.
+    #[error("the token cannot be verified because the identity provider's keys cannot be fetched")]
+    KeysUnavailable,
+    /// The token may be valid, but uses a feature that Muster does not support.
+    #[error("{0}")]
+    Unsupported(String),
     /// It is something else, or forged.
     #[error("this is no token of the identity provider")]
     Stranger,
@@ -63,8 +66,13 @@ struct Header {
 impl Token {
     /// Reads one and checks all that makes it good.
     pub(crate) fn check(text: &str, issuer: &Issuer, keys: &[Key]) -> Result<Self, Refusal> {
-        let parts = parts(text).filter(|_| text.len() <= BYTES_MAX);
-        let (signed, header, claims, signature) = parts.ok_or(Refusal::Stranger)?;
+        if text.len() > BYTES_MAX {
+            return Err(Refusal::Unsupported(format!(
+                "the token has {} bytes, and the limit is {BYTES_MAX}; have the identity provider include fewer claims",
+                text.len()
+            )));
+        }
+        let (signed, header, claims, signature) = parts(text).ok_or(Refusal::Stranger)?;
         let header: Header = read(header).ok_or(Refusal::Stranger)?;
         let claims: Map<String, Value> = read(claims).ok_or(Refusal::Stranger)?;
         // Nothing of it is to be believed yet. But the keys of one provider say nothing of another's tokens.
@@ -73,15 +81,27 @@ impl Token {
             Some(from) => return Err(Refusal::OtherIssuer(shortened(from))),
             None => return Err(Refusal::Stranger),
         }
+        if !is_supported(&header.alg) {
+            return Err(Refusal::Unsupported(format!(
+                "the token's signature algorithm {:?} is not supported; use RS256, RS384, RS512, PS256, PS384, PS512, ES256, \
+                 ES384 or EdDSA",
+                shortened(&header.alg)
+            )));
+        }
+        if header.crit.is_some() {
+            let why = "the token's header has critical extensions (`crit`), which are not supported";
+            return Err(Refusal::Unsupported(why.to_owned()));
+        }
         let key = find(keys, header.kid.as_deref()).ok_or(Refusal::KeyUnknown)?;
         let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| Refusal::Stranger)?;
-        if header.crit.is_some() || !key.signed(&header.alg, signed.as_bytes(), &signature) {
+        if !key.signed(&header.alg, signed.as_bytes(), &signature) {
             return Err(Refusal::Stranger);
         }
 
         // From here on it is the provider's word.
         let now = SystemTime::now();
-        let expires = instant(&claims, "exp").ok_or(Refusal::Expired)?;
+        let expires = instant(&claims, "exp");
+        let expires = expires.ok_or_else(|| Refusal::Unsupported("the token has no valid `exp` claim".to_owned()))?;
         let until = expires.checked_add(SKEW).ok_or(Refusal::Expired)?;
         if until <= now {
             return Err(Refusal::Expired);
@@ -91,27 +111,48 @@ impl Token {
         }
         let token = Self { claims, until };
         let is_ours = |audience: &&str| issuer.audiences.iter().any(|own| own == audience);
-        if !token.texts("aud").iter().any(is_ours) {
-            return Err(Refusal::OtherAudience(shortened(&token.texts("aud").join(", "))));
+        // Cognito's access tokens have no audience, and name the client instead.
+        let audiences = token.texts(if token.claims.contains_key("aud") {
+            "aud"
+        } else {
+            "client_id"
+        });
+        if !audiences.iter().any(is_ours) {
+            return Err(Refusal::OtherAudience(shortened(&audiences.join(", "))));
         }
         Ok(token)
     }
 
-    /// The texts of a claim, one or several. `path`: its name, or those of the objects around it too, with dots between:
-    /// `realm_access.roles`.
+    /// The string values of a claim. `path` is the claim's name, or a path with dots such as `realm_access.roles`; the names on
+    /// the path may contain dots themselves, as in `kubernetes.io.namespace`. `scope` and `scp` are split at spaces.
     pub fn texts(&self, path: &str) -> Vec<&str> {
-        // Names that are addresses have dots as well.
-        let found = self.claims.get(path).or_else(|| {
-            let mut names = path.split('.');
-            let first = self.claims.get(names.next()?)?;
-            names.try_fold(first, |value, name| value.get(name))
-        });
-        match found {
+        match claim(&self.claims, path) {
+            Some(Value::String(text)) if matches!(path, "scope" | "scp") => text.split_whitespace().collect(),
             Some(Value::String(text)) => vec![text],
             Some(Value::Array(several)) => several.iter().filter_map(Value::as_str).collect(),
             _ => Vec::new(),
         }
     }
+
+    /// The holder's name for display: the e-mail address if the provider has verified it, otherwise the user name or the subject.
+    pub fn holder(&self) -> Option<&str> {
+        // Some providers send the flag as a string.
+        let is_verified = self
+            .claims
+            .get("email_verified")
+            .is_some_and(|flag| flag == true || flag == "true");
+        let names = ["email", "preferred_username", "sub", "client_id"];
+        let mut names = names.iter().skip(usize::from(!is_verified));
+        names.find_map(|name| self.claims.get(*name)?.as_str().filter(|text| !text.is_empty()))
+    }
+}
+
+/// The recursion is no deeper than the number of dots in the configured path.
+fn claim<'a>(object: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
+    object.get(path).or_else(|| {
+        path.match_indices('.')
+            .find_map(|(dot, _)| claim(object.get(&path[..dot])?.as_object()?, &path[dot + 1..]))
+    })
 }
 
 /// What is signed, and its parts: header and claims; then the signature.

@@ -85,8 +85,9 @@ impl Web {
         form: &[(&str, &str)],
     ) -> Result<Answer<T>, String> {
         let (status, body) = self.send_form(url, form).await?;
-        // Its text may be a whole page.
-        serde_json::from_slice(&body).map_err(|_| format!("{url} answered {status}"))
+        // The body may be a whole page, so it is not quoted. An outage is not a rejection, whatever its body says.
+        let answer = serde_json::from_slice(&body).ok().filter(|_| !status.is_server_error());
+        answer.ok_or_else(|| format!("{url} responded with {status}"))
     }
 
     /// Sends a form whose answer says nothing but that it was taken.
@@ -125,9 +126,8 @@ async fn send(request: RequestBuilder) -> Result<(StatusCode, Vec<u8>), String> 
 
 /// With the cause, which tells more than `error sending request`.
 fn in_words(error: reqwest::Error) -> String {
-    let causes = std::iter::successors(std::error::Error::source(&error), |cause| cause.source());
-    match causes.last().map(ToString::to_string) {
-        Some(cause) => format!("{error}: {cause}"),
+    match std::error::Error::source(&error) {
+        Some(cause) => format!("{error}: {}", muster_tls::root_cause(cause)),
         None => error.to_string(),
     }
 }

@@ -18,6 +18,8 @@ fn targets() -> impl Iterator<Item = Target> {
         muster_api::fuzz::TARGETS,
         muster_server::fuzz::TARGETS,
         muster_cli::fuzz::TARGETS,
+        muster_cron::fuzz::TARGETS,
+        muster_oidc::fuzz::TARGETS,
     ];
     all.into_iter().flatten().copied()
 }

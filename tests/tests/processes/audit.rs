@@ -65,7 +65,7 @@ async fn who_did_what_is_recorded_and_verified_on_every_node() {
         ["operator", "PauseQueue", "shop", "mail", ""],
         ["operator", "CancelJob", "shop", &id, ""],
         ["operator", "GetJob", "shop", &id, ""],
-        ["producer", "ResumeQueue", "shop", "", "NOT_PERMITTED"],
+        ["producer", "ResumeQueue", "shop", "mail", "NOT_PERMITTED"],
         ["root", "SetLimit", "shop", "mail", ""],
         ["root", "SetLimit", "*", "sms", ""],
         ["local", "CreateTenant", "shop", "shop", ""],

@@ -1,5 +1,7 @@
 //! Who calls: keys, tokens of an identity provider and certificates, on the command line.
 
+mod credentials;
+
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -141,18 +143,25 @@ async fn an_identity_provider_and_certificates_vouch_for_callers() {
     let login = at_home(&home, "login --oidc").await.good();
     assert!(login.stderr.contains("ABCD-EFGH"), "{login:?}");
     company.let_in(buyer);
-    at_home(&home, "job enqueue mail").await.good();
-    at_home(&home, "job enqueue mail").await.good();
+    // Concurrent commands renew it only once.
+    for ran in futures::future::join_all([(); 4].map(|()| at_home(&home, "job enqueue mail"))).await {
+        ran.good();
+    }
     assert_eq!(company.calls("/token"), 2);
     let kept = std::fs::metadata(format!("{home}/muster/logins/laptop")).unwrap();
     assert_eq!(kept.permissions().mode() & 0o777, 0o600);
 
-    // The provider has ended the login, and the token is about to expire.
-    company.let_in(json!({ "groups": ["buyers"], "shops": "shop", "exp": soon }));
+    // An outage of the provider does not end a login whose token has expired; `invalid_grant` does.
+    let expired = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() - 1;
+    company.let_in(json!({ "groups": ["buyers"], "shops": "shop", "exp": expired }));
     at_home(&home, "login --oidc").await.good();
     company.set_down(true);
-    at_home(&home, "job enqueue mail").await.bad(&["muster login --oidc"]);
+    assert_eq!(
+        at_home(&home, "job enqueue mail").await.bad(&["503", "try again"]).code,
+        Some(4)
+    );
     company.set_down(false);
+    at_home(&home, "job enqueue mail").await.bad(&["muster login --oidc"]);
     at_home(&home, "logout").await.good();
     assert_eq!(company.calls("/revoke"), 1);
     assert!(!std::path::Path::new(&format!("{home}/muster/logins/laptop")).exists());
@@ -182,4 +191,80 @@ async fn the_application_role_needs_the_upgrade_and_then_serves_a_whole_service(
     run(&format!("job cancel {}", id.trim())).await.good();
     run("job list").await.good();
     run("queue pause mail").await.bad(&["operate", "application"]);
+}
+
+/// Prepares a cluster with TLS whose nodes also have names like `node-1.example.com`.
+async fn with_certificates() -> Cluster {
+    let cluster = Cluster::prepare("[tls]");
+    cluster.muster_beside(&["tls", "init"]).await.good();
+    for node in ["1", "2", "3"] {
+        let hosts = format!("127.0.0.1,node-{node}.example.com");
+        cluster
+            .muster_beside(&["tls", "issue", node, "--host", &hosts])
+            .await
+            .good();
+    }
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_aged_certificate_is_renewed_with_all_its_host_names() {
+    let mut cluster = with_certificates().await;
+    let tls = cluster.path().join("tls");
+    let read = |name: &str| muster_tls::Certificate::read(&tls.join(name)).unwrap().remove(0);
+    let key = |name: &str| rcgen::KeyPair::from_pem(&std::fs::read_to_string(tls.join(name)).unwrap()).unwrap();
+    let mut authority = rcgen::CertificateParams::default();
+    authority
+        .distinguished_name
+        .push(rcgen::DnType::CommonName, read("ca.pem").subject);
+    let names = read("node-3.pem").names;
+    let mut aged = rcgen::CertificateParams::new([&names[..], &["127.0.0.1".to_owned()]].concat()).unwrap();
+    aged.not_before = (SystemTime::now() - Duration::from_hours(300 * 24)).into();
+    aged.not_after = (SystemTime::now() + Duration::from_hours(65 * 24)).into();
+    let aged = aged
+        .signed_by(&key("node-3.key"), &rcgen::Issuer::new(authority, key("ca.key")))
+        .unwrap();
+    cluster.start_all();
+    let (address, ca) = (
+        format!("https://{}", cluster.api(1)),
+        tls.join("ca.pem").display().to_string(),
+    );
+    let is_up =
+        async || (muster(&["job", "list", "-a", &address, "--ca", &ca], &[]).await.code == Some(0)).then_some(());
+    eventually("the cluster has a leader", Duration::from_secs(40), is_up).await;
+
+    cluster.kill(3);
+    std::fs::write(tls.join("node-3.pem"), aged.pem()).unwrap();
+    let before = read("node-3.pem");
+    cluster.start_node(3);
+    let renewed = async || Some(read("node-3.pem")).filter(|now| now.until > before.until);
+    let renewed = eventually("the certificate is renewed", Duration::from_secs(40), renewed).await;
+    assert_eq!((renewed.names, renewed.addresses), (names, before.addresses));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_object_store_client_uses_its_ca_bundle_and_needs_no_system_roots() {
+    // A node stands in for an object store with a private authority: only the TLS handshake matters.
+    let mut cluster = with_certificates().await;
+    cluster.start_all();
+    let (endpoint, ca) = (
+        format!("https://{}", cluster.api(1)),
+        cluster.path().join("tls/ca.pem").display().to_string(),
+    );
+    let list = async |bundle: &str| {
+        let environment = [
+            ("AWS_ENDPOINT", &*endpoint),
+            ("AWS_ACCESS_KEY_ID", "id"),
+            ("AWS_SECRET_ACCESS_KEY", "secret"),
+            ("AWS_CA_BUNDLE", bundle),
+            ("NO_PROXY", "127.0.0.1"),
+            ("SSL_CERT_FILE", "/dev/null"),
+            ("SSL_CERT_DIR", "/nonexistent"),
+        ];
+        muster(&["backup", "list", "--url", "s3://bucket", "--unsigned"], &environment).await
+    };
+    let is_reached = async || list(&ca).await.stderr.contains("status code").then_some(());
+    eventually("the server responds", Duration::from_secs(40), is_reached).await;
+    list("").await.bad(&["untrusted authority"]);
+    list("/nonexistent").await.bad(&["AWS_CA_BUNDLE", "cannot be read"]);
 }

@@ -196,6 +196,24 @@ impl Access {
         }
     }
 
+    /// Counts the live jobs in the tenants whose jobs the caller may read.
+    pub(crate) fn readable_jobs(&self, core: &Core) -> muster_core::LiveCounts {
+        let Some(holder) = self.holder.as_ref().filter(|_| self.check_all(Right::Read).is_err()) else {
+            return core.live();
+        };
+        let granted = holder.grants.iter().filter_map(|grant| grant.tenant);
+        let tenants: std::collections::BTreeSet<_> = granted.filter(|tenant| self.may(Right::Read, *tenant)).collect();
+        let mut sum = muster_core::LiveCounts::default();
+        for live in tenants.into_iter().filter_map(|tenant| Some(core.tenant(tenant)?.live)) {
+            sum.scheduled += live.scheduled;
+            sum.blocked += live.blocked;
+            sum.available += live.available;
+            sum.running += live.running;
+            sum.retrying += live.retrying;
+        }
+        sum
+    }
+
     /// Whether it has any role in the tenant with this id.
     pub(crate) fn has_role(&self, tenant: TenantId) -> bool {
         let holder = self.holder.as_ref();

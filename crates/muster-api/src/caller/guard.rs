@@ -1,10 +1,12 @@
 //! Decides who is let in: by a key in the replicated state, or because somebody else vouches for the caller.
 
 use std::collections::HashMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_core::{Core, DEFAULT_TENANT, Grant, KeyId, KeyRow, Name, Right};
+use ipnet::IpNet;
+use muster_core::{AuditedCall, Core, DEFAULT_TENANT, Grant, KeyId, KeyRow, Name, Right, TenantId};
 use muster_raft::Raft;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -35,6 +37,7 @@ const LOOK: Duration = Duration::from_millis(200);
 pub(crate) struct Guard {
     raft: Raft,
     required: bool,
+    trusted_proxies: Vec<IpNet>,
     /// By path.
     calls: HashMap<String, Arc<Declared>>,
     notes: Notes,
@@ -43,6 +46,22 @@ pub(crate) struct Guard {
     pub(crate) vouched: Vouched,
     /// [`Core::keys_revision`], as it changes.
     revision: watch::Sender<u64>,
+}
+
+/// Why a call is not admitted.
+pub(crate) struct Denied {
+    pub(crate) error: Error,
+    /// The audit record for a known caller that lacks a right, and the id of the tenant. See [`Guard::record`].
+    pub(crate) record: Option<Box<(AuditedCall, Option<TenantId>)>>,
+}
+
+impl<E: Into<Error>> From<E> for Denied {
+    fn from(error: E) -> Self {
+        Self {
+            error: error.into(),
+            record: None,
+        }
+    }
 }
 
 impl Guard {
@@ -72,7 +91,8 @@ impl Guard {
             notes,
             failures: Failures::default(),
             uses: Uses::default(),
-            vouched: Vouched::new(options)?,
+            vouched: Vouched::new(&options)?,
+            trusted_proxies: options.trusted_proxies,
             revision: watch::Sender::new(0),
             raft,
         });
@@ -94,28 +114,28 @@ impl Guard {
         headers: &HeaderMap,
         peer: Option<&Peer>,
         local: bool,
-    ) -> Result<Access, Error> {
+    ) -> Result<Access, Denied> {
         let call = self.calls.get(path).cloned();
         // What is no call of ours tells how ours look.
         let right = call.as_ref().map_or(Some(Right::Find), |call| call.right);
-        let from = peer.and_then(|peer| peer.address);
+        let from = self.address_of(peer, headers);
         let origin = Origin { call, from, local };
         let right = right.ok_or_else(|| Error::Unsupported("nobody may call it".to_owned()))?;
         let wanted = tenant::of_headers(headers)?;
-        if !headers.contains_key(KEY) {
-            let certified = peer.and_then(|peer| self.vouched.by_certificate(peer.subject.as_deref()?));
+        let Some(text) = self.credential(headers) else {
+            let certified = peer.and_then(|peer| self.vouched.by_certificate(peer.certificate.as_deref()?));
             return match certified {
                 Some(standing) => self.admit_as(&standing, wanted, right, origin),
                 None if self.required && !local => Err(Error::KeyRequired {
                     login: self.vouched.login().map(Box::new),
-                }),
+                }
+                .into()),
                 None => {
                     let tenant = wanted.unwrap_or_else(|| DEFAULT_TENANT.into());
                     Ok(Access::open(tenant, origin))
                 }
             };
-        }
-        let text = shown(headers).ok_or(Error::KeyInvalid)?;
+        };
         if let Some(standing) = self.vouched.by_token(text) {
             return self.admit_as(&standing?, wanted, right, origin);
         }
@@ -129,7 +149,7 @@ impl Guard {
                 .filter(|row| hash == row.hash)
                 .ok_or(Error::KeyInvalid)?;
             if has_expired(row, now) {
-                return Err(Error::KeyExpired);
+                return Err(Error::KeyExpired.into());
             }
             if row.used_at < hour(now) {
                 self.uses.note(row.id);
@@ -140,7 +160,7 @@ impl Guard {
                 grants: Arc::clone(&row.grants),
                 guard: Arc::clone(self),
             };
-            self.let_in(core, holder, wanted, right, origin)
+            Self::let_in(core, holder, wanted, right, origin)
         })
     }
 
@@ -151,7 +171,7 @@ impl Guard {
         wanted: Option<Name>,
         right: Right,
         origin: Origin,
-    ) -> Result<Access, Error> {
+    ) -> Result<Access, Denied> {
         let proof = standing.until.map_or(Proof::Certificate, Proof::Token);
         self.raft.read(|core| {
             let holder = Principal {
@@ -160,36 +180,65 @@ impl Guard {
                 grants: standing.grants(core),
                 guard: Arc::clone(self),
             };
-            self.let_in(core, holder, wanted, right, origin)
+            Self::let_in(core, holder, wanted, right, origin)
         })
     }
 
-    /// Somebody who is known, if it may make the call. Else that is noted.
+    /// Admits an authenticated caller if it has the right that the call needs.
     fn let_in(
-        &self,
         core: &Core,
         holder: Principal,
         wanted: Option<Name>,
         right: Right,
         origin: Origin,
-    ) -> Result<Access, Error> {
-        let tenant = choose(core, &holder.grants, wanted, right).inspect_err(|error| {
-            if let Error::NotPermitted { tenant, .. } = error {
-                let call = origin.audited(tenant, Some(&holder));
-                self.notes.add(call, core.tenant_id(tenant), error.reason().as_str());
-            }
+    ) -> Result<Access, Denied> {
+        let tenant = choose(core, &holder.grants, wanted, right).map_err(|error| {
+            let record = match &error {
+                Error::NotPermitted { tenant, .. } => Some(Box::new((
+                    origin.audited(tenant, Some(&holder)),
+                    core.tenant_id(tenant),
+                ))),
+                _ => None,
+            };
+            Denied { error, record }
         })?;
         Ok(Access::of_holder(core, tenant, holder, origin))
     }
 
-    /// What is unknown here may be new: a key that was made on another node just now, or one with which the identity provider signs. Waits for
-    /// what the cluster has acknowledged, or asks the provider. False: that brought nothing.
-    pub(crate) async fn catch_up(&self, headers: &HeaderMap) -> bool {
-        match shown(headers) {
-            Some(text) if Key::parse(text).is_some() => self.raft.linearize(Instant::now() + CATCH_UP).await.is_ok(),
-            Some(text) => self.vouched.look_again(text).await,
-            None => false,
+    /// Records a denied call in the audit log.
+    pub(crate) fn record(&self, call: AuditedCall, tenant: Option<TenantId>) {
+        self.notes.add(call, tenant, Reason::NotPermitted.as_str());
+    }
+
+    /// The caller's address, taking trusted proxies into account.
+    pub(crate) fn address_of(&self, peer: Option<&Peer>, headers: &HeaderMap) -> Option<IpAddr> {
+        peer?.caller_address(headers, &self.trusted_proxies)
+    }
+
+    /// The key or token of a call. Credentials that a proxy forwards and that cannot be meant for Muster are ignored: another scheme
+    /// such as `Basic`, and a token if no provider is configured. A malformed key is not ignored, so that the caller learns of it.
+    fn credential<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
+        let value = headers.get(KEY)?.to_str().unwrap_or_default().trim();
+        match value.split_once(' ') {
+            Some((scheme, text)) if scheme.eq_ignore_ascii_case("bearer") => {
+                Some(text.trim()).filter(|text| !self.vouched.is_foreign(text))
+            }
+            Some((_, text)) if Key::parse(text.trim()).is_none() => None,
+            _ => Some(""),
         }
+    }
+
+    /// Brings this node's knowledge up to date before a credential is rejected: a key may have just been created on another node, and
+    /// a provider may have a new signing key. Fails if that is impossible, in which case the credential cannot be called invalid.
+    pub(crate) async fn catch_up(&self, headers: &HeaderMap) -> Result<(), Error> {
+        let text = self.credential(headers).unwrap_or_default();
+        if Key::parse(text).is_none() {
+            return self.vouched.look_again(text).await;
+        }
+        let current = self.raft.linearize(Instant::now() + CATCH_UP).await;
+        current.map_err(|_| {
+            Error::NotDone("this node does not know the key, and cannot reach a leader to verify it".to_owned())
+        })
     }
 
     /// Done when the key is revoked, or has expired.
@@ -223,11 +272,6 @@ impl Guard {
             }
         }
     }
-}
-
-/// What the headers of a call show: a key, a token, or something else.
-fn shown(headers: &HeaderMap) -> Option<&str> {
-    Some(headers.get(KEY)?.to_str().ok()?.strip_prefix("Bearer ")?.trim())
 }
 
 fn has_expired(row: &KeyRow, now: u64) -> bool {

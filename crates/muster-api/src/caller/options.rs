@@ -1,9 +1,11 @@
 //! Who may call besides those with a key: the `[identity]` table of `cluster.toml`.
 
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
+use ipnet::IpNet;
 use muster_core::{Name, Role, is_name};
-use muster_oidc::Provider;
+use muster_oidc::{OAuthClient, Provider};
 use serde::{Deserialize, Deserializer};
 
 /// Stands for all tenants.
@@ -15,8 +17,13 @@ const ALL: &str = "*";
 pub struct IdentityOptions {
     /// Callers need a key. Default: true if a node's `api` is not a loopback address, and then it cannot be false.
     pub required: Option<bool>,
-    /// Whose tokens count as well.
+    /// The identity provider at which people log in, and whose tokens are accepted.
     pub provider: Option<ProviderOptions>,
+    /// Further issuers whose tokens are accepted, such as a Kubernetes cluster. Without `provider`, people log in at the first.
+    pub providers: Vec<ProviderOptions>,
+    /// Addresses and networks of reverse proxies whose `X-Forwarded-For` header names the caller. Default: none.
+    #[serde(deserialize_with = "networks")]
+    pub trusted_proxies: Vec<IpNet>,
     /// What clients with certificates are, the first line that fits first. Default: certificates say nothing.
     pub certificates: Vec<RoleOf>,
 }
@@ -31,6 +38,11 @@ pub struct ProviderOptions {
     pub audience: String,
     /// What `muster login --oidc` is called there. Tokens for it count as well. Default: `audience`.
     pub client_id: Option<String>,
+    /// The client's secret, if the provider requires one. Nodes use it for dashboard logins and never disclose it.
+    pub client_secret: Option<ClientSecret>,
+    /// The scopes that logins request. Default: `openid`, and those of `profile`, `email`, `groups` and `offline_access` that the
+    /// provider advertises.
+    pub scopes: Option<Vec<String>>,
     /// Certificates of authorities that may vouch for it besides those that the machine trusts. Relative to the configuration file.
     pub ca: Option<PathBuf>,
     /// The claim whose values have roles. Default `"groups"`.
@@ -42,11 +54,22 @@ pub struct ProviderOptions {
     pub roles: Vec<RoleOf>,
 }
 
+/// An OAuth client secret, which debug output omits.
+#[derive(Clone, Deserialize)]
+#[serde(transparent)]
+pub struct ClientSecret(String);
+
+impl std::fmt::Debug for ClientSecret {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("ClientSecret")
+    }
+}
+
 /// One line of a list of roles.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RoleOf {
-    /// A value of `role_claim`, or the common name of a certificate.
+    /// A value of `role_claim`, or a certificate's common name, DNS name or URI.
     #[serde(alias = "subject")]
     pub value: String,
     /// What its holder is.
@@ -54,6 +77,16 @@ pub struct RoleOf {
     pub role: Role,
     /// Where; `"*"`: in all tenants. Default: those that the token names in `tenant_claim`.
     pub tenants: Option<Vec<Name>>,
+}
+
+fn networks<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<IpNet>, D::Error> {
+    let parse = |text: &String| {
+        let network = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
+        network.map_err(|_| {
+            serde::de::Error::custom(format!("{text:?} is not an IP address or a network like 10.0.0.0/8"))
+        })
+    };
+    Vec::<String>::deserialize(from)?.iter().map(parse).collect()
 }
 
 fn groups() -> String {
@@ -65,7 +98,7 @@ fn role<'de, D: Deserializer<'de>>(from: D) -> Result<Role, D::Error> {
     let found = Role::ALL.iter().find(|role| role.as_str() == text);
     found.copied().ok_or_else(|| {
         let known: Vec<_> = Role::ALL.iter().map(|role| role.as_str()).collect();
-        serde::de::Error::custom(format!("there is no role {text:?}, but {}", known.join(", ")))
+        serde::de::Error::custom(format!("unknown role {text:?}; the roles are {}", known.join(", ")))
     })
 }
 
@@ -76,22 +109,41 @@ impl IdentityOptions {
             line.validate(false)
                 .map_err(|error| format!("certificates[{position}] {error}"))?;
         }
-        let Some(provider) = &self.provider else { return Ok(()) };
-        provider.validate().map_err(|error| format!("provider.{error}"))
+        let mut issuers = std::collections::BTreeSet::new();
+        for (table, provider) in self.all_providers() {
+            provider.validate().map_err(|error| format!("{table}.{error}"))?;
+            if !issuers.insert(&provider.issuer) {
+                return Err(format!("{table}.issuer {:?} is configured twice", provider.issuer));
+            }
+        }
+        Ok(())
     }
 
-    /// Checks the file that it names.
+    /// Checks the files that the options name.
     pub fn check_files(&self) -> Result<(), String> {
-        let ca = self.provider.as_ref().and_then(|provider| provider.ca.as_ref());
-        let Some(file) = ca else { return Ok(()) };
-        let read = muster_tls::web_authorities(file).map(drop);
-        read.map_err(|error| format!("provider.ca: {} {error}", file.display()))
+        for (table, provider) in self.all_providers() {
+            if let Some(file) = &provider.ca {
+                muster_tls::web_authorities(file).map_err(|error| format!("{table}.ca: {} {error}", file.display()))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Every provider with the name of its table. People log in at the first.
+    pub(crate) fn all_providers(&self) -> impl Iterator<Item = (String, &ProviderOptions)> {
+        let others = self.providers.iter().enumerate();
+        let others = others.map(|(position, provider)| (format!("providers[{position}]"), provider));
+        self.provider
+            .iter()
+            .map(|provider| ("provider".to_owned(), provider))
+            .chain(others)
     }
 
     /// The same with paths that begin at a directory.
     #[must_use]
     pub fn beside(mut self, dir: &Path) -> Self {
-        if let Some(ca) = self.provider.as_mut().and_then(|provider| provider.ca.as_mut()) {
+        let providers = self.provider.iter_mut().chain(&mut self.providers);
+        for ca in providers.filter_map(|provider| provider.ca.as_mut()) {
             *ca = dir.join(&*ca);
         }
         self
@@ -104,8 +156,15 @@ impl ProviderOptions {
         Provider::check_address(issuer).map_err(|error| format!("issuer is {issuer:?}: {error}"))?;
         for (key, value) in [("audience", &self.audience), ("role_claim", &self.role_claim)] {
             if value.is_empty() {
-                return Err(format!("{key} is empty, and nobody would be let in"));
+                return Err(format!("{key} must not be empty"));
             }
+        }
+        if self
+            .scopes
+            .as_ref()
+            .is_some_and(|scopes| !scopes.iter().any(|scope| scope == "openid"))
+        {
+            return Err("scopes must include \"openid\"".to_owned());
         }
         for (position, line) in self.roles.iter().enumerate() {
             let checked = line.validate(self.tenant_claim.is_some());
@@ -114,9 +173,13 @@ impl ProviderOptions {
         Ok(())
     }
 
-    /// What `muster login --oidc` is called.
-    pub(crate) fn client_id(&self) -> &str {
-        self.client_id.as_ref().unwrap_or(&self.audience)
+    /// Muster's registration at this provider.
+    pub(crate) fn client(&self) -> OAuthClient {
+        OAuthClient {
+            id: self.client_id.as_ref().unwrap_or(&self.audience).clone(),
+            secret: self.client_secret.as_ref().map(|secret| secret.0.clone()),
+            scope: self.scopes.as_ref().map(|scopes| scopes.join(" ")),
+        }
     }
 }
 

@@ -1,18 +1,20 @@
 //! Who is at the other end of a connection.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use ipnet::IpNet;
 use muster_net::Connection;
 use muster_tls::Certificate;
+use tonic::codegen::http::HeaderMap;
 use tonic::transport::server::Connected;
 
 /// Every call that comes over the connection has it in its extensions.
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
     pub(crate) address: Option<IpAddr>,
-    /// The common name of its certificate, which was found good when the connection was set up.
-    pub(crate) subject: Option<Arc<str>>,
+    /// The client certificate, which was verified during the handshake.
+    pub(crate) certificate: Option<Arc<Certificate>>,
 }
 
 impl Peer {
@@ -21,8 +23,59 @@ impl Peer {
         let read = certificate.and_then(|certificate| Certificate::parse(&certificate).ok());
         let peer = Self {
             address: connection.connect_info().remote_addr().map(|address| address.ip()),
-            subject: read.map(|read| read.subject.into()),
+            certificate: read.map(Arc::new),
         };
         connection.with_info(peer)
+    }
+
+    /// The caller's address. Each proxy appends the address that it was called from to `X-Forwarded-For`, so the caller is the
+    /// last entry that is not a trusted proxy. Entries before that one may be forged.
+    pub(crate) fn caller_address(&self, headers: &HeaderMap, trusted: &[IpNet]) -> Option<IpAddr> {
+        let lists = headers.get_all("x-forwarded-for").into_iter().rev();
+        let mut entries = lists.flat_map(|list| list.as_bytes().rsplit(|byte| *byte == b','));
+        let mut address = self.address?;
+        while trusted.iter().any(|network| network.contains(&address.to_canonical()))
+            && let Some(earlier) = entries.next().and_then(forwarded)
+        {
+            address = earlier;
+        }
+        Some(address)
+    }
+}
+
+/// Some proxies include the port.
+fn forwarded(entry: &[u8]) -> Option<IpAddr> {
+    let text = std::str::from_utf8(entry).ok()?.trim();
+    text.parse()
+        .ok()
+        .or_else(|| Some(text.parse::<SocketAddr>().ok()?.ip()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_trusted_proxies_can_name_the_caller() {
+        for (connected, lists, expected) in [
+            ("192.0.2.9", &["198.51.100.1"][..], "192.0.2.9"),
+            ("10.0.0.1", &[], "10.0.0.1"),
+            ("10.0.0.1", &["203.0.113.7, 198.51.100.1, 10.0.0.2"], "198.51.100.1"),
+            ("::ffff:10.0.0.1", &["203.0.113.7", "[2001:db8::1]:4711"], "2001:db8::1"),
+            ("10.0.0.1", &["203.0.113.7, unknown"], "10.0.0.1"),
+        ] {
+            let peer = Peer {
+                address: connected.parse().ok(),
+                certificate: None,
+            };
+            let mut headers = HeaderMap::new();
+            for list in lists {
+                headers.append("x-forwarded-for", list.parse().unwrap());
+            }
+            assert_eq!(
+                peer.caller_address(&headers, &["10.0.0.0/8".parse().unwrap()]),
+                expected.parse().ok()
+            );
+        }
     }
 }

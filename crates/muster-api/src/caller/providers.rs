@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use muster_core::{Core, Grant, Name, Role};
-use muster_oidc::{Issuer, Provider, Refusal, Token};
+use muster_oidc::{Issuer, OAuthClient, Provider, Refusal, Token};
+use muster_tls::Certificate;
 
 use crate::caller::options::{IdentityOptions, ProviderOptions, RoleOf};
 use crate::errors::Error;
@@ -15,7 +16,8 @@ const CALLER_MAX: usize = 128;
 
 /// Whoever others vouch for.
 pub(crate) struct Vouched {
-    provider: Option<(Provider, ProviderOptions)>,
+    /// People log in at the first.
+    providers: Vec<(Provider, ProviderOptions)>,
     certificates: Vec<RoleOf>,
 }
 
@@ -32,71 +34,87 @@ pub(crate) struct Standing {
 
 impl Vouched {
     /// The keys of the provider are fetched for as long as [`Self::keep`] runs.
-    pub(crate) fn new(options: IdentityOptions) -> Result<Self, String> {
-        let provider = options.provider.map(|options| {
+    pub(crate) fn new(options: &IdentityOptions) -> Result<Self, String> {
+        let providers = options.all_providers().map(|(_, options)| {
             let issuer = Issuer {
                 address: options.issuer.clone(),
-                audiences: vec![options.audience.clone(), options.client_id().to_owned()],
+                audiences: vec![options.audience.clone(), options.client().id],
             };
-            Ok::<_, String>((Provider::new(issuer, options.ca.as_deref())?, options))
+            Ok((Provider::new(issuer, options.ca.as_deref())?, options.clone()))
         });
         Ok(Self {
-            provider: provider.transpose()?,
-            certificates: options.certificates,
+            providers: providers.collect::<Result<_, String>>()?,
+            certificates: options.certificates.clone(),
         })
     }
 
     pub(crate) async fn keep(&self) {
-        if let Some((provider, _)) = &self.provider {
-            provider.clone().keep().await;
+        futures::future::join_all(self.providers.iter().map(|(provider, _)| provider.clone().keep())).await;
+    }
+
+    /// The issuer and client id that `muster login --oidc` needs.
+    pub(crate) fn login(&self) -> Option<(String, String)> {
+        let (_, options) = self.providers.first()?;
+        Some((options.issuer.clone(), options.client().id))
+    }
+
+    /// The provider at which people log in, and Muster's registration there.
+    pub(crate) fn provider(&self) -> Option<(&Provider, OAuthClient)> {
+        let (provider, options) = self.providers.first()?;
+        Some((provider, options.client()))
+    }
+
+    /// Whether a credential is a token although no provider is configured, as when a proxy forwards its own.
+    pub(crate) fn is_foreign(&self, text: &str) -> bool {
+        self.providers.is_empty() && is_token(text)
+    }
+
+    /// Authenticates a token. `None` if the text is not a token.
+    pub(crate) fn by_token(&self, text: &str) -> Option<Result<Standing, Error>> {
+        let ((_, options), checked) = self.check(text)?;
+        Some(checked.map_err(refused).and_then(|token| of_token(&token, options)))
+    }
+
+    /// Checks a token with the provider that issued it, or with the last provider if none did.
+    fn check(&self, text: &str) -> Option<(&Configured, Result<Arc<Token>, Refusal>)> {
+        let mut outcome = None;
+        for configured in self.providers.iter().filter(|_| is_token(text)) {
+            let checked = outcome.insert((configured, configured.0.check(text)));
+            if !matches!(checked.1, Err(Refusal::OtherIssuer(_))) {
+                break;
+            }
+        }
+        outcome
+    }
+
+    /// Fetches the provider's keys again if the token is signed with an unknown key. Fails if they cannot be fetched now.
+    pub(crate) async fn look_again(&self, text: &str) -> Result<(), Error> {
+        match self.check(text) {
+            Some(((provider, _), Err(Refusal::KeyUnknown | Refusal::KeysUnavailable)))
+                if !provider.look_again().await =>
+            {
+                Err(refused(Refusal::KeysUnavailable))
+            }
+            _ => Ok(()),
         }
     }
 
-    /// Where a caller without a key gets a token: the issuer, and what `muster` is called there.
-    pub(crate) fn login(&self) -> Option<(String, String)> {
-        let (_, options) = self.provider.as_ref()?;
-        Some((options.issuer.clone(), options.client_id().to_owned()))
-    }
-
-    /// The identity provider, and what `muster` is called there.
-    pub(crate) fn provider(&self) -> Option<(&Provider, &str)> {
-        let (provider, options) = self.provider.as_ref()?;
-        Some((provider, options.client_id()))
-    }
-
-    /// By a token. `None`: nobody vouches with tokens, or this is something else.
-    pub(crate) fn by_token(&self, text: &str) -> Option<Result<Standing, Error>> {
-        let (provider, options) = self.provider.as_ref().filter(|_| is_token(text))?;
-        Some(match provider.check(text) {
-            Ok(token) => of_token(&token, options),
-            Err(refusal) => Err(refused(refusal)),
-        })
-    }
-
-    /// The provider may have a new key: asks it, if the caller shows a token with one that is not known. False: that brought nothing.
-    pub(crate) async fn look_again(&self, text: &str) -> bool {
-        let Some((provider, _)) = self.provider.as_ref().filter(|_| is_token(text)) else {
-            return false;
+    /// Authenticates a client certificate. `None` if no role is configured for any of its names.
+    pub(crate) fn by_certificate(&self, certificate: &Certificate) -> Option<Standing> {
+        let lines = || {
+            self.certificates
+                .iter()
+                .filter(|line| certificate.identifies(&line.value))
         };
-        matches!(provider.check(text), Err(Refusal::KeyUnknown)) && provider.look_again().await
-    }
-
-    /// By the common name of a certificate. `None`: it says nothing.
-    pub(crate) fn by_certificate(&self, subject: &str) -> Option<Standing> {
-        let fits = |line: &&RoleOf| line.value == subject;
-        let roles: Vec<_> = self
-            .certificates
-            .iter()
-            .filter(fits)
-            .flat_map(|line| roles(line, &[]))
-            .collect();
-        (!roles.is_empty()).then(|| Standing {
-            roles,
+        Some(Standing {
+            caller: lines().next()?.value.as_str().into(),
+            roles: lines().flat_map(|line| roles(line, &[])).collect(),
             until: None,
-            caller: subject.into(),
         })
     }
 }
+
+type Configured = (Provider, ProviderOptions);
 
 /// Keys have no dots.
 fn is_token(text: &str) -> bool {
@@ -107,6 +125,7 @@ fn is_token(text: &str) -> bool {
 fn refused(refusal: Refusal) -> Error {
     match refusal {
         Refusal::Stranger | Refusal::KeyUnknown => Error::KeyInvalid,
+        Refusal::KeysUnavailable => Error::NotDone(refusal.to_string()),
         Refusal::Expired => Error::TokenExpired,
         told => Error::TokenRefused(told.to_string()),
     }
@@ -129,7 +148,7 @@ fn of_token(token: &Token, options: &ProviderOptions) -> Result<Standing, Error>
     if roles.is_empty() {
         let claim = &options.role_claim;
         let text = match values[..] {
-            [] => format!("the token has no {claim:?}, from which your role would follow"),
+            [] => format!("the token has no {claim:?} claim, which determines your role"),
             _ => format!("no value of {claim:?} in the token gives you a role in a tenant"),
         };
         return Err(Error::TokenRefused(
@@ -139,16 +158,12 @@ fn of_token(token: &Token, options: &ProviderOptions) -> Result<Standing, Error>
     Ok(Standing {
         roles,
         until: Some(token.until),
-        caller: caller(token),
+        caller: shortened(token.holder().unwrap_or("token"), CALLER_MAX),
     })
 }
 
-/// What a token calls its holder, by the claims that people know best.
-fn caller(token: &Token) -> Name {
-    let claims = ["email", "preferred_username", "sub"];
-    let name = claims.iter().find_map(|claim| token.texts(claim).first().copied());
-    let name = name.unwrap_or("token");
-    name[..name.floor_char_boundary(CALLER_MAX)].into()
+fn shortened(text: &str, bytes_max: usize) -> Name {
+    text[..text.floor_char_boundary(bytes_max)].into()
 }
 
 /// What a line gives. `named`: the tenants that the caller shows.

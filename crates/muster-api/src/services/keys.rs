@@ -156,6 +156,8 @@ impl Api {
             let role = role(&field, grant.role)?;
             if role == Role::Application {
                 self.await_second_release(caller.deadline).await;
+                // This node may not have applied an upgrade that has just been acknowledged.
+                self.linearize(caller.deadline).await?;
                 if self.raft().read(Core::level) < THIRD_RELEASE {
                     let allowed = "another role; this one is available after `muster cluster upgrade`";
                     return Err(Violation::new(Reason::OutOfRange, field, role.as_str(), allowed).into());

@@ -75,8 +75,14 @@ impl Api {
             rules.retain(|rule| Core::limit_concerns(&rule.selector, &caller.tenant));
         }
         let uses = self.limit_uses((!request.all_tenants).then_some(tenant));
+        let sees_totals = caller.access.check_all(Right::Read).is_ok();
         let limits = rules.iter().map(|rule| {
-            let sum = uses.get(&rule.selector).copied().unwrap_or_default();
+            let is_visible = sees_totals || rule.selector.level != LimitLevel::Cluster;
+            let sum = uses
+                .get(&rule.selector)
+                .filter(|_| is_visible)
+                .copied()
+                .unwrap_or_default();
             convert::limit(rule, Some(sum))
         });
         Ok(v1::ListLimitsResponse {
@@ -116,11 +122,14 @@ impl Api {
         // Those of the cluster's limiter are of all tenants.
         let shows_jobs = level != LimitLevel::Cluster || caller.access.check_all(Right::Read).is_ok();
         let most = if shows_jobs { EXPLAINED_JOBS_MAX } else { 0 };
-        let view = self
+        let mut view = self
             .raft()
             .read(|core| core.limiter(level, tenant, &name, most))
             .ok_or_else(|| Error::TenantNotFound(caller.tenant.clone()))?;
-        let holders = if view.running == 0 || !shows_jobs {
+        if !shows_jobs {
+            (view.running, view.waiting) = (0, 0);
+        }
+        let holders = if view.running == 0 {
             Vec::new()
         } else {
             self.holders(level, tenant, &name, EXPLAINED_JOBS_MAX)

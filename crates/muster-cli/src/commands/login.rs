@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use muster_client::{Error, Reason};
-use muster_oidc::{Login, Session};
+use muster_oidc::{Login, OAuthClient, Session};
 use serde_json::json;
 
 use crate::exit;
@@ -17,7 +17,8 @@ use crate::output::Output;
 /// `muster login`
 #[derive(Args, Debug)]
 pub struct LoginArgs {
-    /// Log in at the identity provider of the cluster, on any device with a browser
+    /// Log in at the cluster's identity provider, on any device with a browser; if the provider requires a client secret, set
+    /// MUSTER_OIDC_CLIENT_SECRET
     #[arg(long)]
     oidc: bool,
     #[command(flatten)]
@@ -31,6 +32,8 @@ pub struct LogoutArgs {
     pub(super) global: Global,
 }
 
+/// Holds the OAuth client secret. The cluster does not disclose it to callers that have not logged in.
+const CLIENT_SECRET: &str = "MUSTER_OIDC_CLIENT_SECRET";
 const ACTION: &str = "log in";
 const LOGOUT: &str = "log out";
 
@@ -156,7 +159,18 @@ async fn at_provider(access: &Access, global: &Global, output: Output) -> Result
         let message = "this cluster has no identity provider; ask for an API key, and give it to `muster login`";
         return Err(Failure::usage(ACTION, message));
     };
-    let login = Login::begin(issuer, client_id, access.0.ca.as_deref())
+    let client = OAuthClient {
+        id: client_id.to_owned(),
+        secret: std::env::var(CLIENT_SECRET).ok().filter(|secret| !secret.is_empty()),
+        scope: reason.facts.get("scope").cloned(),
+    };
+    if client.secret.is_none() && reason.facts.contains_key("client_secret_required") {
+        let message = format!(
+            "the identity provider requires a client secret; ask an administrator for it, and set {CLIENT_SECRET}"
+        );
+        return Err(Failure::usage(ACTION, message));
+    }
+    let login = Login::begin(issuer, &client, access.0.ca.as_deref())
         .await
         .map_err(failed)?;
     muster_print::remark(login.instruction());
@@ -171,15 +185,18 @@ fn provider(reason: &Reason) -> Option<(&str, &str)> {
 
 /// From the terminal, which does not show it, or from standard input.
 fn read_key(name: &str) -> Result<String, String> {
-    let mut key = String::new();
-    if std::io::stdin().is_terminal() {
+    let key = if std::io::stdin().is_terminal() {
         let asked = rpassword::prompt_password(format!("Key for {name}: "));
-        key = asked.map_err(|error| format!("the terminal cannot be read: {error}"))?;
+        asked.map_err(|error| format!("the terminal cannot be read: {error}"))?
     } else {
-        // More is no key.
-        let read = std::io::stdin().take(16_384).read_to_string(&mut key);
+        // Enough for the longest token, even in UTF-16.
+        let mut bytes = Vec::new();
+        let read = std::io::stdin().take(64 << 10).read_to_end(&mut bytes);
         read.map_err(|error| format!("standard input cannot be read: {error}"))?;
-    }
+        muster_text::file::decode(&bytes)
+            .map_err(|error| format!("standard input: {error}"))?
+            .into_owned()
+    };
     let key = key.trim();
     if key.is_empty() {
         return Err("no key was given: type it, or pipe it in".to_owned());

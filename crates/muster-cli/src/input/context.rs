@@ -3,10 +3,14 @@
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
-use muster_oidc::Session;
+use muster_oidc::{LoginError, Session};
 use muster_text::file::{self, Readers};
 use serde::{Deserialize, Serialize};
+
+use crate::exit;
+use crate::failure::Failure;
 
 /// Options that are kept under a name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
@@ -169,24 +173,53 @@ fn read_login(path: &Path) -> Result<Session, String> {
     serde_json::from_str(&text).map_err(|error| error.to_string())
 }
 
-/// A token by the login in this file, a new one if the last has expired.
-pub(crate) async fn token(path: &Path) -> Result<String, String> {
-    let again = |error| format!("{}: {error}; log in again: muster login --oidc", path.display());
-    let mut session = read_login(path).map_err(again)?;
+/// Returns the token of the login in this file, after renewing it if it is about to expire.
+pub(crate) async fn token(path: &Path) -> Result<String, Failure> {
+    const ACTION: &str = "renew the login";
+    let ended = |why: String| {
+        Failure::usage(
+            ACTION,
+            format!("{}: {why}; log in again: muster login --oidc", path.display()),
+        )
+    };
+    let failed = |why: String| Failure::local(ACTION, why, exit::FAILED);
+    let session = read_login(path).map_err(ended)?;
     if session.is_fresh() {
         return Ok(session.token);
     }
-    if let Err(error) = session.renew().await {
-        // Another command may have been faster; what allows a new token often does so once.
-        let now = read_login(path).map_err(again)?;
-        return if now.is_fresh() {
-            Ok(now.token)
-        } else {
-            Err(again(error))
-        };
+    // Providers that rotate refresh tokens end the login when one is used twice, so only one command may renew at a time.
+    let _lock = lock(path).await.map_err(failed)?;
+    let mut session = read_login(path).map_err(ended)?;
+    if session.is_fresh() {
+        return Ok(session.token);
     }
-    write_login(path, &session)?;
+    match session.renew().await {
+        Ok(()) => write_login(path, &session).map_err(failed)?,
+        Err(_) if !session.is_expired() => {}
+        Err(error @ LoginError::Refused(_)) => return Err(ended(error.to_string())),
+        Err(error) => {
+            return Err(Failure::local(ACTION, error.to_string(), exit::UNAVAILABLE).advise("try again later"));
+        }
+    }
     Ok(session.token)
+}
+
+/// Locks `PATH.lock` until the returned file is dropped. The login file itself is replaced on every write, so it cannot hold the lock.
+async fn lock(path: &Path) -> Result<std::fs::File, String> {
+    const TIMEOUT: Duration = Duration::from_mins(1);
+    let path = path.with_added_extension("lock");
+    let failed = |error: &dyn std::fmt::Display| format!("{}: cannot be locked: {error}", path.display());
+    let file = std::fs::File::create(&path).map_err(|error| failed(&error))?;
+    let started = Instant::now();
+    loop {
+        match file.try_lock() {
+            Ok(()) => return Ok(file),
+            Err(std::fs::TryLockError::WouldBlock) if started.elapsed() < TIMEOUT => {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+            Err(error) => return Err(failed(&error)),
+        }
+    }
 }
 
 fn write(path: &Path, text: &str) -> Result<(), String> {

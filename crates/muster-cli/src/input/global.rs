@@ -153,8 +153,7 @@ impl Access {
     /// The same with a token that is good now, if it is by a login at an identity provider.
     pub(crate) async fn renewed(mut self) -> Result<Self, Failure> {
         if let Some(file) = &self.0.login {
-            let token = context::token(file).await;
-            self.0.token = Some(token.map_err(|error| Failure::usage(READ, error))?);
+            self.0.token = Some(context::token(file).await?);
         }
         Ok(self)
     }

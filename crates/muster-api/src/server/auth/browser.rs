@@ -40,7 +40,7 @@ pub(crate) fn logins(guard: &Arc<Guard>, json: &JsonLayer) -> Router {
     let shared = Arc::new((Arc::clone(guard), json.clone(), Semaphore::new(STEPS_MAX)));
     let answer = move |request: Request<Body>| async move {
         let (guard, json, steps) = &*shared;
-        let from = request.extensions().get::<Peer>().and_then(|peer| peer.address);
+        let from = guard.address_of(request.extensions().get::<Peer>(), request.headers());
         match take(guard, steps, request.into_body()).await {
             Ok(answer) => secret(&answer),
             Err(error) => {
@@ -70,13 +70,13 @@ async fn take(guard: &Guard, steps: &Semaphore, body: Body) -> Result<Value, Err
     let busy = |_| LoginError::Unusable(format!("{STEPS_MAX} logins wait for it already"));
     let _turn = steps.try_acquire().map_err(busy)?;
     Ok(match step {
-        Step::Begin(departure) => json!({ "page": provider.login_page(client, &departure).await?.as_str() }),
+        Step::Begin(departure) => json!({ "page": provider.login_page(&client, &departure).await?.as_str() }),
         Step::Redeem(voucher) => {
-            let given = provider.redeem(client, &voucher).await?;
+            let given = provider.redeem(&client, &voucher).await?;
             json!({ "token": given.token, "refreshToken": given.refresh_token, "seconds": given.good_for.as_secs() })
         }
         Step::End(refresh_token) => {
-            provider.end_login(client, &refresh_token).await?;
+            provider.end_login(&client, &refresh_token).await?;
             json!({})
         }
     })

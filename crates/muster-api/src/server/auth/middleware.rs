@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use axum::body::Body;
 use futures::future::{BoxFuture, Either};
@@ -10,13 +11,20 @@ use tonic::codegen::http::{Request, Response, header};
 use tonic::{Code, Status};
 use tower::{Layer, Service, ServiceExt};
 
-use crate::caller::guard::Guard;
+use crate::caller::audit_context::described;
+use crate::caller::guard::{Denied, Guard};
 use crate::caller::peer::Peer;
 use crate::errors::Error;
 use crate::server::json::JsonLayer;
 
 /// Probes of load balancers have no key.
 const HEALTH: &str = "/grpc.health.v1.Health/";
+
+/// How much of a denied call's request is read for its audit record, and for how long.
+const DENIED_BYTES_MAX: usize = 64 << 10;
+const DENIED_TIMEOUT: Duration = Duration::from_secs(1);
+/// The flag and length that precede a gRPC message.
+const FRAME_HEADER: usize = 5;
 
 /// Lets calls in.
 #[derive(Clone)]
@@ -34,6 +42,21 @@ impl Door {
             json: json.clone(),
             local,
         }
+    }
+
+    /// The object and parameters of a denied call. `None` if its request is a stream, too large, too slow or malformed.
+    async fn describe(&self, request: Request<Body>, is_grpc: bool) -> Option<(String, String)> {
+        let (parts, body) = request.into_parts();
+        let kind = self.json.request_of(parts.uri.path())?;
+        let body = tokio::time::timeout(DENIED_TIMEOUT, axum::body::to_bytes(body, DENIED_BYTES_MAX));
+        let body = body.await.ok()?.ok()?;
+        let encoded = if is_grpc {
+            body.get(FRAME_HEADER..)?.to_vec()
+        } else {
+            self.json.encode_request(&kind, &parts, &body)?
+        };
+        let message = prost_reflect::DynamicMessage::decode(kind.clone(), &*encoded).ok()?;
+        Some(described(&kind, &message))
     }
 }
 
@@ -79,25 +102,34 @@ where
                 request.extensions_mut().insert(access);
                 Either::Left(self.service.call(request))
             }
-            Err(error) => {
+            Err(denied) => {
                 let (door, peer) = (self.door.clone(), peer.cloned());
                 let kind = request.headers().get(header::CONTENT_TYPE);
                 let is_grpc = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
                 let service = self.service.clone();
                 Either::Right(Box::pin(async move {
-                    let mut error = error;
-                    if matches!(error, Error::KeyInvalid) && door.guard.catch_up(request.headers()).await {
-                        let path = request.uri().path();
-                        match door.guard.admit(path, request.headers(), peer.as_ref(), door.local) {
+                    let mut denied = denied;
+                    if matches!(denied.error, Error::KeyInvalid | Error::NotDone(_)) {
+                        let current = door.guard.catch_up(request.headers()).await.map_err(Denied::from);
+                        let (path, headers) = (request.uri().path(), request.headers());
+                        match current.and_then(|()| door.guard.admit(path, headers, peer.as_ref(), door.local)) {
                             Ok(access) => {
                                 request.extensions_mut().insert(access);
                                 return service.oneshot(request).await;
                             }
-                            Err(now) => error = now,
+                            Err(now) => denied = now,
                         }
                     }
-                    if error.reason().code() == Code::Unauthenticated {
-                        door.guard.failures.slow_down(peer.and_then(|peer| peer.address)).await;
+                    let Denied { error, record } = denied;
+                    if let Some(record) = record {
+                        let (mut call, tenant) = *record;
+                        if let Some((object, detail)) = door.describe(request, is_grpc).await {
+                            (call.object, call.detail) = (object.into(), detail.into());
+                        }
+                        door.guard.record(call, tenant);
+                    } else if error.reason().code() == Code::Unauthenticated {
+                        let from = door.guard.address_of(peer.as_ref(), request.headers());
+                        door.guard.failures.slow_down(from).await;
                     }
                     let status = Status::from(error);
                     Ok(if is_grpc {

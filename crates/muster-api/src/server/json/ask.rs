@@ -96,6 +96,17 @@ fn refused(field: &str, value: &str, allowed: &str) -> Error {
     Violation::new(Reason::RequestUnreadable, field, value, allowed).into()
 }
 
+impl super::JsonLayer {
+    /// Converts a JSON request that will not be served to its protobuf encoding, for the audit log.
+    pub(crate) fn encode_request(&self, kind: &MessageDescriptor, parts: &Parts, body: &[u8]) -> Option<Vec<u8>> {
+        let text = match parts.method {
+            Method::GET => query(kind, parts.uri.query().unwrap_or_default()).ok()?,
+            _ => String::from_utf8_lossy(body).into_owned(),
+        };
+        self.0.calls.read(kind, &text).ok()
+    }
+}
+
 impl Door {
     /// The text of a request, when it is here, and what it holds of the memory for such.
     pub(super) async fn arrive(

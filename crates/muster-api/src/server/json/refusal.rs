@@ -44,6 +44,12 @@ pub(super) fn answer(calls: &Calls, status: &Status) -> Answer {
     *answer.status_mut() = StatusCode::from_u16(code(status.code()).1).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let headers = answer.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    if status.code() == Code::Unauthenticated {
+        headers.insert(
+            header::WWW_AUTHENTICATE,
+            HeaderValue::from_static("Bearer realm=\"muster\""),
+        );
+    }
     let wait = status.get_details_retry_info().and_then(|info| info.retry_delay);
     if let Some(wait) = wait {
         // Whole seconds, and never too early.

@@ -21,13 +21,26 @@ const DURABILITY: &str = "synced to disk on a majority and applied on the answer
 
 impl Api {
     #[expect(clippy::unused_async, reason = "like every call")]
-    pub(crate) async fn get_status(&self, _: Caller, _: v1::GetStatusRequest) -> Result<v1::GetStatusResponse, Error> {
+    pub(crate) async fn get_status(
+        &self,
+        caller: Caller,
+        _: v1::GetStatusRequest,
+    ) -> Result<v1::GetStatusResponse, Error> {
         let raft = self.raft();
+        // Memory and sessions are totals over all tenants.
+        let sees_totals = caller.access.check_all(muster_core::Right::ReadCluster).is_ok();
         let (live, meta, nodes, changes, next_node_id) = raft.read(|core: &Core| {
-            let known = |row: &NodeRow| (row.node, (row.drained, row.note.clone(), core.sessions_on(row.node)));
+            let sessions = |node| if sees_totals { core.sessions_on(node) } else { 0 };
+            let known = |row: &NodeRow| (row.node, (row.drained, row.note.clone(), sessions(row.node)));
             let nodes: Nodes = core.nodes().map(known).collect();
             let changes = core.membership_changes().clone();
-            (core.live(), core.meta().clone(), nodes, changes, core.next_node_id())
+            (
+                caller.access.readable_jobs(core),
+                core.meta().clone(),
+                nodes,
+                changes,
+                core.next_node_id(),
+            )
         });
         let membership = raft.membership();
         let mut status = raft.status();
@@ -85,7 +98,7 @@ impl Api {
             }),
             next_node_id,
             storage: Some(storage(&status)),
-            memory: Some(v1::JobsMemory {
+            memory: sees_totals.then_some(v1::JobsMemory {
                 used_bytes: status.memory.used,
                 limit_bytes: status.memory.limit,
             }),

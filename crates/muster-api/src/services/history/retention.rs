@@ -17,9 +17,12 @@ impl Api {
         _: v1::GetHistoryRequest,
     ) -> Result<v1::GetHistoryResponse, Error> {
         self.linearize(caller.deadline).await?;
-        Ok(v1::GetHistoryResponse {
-            history: Some(self.history_settings()),
-        })
+        let mut history = self.history_settings();
+        if caller.access.check_all(muster_core::Right::ReadCluster).is_err() {
+            // The size is a total over all tenants.
+            history.bytes = 0;
+        }
+        Ok(v1::GetHistoryResponse { history: Some(history) })
     }
 
     pub(crate) async fn set_history(
