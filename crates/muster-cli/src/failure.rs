@@ -18,6 +18,8 @@ pub(crate) struct Failure {
     job: Option<JobId>,
     /// That job had been accepted before this failed.
     accepted: bool,
+    /// The reason for scripts, if the failure was not reported by the cluster.
+    reason: Option<&'static str>,
 }
 
 #[derive(Debug)]
@@ -64,12 +66,19 @@ impl Failure {
             hint: None,
             job: None,
             accepted: false,
+            reason: None,
         }
     }
 
     /// What to do, whatever the cause.
     pub(crate) fn advise(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
+        self
+    }
+
+    /// Sets the reason that scripts see.
+    pub(crate) fn because(mut self, reason: &'static str) -> Self {
+        self.reason = Some(reason);
         self
     }
 
@@ -135,7 +144,7 @@ impl Failure {
     fn outcome(&self) -> &'static str {
         if matches!(self.exit_code(), exit::NOT_SUCCEEDED | exit::NOT_ENDED) {
             "accepted"
-        } else if self.call().is_some_and(Error::is_unknown) {
+        } else if self.exit_code() == exit::UNKNOWN {
             "unknown"
         } else {
             "not_done"
@@ -152,6 +161,9 @@ impl Failure {
 
     /// Stable identifier of the cause.
     fn reason(&self) -> Option<&str> {
+        if self.reason.is_some() {
+            return self.reason;
+        }
         match self.call()? {
             Error::JobEnded { .. } => Some("JOB_NOT_SUCCEEDED"),
             Error::StillLive { .. } => Some("JOB_NOT_ENDED"),
@@ -159,7 +171,8 @@ impl Failure {
         }
     }
 
-    fn message(&self) -> String {
+    /// The cause, without the action and the hint.
+    pub(crate) fn message(&self) -> String {
         match &self.cause {
             Cause::Call(error) => match &**error {
                 Error::NotDone(reason) => reason.to_string(),
@@ -260,6 +273,41 @@ impl Failure {
             }
         })
     }
+}
+
+/// Reports an error of the command-line parser, or prints the requested help, and returns the exit code. If the arguments include
+/// `-o json`, a usage error is a JSON object like every other error.
+pub fn report_usage(error: &clap::Error) -> u8 {
+    let arguments: Vec<_> = std::env::args_os().take_while(|argument| argument != "--").collect();
+    let wants_json = arguments
+        .iter()
+        .any(|one| one == "-ojson" || one == "-o=json" || one == "--output=json")
+        || arguments
+            .windows(2)
+            .any(|pair| (pair[0] == "-o" || pair[0] == "--output") && pair[1] == "json");
+    let text = error.to_string();
+    if !error.use_stderr() {
+        // Help and version are Muster's own text. A reader that has exited is not an error.
+        let _ = error.print();
+        return exit::OK;
+    }
+    if wants_json {
+        let failure = Failure::usage("read the command line", first_paragraph(&text));
+        muster_print::remark(failure.render(Format::Json));
+    } else {
+        muster_print::remark(text.trim_end());
+    }
+    exit::USAGE
+}
+
+/// The first paragraph of a parser's error, on one line.
+pub(crate) fn first_paragraph(text: &str) -> String {
+    let lines: Vec<_> = text
+        .lines()
+        .map(str::trim)
+        .take_while(|line| !line.is_empty())
+        .collect();
+    lines.join(" ").trim_start_matches("error: ").to_owned()
 }
 
 /// `NotFound` as `NOT_FOUND`.

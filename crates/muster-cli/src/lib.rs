@@ -23,6 +23,7 @@ pub use crate::commands::{
     BackupArgs, ClusterArgs, Command, ContextArgs, HistoryArgs, JobArgs, KeyringArgs, KindArgs, LoginArgs, LogoutArgs,
     QueueArgs, TenantArgs, TlsArgs, WorkerArgs,
 };
+pub use crate::failure::report_usage;
 pub use crate::input::global::{Global, refuse_empty};
 
 /// Runs a command and returns the process's exit code ([`exit`]).

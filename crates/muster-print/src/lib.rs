@@ -1,22 +1,41 @@
 //! Standard output and standard error of every command.
 //!
-//! `println!` and `eprintln!` panic when nobody reads any more (`muster job list | head -1`). That is no error: the command ends as it
-//! would have ended. Output that is lost otherwise, on a full disk, is told and ends a command that succeeded as a failure.
+//! All text passes through [`escape`], because much of it comes from other users of the cluster.
+//!
+//! `println!` and `eprintln!` panic when the reader has exited (`muster job list | head -1`). Here that is not an error, and the
+//! command exits normally. Output that is lost for another reason, such as a full disk, is reported and makes the command fail.
+
+mod escape;
 
 use std::fmt::Display;
-use std::io::{ErrorKind, Result, Write};
+use std::io::{ErrorKind, IsTerminal, Result, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
+
+pub use escape::{escape, escape_line, is_unsafe};
 
 static READER_GONE: AtomicBool = AtomicBool::new(false);
 static LOST: AtomicBool = AtomicBool::new(false);
 
-/// Writes a line to standard output.
+/// Writes an escaped line to standard output.
 pub fn line(text: impl Display) {
-    bytes(format!("{text}\n").as_bytes());
+    write(escape(&format!("{text}\n")).as_bytes());
 }
 
-/// Writes bytes to standard output as they are.
+/// Writes a line that contains the command's own terminal styling. The caller must have escaped everything else in it.
+pub fn styled_line(text: &str) {
+    write(format!("{text}\n").as_bytes());
+}
+
+/// Writes data to standard output: unchanged to a file or pipe, and as escaped text to a terminal.
 pub fn bytes(bytes: &[u8]) {
+    if std::io::stdout().is_terminal() {
+        write(escape(&String::from_utf8_lossy(bytes)).as_bytes());
+    } else {
+        write(bytes);
+    }
+}
+
+fn write(bytes: &[u8]) {
     let mut out = std::io::stdout().lock();
     // What stays in the buffer is written at the end of the process, when nobody hears of errors.
     let written = out.write_all(bytes).and_then(|()| out.flush());
@@ -24,9 +43,9 @@ pub fn bytes(bytes: &[u8]) {
     judge(written);
 }
 
-/// Writes a line to standard error. Nobody could be told that it failed.
+/// Writes an escaped line to standard error. A failure is ignored, because there is nowhere to report it.
 pub fn remark(text: impl Display) {
-    let _ = std::io::stderr().write_all(format!("{text}\n").as_bytes());
+    let _ = std::io::stderr().write_all(escape(&format!("{text}\n")).as_bytes());
 }
 
 /// Whether a write to standard output has found no reader: nothing that only prints need go on.

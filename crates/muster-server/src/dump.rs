@@ -47,10 +47,11 @@ pub fn dump(args: &DumpArgs) -> u8 {
     }
     let dumped = dump_log(&args.data, args.from, args.to, &mut |entry| {
         seen += 1;
-        let written = match args.output {
-            OutputFormat::Table => writeln!(out, "{}", line(&entry)),
-            OutputFormat::Json => writeln!(out, "{}", object(&entry)),
+        let text = match args.output {
+            OutputFormat::Table => line(&entry),
+            OutputFormat::Json => object(&entry).to_string(),
         };
+        let written = writeln!(out, "{}", muster_print::escape_line(&text));
         match written {
             Ok(()) => ControlFlow::Continue(()),
             Err(error) => {

@@ -37,7 +37,7 @@ pub fn fsck(args: &FsckArgs) -> u8 {
         }
     };
     match args.output {
-        OutputFormat::Table => muster_print::bytes(table(&found).as_bytes()),
+        OutputFormat::Table => muster_print::line(table(&found).trim_end()),
         OutputFormat::Json => muster_print::line(format_args!("{:#}", json(&found))),
     }
     u8::from(!found.is_whole())

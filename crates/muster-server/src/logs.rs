@@ -1,6 +1,6 @@
 //! Log lines on standard error.
 
-use std::io::IsTerminal;
+use std::io::{self, Write};
 
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -16,10 +16,11 @@ pub fn start(format: LogFormat, default: &str) -> Logs {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(default));
     let (filter, handle) = reload::Layer::new(filter);
     let lines = fmt::layer()
-        .with_writer(std::io::stderr)
+        .with_writer(|| Escaped(io::stderr()))
         // It would tell on standard error that standard error has no reader, and panic: `muster server 2>&1 | head`.
         .log_internal_errors(false)
-        .with_ansi(std::io::stderr().is_terminal());
+        // Colours would be escaped too.
+        .with_ansi(false);
     let lines = match format {
         LogFormat::Text => lines.boxed(),
         LogFormat::Json => lines.json().boxed(),
@@ -36,6 +37,22 @@ impl Logs {
         let quieter = |filter: &mut EnvFilter| *filter = without_openraft(filter);
         // Without a subscriber of ours there is nothing to quieten.
         let _ = self.0.modify(quieter);
+    }
+}
+
+/// Escapes log records, which contain names and messages from callers. The subscriber writes each record with a single call.
+struct Escaped<W>(W);
+
+impl<W: Write> Write for Escaped<W> {
+    fn write(&mut self, record: &[u8]) -> io::Result<usize> {
+        let text = String::from_utf8_lossy(record);
+        let line = muster_print::escape_line(text.strip_suffix('\n').unwrap_or(&text));
+        self.0.write_all(format!("{line}\n").as_bytes())?;
+        Ok(record.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
     }
 }
 
@@ -57,5 +74,19 @@ mod tests {
             );
             assert!(!quieter.contains("openraft=error"), "{quieter}");
         }
+    }
+
+    #[test]
+    fn a_field_cannot_control_the_terminal_or_forge_a_record() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let handle = file.reopen().unwrap();
+        let subscriber = fmt()
+            .with_ansi(false)
+            .with_writer(move || Escaped(handle.try_clone().unwrap()));
+        tracing::subscriber::with_default(subscriber.finish(), || {
+            tracing::warn!(worker = %"a\x1b]0;T\x07\nERROR forged", "left");
+        });
+        let log = std::fs::read_to_string(file.path()).unwrap();
+        assert!(log.ends_with("worker=a\\u001b]0;T\\u0007\\nERROR forged\n"), "{log:?}");
     }
 }

@@ -58,10 +58,10 @@ enum LogCommand {
 }
 
 pub(crate) fn main() -> ExitCode {
-    let matches = muster_cli::refuse_empty(Cli::command()).get_matches();
-    let command = match Cli::from_arg_matches(&matches) {
+    let matches = muster_cli::refuse_empty(Cli::command()).try_get_matches();
+    let command = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli.command,
-        Err(error) => error.exit(),
+        Err(error) => return ExitCode::from(muster_cli::report_usage(&error)),
     };
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,

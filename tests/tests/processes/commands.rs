@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
+mod output;
+
 use std::process::{Command, Stdio};
 use std::time::Duration;
 

@@ -7,11 +7,16 @@ pub(crate) mod table;
 
 use std::io::IsTerminal;
 
-use comfy_table::{Attribute, Cell, ContentArrangement, Table, presets};
+use comfy_table::{Attribute, Cell, ColumnConstraint, ContentArrangement, Table, Width, presets};
 use muster_client::Stale;
 
 use crate::input::global::Format;
 use crate::output::json::Json;
+
+/// Spaces between two columns.
+const GAP: u16 = 2;
+/// Words up to this length, which is that of a job id, are never split across lines.
+const WORD_MAX: usize = 36;
 
 /// How to print.
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +38,10 @@ impl Output {
     pub(crate) fn rows(self, value: impl Into<Json>, headings: &[&str], rows: Vec<Vec<String>>) {
         match self.format {
             Format::Json => self.json(value),
-            Format::Table => muster_print::line(plain(headings, rows, self.terminal)),
+            Format::Table => {
+                let width = self.terminal.then(|| Table::new().width().unwrap_or(u16::MAX));
+                muster_print::styled_line(&layout(headings, rows, width));
+            }
         }
     }
 
@@ -88,24 +96,42 @@ impl Output {
     }
 }
 
-fn plain(headings: &[&str], rows: Vec<Vec<String>>, terminal: bool) -> String {
+/// Lays out a table with escaped cells. `width` is that of the terminal, or `None` for a file or pipe.
+fn layout(headings: &[&str], mut rows: Vec<Vec<String>>, width: Option<u16>) -> String {
+    for cell in rows.iter_mut().flatten() {
+        *cell = muster_print::escape_line(cell).into_owned();
+    }
+    let longest_word = |(column, heading): (usize, &&str)| {
+        let cells = rows.iter().filter_map(|row| row.get(column)).map(String::as_str);
+        let words = cells.chain([*heading]).flat_map(|cell| cell.split(' '));
+        words.map(|word| word.chars().count().min(WORD_MAX)).max().unwrap_or(0) as u16 + GAP
+    };
+    let narrowest: Vec<u16> = headings.iter().enumerate().map(longest_word).collect();
     let mut table = Table::new();
     table.load_preset(presets::NOTHING);
-    if terminal {
-        table.set_content_arrangement(ContentArrangement::Dynamic);
+    if width.is_some() {
         table.set_header(
             headings
                 .iter()
                 .map(|heading| Cell::new(heading).add_attribute(Attribute::Bold)),
         );
     } else {
-        table.force_no_tty();
-        table.set_content_arrangement(ContentArrangement::Disabled);
-        table.set_header(headings);
+        table.force_no_tty().set_header(headings);
     }
     table.add_rows(rows);
     for column in table.column_iter_mut() {
-        column.set_padding((0, 2));
+        column.set_padding((0, GAP));
+    }
+    // If even the words do not fit, the terminal wraps whole rows, which keeps ids intact for copying.
+    if let Some(width) = width.filter(|width| narrowest.iter().sum::<u16>() <= *width) {
+        table
+            .set_content_arrangement(ContentArrangement::Dynamic)
+            .set_width(width);
+        table.set_constraints(
+            narrowest
+                .iter()
+                .map(|least| ColumnConstraint::LowerBoundary(Width::Fixed(*least))),
+        );
     }
     table.trim_fmt()
 }
@@ -121,8 +147,18 @@ mod tests {
             vec!["a-longer-name".to_owned(), "12".to_owned()],
         ];
         assert_eq!(
-            plain(&["QUEUE", "RUNNING"], rows, false),
+            layout(&["QUEUE", "RUNNING"], rows, None),
             "QUEUE          RUNNING\nmail           3\na-longer-name  12"
         );
+    }
+
+    #[test]
+    fn ids_stay_whole_in_a_narrow_terminal_and_cells_are_escaped() {
+        let id = "0197f0c2-7c1e-7000-8000-000000000001";
+        for width in [40, 60, 80] {
+            let row = [id, "default", "a long error message ".repeat(4).trim(), "\x1b[2J\n"].map(str::to_owned);
+            let table = layout(&["ID", "QUEUE", "ERROR", "KEY"], vec![row.to_vec()], Some(width));
+            assert!(table.contains(id) && table.contains(r"\u001b[2J\n"), "{table}");
+        }
     }
 }

@@ -15,6 +15,11 @@ pub(crate) fn pairs(pairs: &BTreeMap<String, String>) -> String {
     pairs.collect::<Vec<_>>().join(", ")
 }
 
+/// One line of a page: a name and its value. Further lines of the value are indented, so that they cannot pose as other facts.
+pub(crate) fn fact(name: &str, value: impl std::fmt::Display) -> String {
+    format!("{name:<14}{value}").replace('\n', "\n              ")
+}
+
 /// Those that say something.
 pub(crate) fn notes(notes: impl IntoIterator<Item = String>) -> String {
     let notes = notes.into_iter().filter(|note| !note.is_empty());
@@ -35,7 +40,7 @@ pub(crate) fn settings(
     let columns = head[..head.len() - 1].iter().map(|name| name.to_lowercase());
     let more = more.into_iter().map(|(name, value)| (name.to_owned(), value));
     let lines = columns.zip(row).chain(more).filter(|(_, value)| !value.is_empty());
-    let lines = lines.map(|(name, value)| format!("{name:<14}{value}"));
+    let lines = lines.map(|(name, value)| fact(&name, value));
     lines.collect::<Vec<_>>().join("\n")
 }
 

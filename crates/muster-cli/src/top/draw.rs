@@ -23,6 +23,16 @@ const BARS: u16 = 3;
 const LABEL: usize = 26;
 
 pub(super) fn draw(frame: &mut Frame, screen: &mut Screen) {
+    widgets(frame, screen);
+    // A cell has no room for an escape sequence, so unsafe characters become the replacement character.
+    for cell in &mut frame.buffer_mut().content {
+        if cell.symbol().contains(muster_print::is_unsafe) {
+            cell.set_char(char::REPLACEMENT_CHARACTER);
+        }
+    }
+}
+
+fn widgets(frame: &mut Frame, screen: &mut Screen) {
     let area = frame.area();
     if area.width < LEAST.0 || area.height < LEAST.1 {
         let (width, height) = LEAST;

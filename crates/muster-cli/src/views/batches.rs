@@ -95,6 +95,6 @@ pub(crate) fn page(batch: &BatchInfo, now: SystemTime) -> String {
     ];
     let lines = lines
         .into_iter()
-        .filter_map(|(name, value)| Some(format!("{name:<14}{}", value?)));
+        .filter_map(|(name, value)| Some(crate::output::table::fact(name, value?)));
     lines.collect::<Vec<_>>().join("\n")
 }

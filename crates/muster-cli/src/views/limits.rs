@@ -159,7 +159,7 @@ fn common<'p>(one: &'p str, other: &'p str) -> Option<&'p str> {
 pub(crate) fn page(what: &str, limiter: &LimiterInfo, now: SystemTime) -> String {
     let mut page = String::new();
     let mut fact = |name: &str, value: String| {
-        let _ = writeln!(page, "{name:<14}{value}");
+        let _ = writeln!(page, "{}", crate::output::table::fact(name, value));
     };
     fact("limit of", what.to_owned());
     match limiter.rules.split_first() {

@@ -147,7 +147,7 @@ pub(crate) fn page(tenant: &TenantInfo) -> String {
         );
     }
     for (name, value) in lines {
-        let _ = writeln!(page, "{name:<14}{value}");
+        let _ = writeln!(page, "{}", crate::output::table::fact(name, value));
     }
     page.truncate(page.trim_end().len());
     page

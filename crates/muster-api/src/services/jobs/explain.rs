@@ -30,6 +30,16 @@ impl Api {
                 ..Default::default()
             }
         };
+        if caller.access.check_all(muster_core::Right::Read).is_err() {
+            // The cluster's limit counts the jobs of all tenants.
+            for reason in &mut answer.reasons {
+                if let Some(Why::Limit(wait)) = &mut reason.reason
+                    && wait.level == convert::level(LimitLevel::Cluster)
+                {
+                    (wait.running, wait.waiting) = (0, 0);
+                }
+            }
+        }
         answer.freshness = read.freshness();
         Ok(answer)
     }

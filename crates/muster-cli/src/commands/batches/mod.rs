@@ -235,11 +235,14 @@ async fn wait(run: &Run, id: JobId) -> Result<(), Failure> {
     run.output.text(json!(batch), &batches::page(&batch, SystemTime::now()));
     match batch.state {
         BatchState::Succeeded => Ok(()),
-        _ if batch.ended_at.is_none() => Err(Failure::local(action, "it has not ended yet", exit::NOT_ENDED)),
-        state => Err(Failure::local(
-            action,
-            format!("it ended as {}", state.as_str()),
-            exit::NOT_SUCCEEDED,
-        )),
+        _ if batch.ended_at.is_none() => {
+            let failure = Failure::local(action, "the batch has not finished yet", exit::NOT_ENDED);
+            let advice = format!("to continue waiting: muster batch wait {id}");
+            Err(failure.because("BATCH_NOT_ENDED").of_job(id).advise(advice))
+        }
+        state => {
+            let failure = Failure::local(action, format!("it ended as {}", state.as_str()), exit::NOT_SUCCEEDED);
+            Err(failure.because("BATCH_NOT_SUCCEEDED").of_job(id))
+        }
     }
 }

@@ -47,7 +47,7 @@ impl<'a> Teller<'a> {
 
     fn say(&mut self, text: &str) {
         if let Some(bar) = &self.bar {
-            bar.set_message(text.to_owned());
+            bar.set_message(muster_print::escape_line(text).into_owned());
             return;
         }
         // Lines that differ in a number alone would only fill the screen.

@@ -151,7 +151,7 @@ mod tests {
         assert_eq!(shown(&job, None), "attempt 1  a\nattempt 1  b");
         assert_eq!(shown(&job, None), "");
         job.attempt_history = vec![attempt(1, 5, &["f\u{1b}[31m"]), attempt(2, 0, &["g"])];
-        let expected = "attempt 1  (3 lines left out)\nattempt 1  f\\u{1b}[31m\nattempt 2  g";
+        let expected = "attempt 1  (3 lines left out)\nattempt 1  f\\u001b[31m\nattempt 2  g";
         assert_eq!(shown(&job, None), expected);
         job.attempt_history.push(attempt(3, 0, &["h"]));
         assert_eq!(shown(&job, Some(2)), "");

@@ -22,7 +22,7 @@ pub(crate) fn page(explained: &JobExplanation, now: SystemTime) -> String {
     let job = &explained.job;
     let mut page = String::new();
     let mut fact = |name: &str, value: String| {
-        let _ = writeln!(page, "{name:<14}{value}");
+        let _ = writeln!(page, "{}", table::fact(name, value));
     };
     fact("job", job.id.clone());
     fact(
@@ -241,6 +241,8 @@ fn limit(wait: &LimitWait, now: SystemTime) -> String {
     };
     let opens = human::relative(wait.opens_at, now);
     let how = match wait.cause {
+        // The count is withheld from callers that may not read all tenants.
+        LimitCause::Full if wait.running == 0 && wait.level == muster_client::LimitLevel::Cluster => "full".to_owned(),
         LimitCause::Full => {
             let holders = if wait.holders.is_empty() {
                 String::new()

@@ -14,7 +14,7 @@ use crate::input::backoff;
 use crate::input::unique;
 use crate::output::human;
 use crate::output::json::{hex, rfc3339};
-use crate::output::table::{ERROR_CHARS, pairs};
+use crate::output::table::{ERROR_CHARS, fact, pairs};
 use crate::views::events;
 
 /// Why a job comes without payload and result.
@@ -176,7 +176,11 @@ pub(crate) fn page(job: &JobInfo, now: SystemTime) -> String {
     ];
     let mut page = String::new();
     for (name, value) in lines.into_iter().filter_map(|(name, value)| Some((name, value?))) {
-        let _ = writeln!(page, "{name:<14}{value}");
+        let _ = match name {
+            // These come last, and stay as they were sent so that they can be copied.
+            "payload" | "result" => writeln!(page, "{name:<14}{value}"),
+            _ => writeln!(page, "{}", fact(name, value)),
+        };
     }
     page.truncate(page.trim_end().len());
     page.push_str("\n\nwhat happened");
@@ -211,7 +215,7 @@ fn progress(job: &JobInfo) -> Option<String> {
         let _ = write!(text, " {}", human::shorten(&progress.unit, ERROR_CHARS));
     }
     if progress.total > 0 {
-        let percent = u128::from(progress.done) * 100 / u128::from(progress.total);
+        let percent = u128::from(progress.done.min(progress.total)) * 100 / u128::from(progress.total);
         let _ = write!(text, " ({percent} %)");
     }
     match job.progress_key() {

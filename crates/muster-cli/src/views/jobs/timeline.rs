@@ -124,15 +124,7 @@ pub(crate) fn log_text(line: &LogLine) -> String {
     if let Some(key) = line.key() {
         return format!("encrypted with key {key}");
     }
-    let mut text = String::with_capacity(line.text.len());
-    for char in line.text.chars() {
-        if char.is_control() && char != '\t' {
-            text.extend(char.escape_default());
-        } else {
-            text.push(char);
-        }
-    }
-    text
+    muster_print::escape_line(&line.text).into_owned()
 }
 
 /// The same for scripts.
