@@ -230,6 +230,7 @@ mod tests {
                     ..Claims::default()
                 },
                 redrives: None,
+                returns: false,
                 state: JobState::Available,
                 due: 0,
                 max_attempts: 1,

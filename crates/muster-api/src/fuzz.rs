@@ -187,6 +187,7 @@ mod tests {
                 until: 0,
                 hold_for: span(60),
                 on_conflict: 3,
+                max_wait: None,
             }),
             ..v1::JobSpec::default()
         };

@@ -101,7 +101,8 @@ pub struct NewRedrive {
     pub jobs: JobSearch,
     /// Maximum rate at which to redrive jobs. `None` means unlimited.
     pub rate: Option<RateLimit>,
-    /// Maximum number of jobs to redrive, starting with the most recently finished. 0 means all matching jobs.
+    /// The maximum number of jobs to redrive; 0 means all. Jobs without an ordering key are taken first, starting with the most recently
+    /// finished. The others follow in the order of their original enqueue.
     pub limit: u64,
     /// A replacement payload and its media type. If the client has a keyring, the payload is encrypted, and `jobs` must
     /// specify a kind.
@@ -133,6 +134,28 @@ pub struct RedriveInfo {
     pub group: Option<String>,
     /// Maximum rate of the redrive, if it is limited.
     pub rate: Option<RateLimit>,
+    skipped: Vec<SkippedJobs>,
+}
+
+impl RedriveInfo {
+    /// The reasons for the jobs counted in [`Self::not_revived`]. Empty until the cluster is upgraded to release 0.3.
+    pub fn skipped(&self) -> &[SkippedJobs] {
+        &self.skipped
+    }
+}
+
+/// Jobs that a bulk redrive skipped for the same reason.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+#[non_exhaustive]
+pub struct SkippedJobs {
+    /// The error reason, such as `UNIQUE_CONFLICT`.
+    pub reason: String,
+    /// The number of jobs.
+    pub jobs: u64,
+    /// The id of the first of these jobs.
+    pub job_id: String,
+    /// The error message for that job.
+    pub message: String,
 }
 
 impl Client {
@@ -172,6 +195,12 @@ impl Client {
         let response = self
             .ask(rpc!(DeadJobServiceClient::list_redrives), v1::ListRedrivesRequest {})
             .await?;
+        let skipped = |skipped: v1::SkippedJobs| SkippedJobs {
+            reason: skipped.reason,
+            jobs: skipped.jobs,
+            job_id: skipped.job_id,
+            message: skipped.message,
+        };
         let shown = |redrive: v1::Redrive| RedriveInfo {
             id: redrive.id,
             revived: redrive.revived,
@@ -180,6 +209,7 @@ impl Client {
             begun_at: time(redrive.begun_at),
             ended_at: time(redrive.ended_at),
             stopped: redrive.stopped,
+            skipped: redrive.skipped.into_iter().map(skipped).collect(),
             group: redrive.jobs.map(|jobs| jobs.group).filter(|group| !group.is_empty()),
             rate: redrive.rate.as_ref().map(RateLimit::from_proto),
         };

@@ -210,6 +210,7 @@ impl JobSearch {
             origin: self.origin.map_or(0, Origin::to_proto),
             group: text("group", self.group.clone())?,
             not_redriven: self.not_redriven,
+            as_of: 0,
         })
     }
 }
@@ -249,16 +250,27 @@ impl Client {
 
     /// Counts the finished jobs that match a query.
     pub async fn count_history(&self, jobs: &JobSearch) -> Result<u64> {
-        self.count_ended(jobs, false).await
+        Ok(self.count_ended(jobs, false).await?.0)
     }
 
     /// Counts the jobs that [`Client::purge_history`] would delete, which excludes dead jobs that are blocking an
     /// ordering key.
     pub async fn count_purgeable(&self, jobs: &JobSearch) -> Result<u64> {
-        self.count_ended(jobs, true).await
+        Ok(self.count_ended(jobs, true).await?.0)
     }
 
-    async fn count_ended(&self, jobs: &JobSearch, purgeable: bool) -> Result<u64> {
+    /// Like [`Client::purge_history`], but counts the jobs first, deletes only those, and returns their number. Until the cluster is upgraded
+    /// to release 0.3, jobs that finish during the count are deleted too.
+    pub async fn count_and_purge(&self, jobs: &JobSearch) -> Result<u64> {
+        let (count, as_of) = self.count_ended(jobs, true).await?;
+        let jobs = Some(v1::EndedJobs { as_of, ..jobs.ended()? });
+        let message = v1::PurgeHistoryRequest { jobs };
+        self.change(rpc!(HistoryServiceClient::purge_history), message).await?;
+        Ok(count)
+    }
+
+    /// Returns the count and the log position that it covers.
+    async fn count_ended(&self, jobs: &JobSearch, purgeable: bool) -> Result<(u64, u64)> {
         let mut message = v1::CountHistoryRequest {
             jobs: Some(jobs.ended()?),
             page_token: String::new(),
@@ -271,8 +283,9 @@ impl Client {
                 .await?;
             count += response.jobs;
             if response.next_page_token.is_empty() {
-                return Ok(count);
+                return Ok((count, response.as_of));
             }
+            message.jobs.get_or_insert_default().as_of = response.as_of;
             message.page_token = response.next_page_token;
         }
     }

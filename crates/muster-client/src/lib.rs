@@ -116,7 +116,7 @@ pub use client::{Client, ClientBuilder, DEFAULT_ATTEMPT_TIMEOUT, DEFAULT_DEADLIN
 pub use cluster::{
     ClusterStatus, JobsMemory, JoinToken, JoinTokenInfo, MemberInfo, MembershipChange, NewNode, StorageInfo,
 };
-pub use dead::{DeadGroup, DeadGroups, NewRedrive, RedriveInfo};
+pub use dead::{DeadGroup, DeadGroups, NewRedrive, RedriveInfo, SkippedJobs};
 pub use error::{Error, Reason, Result};
 pub use events::{Event, Published, ReceivedEvent, WaitFor};
 pub use history::{HistoryChange, HistoryInfo, JobSearch, Retention};
@@ -137,4 +137,6 @@ pub use worker::{
     WorkerStats, shutdown_signal,
 };
 pub use workers::WorkerInfo;
-pub use workflows::{MemberJob, Need, ParentJob, ParentResult, Workflow, WorkflowInfo, WorkflowRun, WorkflowState};
+pub use workflows::{
+    MemberJob, Need, ParentJob, ParentResult, Workflow, WorkflowCondition, WorkflowInfo, WorkflowRun, WorkflowState,
+};

@@ -111,6 +111,7 @@ impl Workflow {
             name: name.to_owned(),
             job: Some(spec),
             after: Vec::new(),
+            when: 0,
         });
         self
     }
@@ -126,6 +127,29 @@ impl Workflow {
         }
         self
     }
+
+    /// Makes the most recently added job wait for the workflow as a whole. The job cannot also use [`Self::after`], and no other job can depend
+    /// on it.
+    pub fn when(mut self, condition: WorkflowCondition) -> Self {
+        if let Some(job) = self.jobs.last_mut() {
+            job.set_when(match condition {
+                WorkflowCondition::AnyFailed => v1::WorkflowCondition::AnyFailed,
+                WorkflowCondition::Finally => v1::WorkflowCondition::Finally,
+            });
+        }
+        self
+    }
+}
+
+/// When a job that waits for its workflow as a whole runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum WorkflowCondition {
+    /// After all jobs without a condition have finished, if any of them is dead or expired.
+    AnyFailed,
+    /// After all other jobs have finished, in any state, and even if the workflow is cancelled.
+    Finally,
 }
 
 /// The result of submitting a workflow.
@@ -221,6 +245,15 @@ pub struct MemberJob {
     /// Time at which the job finished.
     #[serde(serialize_with = "rfc3339")]
     pub ended_at: Option<SystemTime>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    when: Option<WorkflowCondition>,
+}
+
+impl MemberJob {
+    /// The job's condition, if it waits for the workflow as a whole.
+    pub fn when(&self) -> Option<WorkflowCondition> {
+        self.when
+    }
 }
 
 /// A dependency on another job in the workflow.
@@ -398,6 +431,11 @@ impl From<v1::Workflow> for WorkflowInfo {
 
 impl From<v1::WorkflowMember> for MemberJob {
     fn from(member: v1::WorkflowMember) -> Self {
+        let when = match member.when() {
+            v1::WorkflowCondition::Unspecified => None,
+            v1::WorkflowCondition::AnyFailed => Some(WorkflowCondition::AnyFailed),
+            v1::WorkflowCondition::Finally => Some(WorkflowCondition::Finally),
+        };
         let after = member.after.into_iter().map(|parent| ParentJob {
             name: parent.name,
             need: Need::from_proto(parent.need),
@@ -411,6 +449,7 @@ impl From<v1::WorkflowMember> for MemberJob {
             failure: member.error.map(JobFailure::from),
             started_at: time(member.started_at),
             ended_at: time(member.ended_at),
+            when,
         }
     }
 }

@@ -247,6 +247,7 @@ fn unique_key(log: &mut Log, n: u64) {
         key: name(n),
         until: Until::For(DAY),
         on_conflict: OnConflict::Reject,
+        max_wait: 0,
     };
     log.finish(n, true, |job| job.extras = Some(Box::new(unique.into())));
 }

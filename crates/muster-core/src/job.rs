@@ -304,6 +304,14 @@ pub struct JobExtras {
     pub batch: Option<Box<BatchJob>>,
     /// The event that it waits for, or did.
     pub wait: Option<Box<EventWait>>,
+    /// For a redriven job with an ordering key, the sequence of the original enqueue; otherwise 0.
+    pub first_sequence: u64,
+    /// When a later enqueue replaced the payload and restarted the deadline; 0 if the deadline counts from acceptance.
+    pub deadline_from: Timestamp,
+    /// An enqueue from outside the job's batch or schedule was merged into it, so that batch or schedule must not cancel it.
+    pub shared: bool,
+    /// The job is a workflow step that runs although its dead dependency holds their ordering key.
+    pub outside_order: bool,
 }
 
 impl From<Unique> for JobExtras {

@@ -90,7 +90,7 @@ pub use crate::command::*;
 pub use crate::core::{Core, DEFAULT_TENANT, SYSTEM_TENANT};
 pub use crate::dead::{
     DeadCommand, DeadGroupsRow, GroupId, NewPayload, OTHER_GROUP, Redrive, RedriveId, RedriveRow, RedriveStep, Seen,
-    common_message,
+    Skipped, common_message,
 };
 pub use crate::defaults::{DefaultsRow, JobDefaults, OptionSet, SetDefaults};
 pub use crate::event::{
@@ -98,7 +98,8 @@ pub use crate::event::{
 };
 pub use crate::explain::*;
 pub use crate::history::{
-    HistoryCommand, HistoryRow, KEPT_IDS, KEPT_KEYS, Keep, Purge, Release, Removal, Removed, Revived, SetHistory,
+    HELD, HistoryCommand, HistoryRow, KEPT_IDS, KEPT_KEYS, Keep, Purge, Release, Removal, Removed, Retained, Revived,
+    SetHistory,
 };
 pub use crate::identity::{Grant, IdentityCommand, KeyId, KeyRow, Right, Role};
 pub use crate::ids::*;

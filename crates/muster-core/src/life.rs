@@ -207,7 +207,7 @@ impl Core {
         self.entry.ended += 1;
         self.after_change(lane, stood);
         self.mark_tenant(tenant_number);
-        if job.spec.origin == Origin::Schedule {
+        if matches!(job.spec.origin, Origin::Schedule | Origin::Redrive) {
             self.scheduled_job_ended(row.tenant, &job.spec);
         }
         if job.spec.extras.is_some() {

@@ -1,9 +1,12 @@
 //! Jobs that follow from others: who revives a job, and who is enqueued when it is cancelled. Their ids follow from the old one's, so that each comes
 //! once however often it is asked for.
 
+use crate::attempt::AttemptEnd;
 use crate::batch::Entrance;
-use crate::ids::{JobId, LogIndex};
-use crate::job::{JobRow, JobSpec, Origin, Start};
+use crate::ids::{JobId, LogIndex, Timestamp};
+use crate::job::{JobRow, JobSpec, JobState, Origin, Start};
+use crate::level::THIRD_RELEASE;
+use crate::workflow::UNKNOWN;
 
 impl JobId {
     /// The id that a job gets when it revives this one.
@@ -52,6 +55,11 @@ impl JobSpec {
         self.id = parent.scattered();
         self.extras.get_or_insert_default().parent = Some(parent);
     }
+
+    /// The sequence of the original enqueue if this is a redriven job with an ordering key; otherwise 0.
+    pub fn first_sequence(&self) -> u64 {
+        self.extras.as_ref().map_or(0, |extras| extras.first_sequence)
+    }
 }
 
 impl JobRow {
@@ -62,13 +70,40 @@ impl JobRow {
         member.map(|member| member.workflow)
     }
 
-    /// The description of a job that revives this one. `searched`: index up to which the history was searched for the new id.
+    /// The position of the original enqueue within the job's ordering key. Earlier redrives do not change it.
+    pub fn first_sequence(&self) -> u64 {
+        match self.spec.first_sequence() {
+            0 => self.sequence,
+            first => first,
+        }
+    }
+
+    /// The start time that a redrive inherits. A job that finished while it was waiting for its time waits for the remainder. A backoff is
+    /// dropped together with the attempts that caused it.
+    fn remaining_wait(&self) -> (Start, Timestamp) {
+        let postponed = self.state == JobState::Cancelled
+            && self.spec.deadline() == 0
+            && (self.past.last()).is_some_and(|last| matches!(last.end, AttemptEnd::Snoozed | AttemptEnd::Throttled));
+        match self.spec.start {
+            _ if self.available_at <= self.ended_at => (Start::Available, 0),
+            // The job was still waiting for its dependencies, so its delay had not started.
+            start if self.available_at == UNKNOWN => (start, 0),
+            start @ Start::At(_) if self.started_at == 0 => (start, 0),
+            _ if self.started_at == 0 || postponed => (Start::Available, self.available_at),
+            _ => (Start::Available, 0),
+        }
+    }
+
+    /// Builds the job that redrives this one at the feature level `level`. `searched` is the log index up to which the history was searched
+    /// for the new id.
     #[must_use]
-    pub fn revived(&self, id: JobId, seed: u64, searched: LogIndex) -> JobSpec {
+    pub fn revived(&self, id: JobId, seed: u64, searched: LogIndex, level: u32) -> JobSpec {
         let mut extras = self.spec.extras.clone();
         // Its children have been decided about: it takes no place in the workflow again.
         if let Some(extras) = &mut extras {
             extras.member = None;
+            (extras.first_sequence, extras.deadline_from) = (0, 0);
+            (extras.shared, extras.outside_order) = (false, false);
             // Its batch counts one job in its place. Under other ids there may be any number.
             extras.batch.take_if(|_| id != self.spec.id.revived());
             if let Some(place) = &mut extras.batch {
@@ -81,10 +116,15 @@ impl JobRow {
         if !self.steps.is_empty() {
             extras.get_or_insert_default().steps.clone_from(&self.steps);
         }
+        // Only the first redrive inherits the position; further ones under other ids are copies.
+        if level >= THIRD_RELEASE && self.spec.ordering.is_some() && self.redriven_as.is_none() {
+            extras.get_or_insert_default().first_sequence = self.first_sequence();
+        }
+        let (start, available_at) = self.remaining_wait();
         JobSpec {
             id,
-            available_at: 0,
-            start: Start::default(),
+            available_at,
+            start,
             // The key stays with the first job: a repeat of its enqueue must not find the revived one.
             idempotency_key: None,
             seed,

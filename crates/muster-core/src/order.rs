@@ -3,11 +3,13 @@
 //! Only the first job of a key may be available or running; those behind it that are due are `Blocked`. When it ends, the
 //! next one goes on in the same log entry. If it dies under the policy `Strict`, the key is *held*: nothing goes on until
 //! the dead job is redriven, which then takes its place, or until an operator releases the key.
+//!
+//! Nothing runs while a key is held, so other jobs that are redriven in that time also return to their original positions.
 
 use crate::core::Core;
 use crate::fifo::{Fifo, Place};
 use crate::ids::{JobId, Name};
-use crate::job::{JobState, OrderingPolicy};
+use crate::job::{JobSpec, JobState, OrderingPolicy};
 use crate::live::Job;
 use crate::reply::Event;
 use crate::row::OrderRow;
@@ -44,6 +46,59 @@ impl Core {
         });
         self.order_of.insert((queue, key.clone()), number);
         number
+    }
+
+    /// Returns the sequence under which a new job enters an order, and releases the order if the job redrives (`from`) the dead job that holds
+    /// it. `last` is the sequence at the end of the line.
+    pub(crate) fn sequence_in(&mut self, order: u32, spec: &JobSpec, from: Option<JobId>, last: u64) -> u64 {
+        let first = spec.first_sequence();
+        let Some((_, place)) = self.orders[order].held.filter(|(holder, _)| Some(*holder) == from) else {
+            return if first != 0 && self.may_return_to(order, first) {
+                first
+            } else {
+                last
+            };
+        };
+        self.free_order(order);
+        // At the front, a workflow step could wait for a dependency behind it, unless the dependencies returned to their positions too.
+        let sequence = if first == 0 && self.has_live_parents(spec) {
+            last
+        } else {
+            place
+        };
+        if self.must_wait(order, sequence) {
+            self.promote(order);
+        }
+        sequence
+    }
+
+    /// Whether a redriven job can return to its original position without overtaking a job that may have started.
+    fn may_return_to(&self, order: u32, sequence: u64) -> bool {
+        let Order { line, held, .. } = &self.orders[order];
+        let is_free = line.before((0, sequence, 0)) == line.before((0, sequence, u32::MAX));
+        is_free
+            && match (held, line.first()) {
+                (Some((_, place)), _) => *place != sequence,
+                (None, Some((_, place, head))) => place < sequence && self.jobs[head].spec.first_sequence() == place,
+                (None, None) => false,
+            }
+    }
+
+    /// Whether a job that enters this order under this sequence has to wait for another job.
+    pub(crate) fn must_wait(&self, order: u32, sequence: u64) -> bool {
+        if order == NO_ORDER {
+            return false;
+        }
+        let order = &self.orders[order];
+        order.held.is_some() || order.line.first().is_some_and(|(_, first, _)| first < sequence)
+    }
+
+    /// The number of the job's order, if a dead job holds it, and that dead job.
+    pub(crate) fn held_order_of(&self, tenant: u32, spec: &JobSpec) -> Option<(u32, JobId)> {
+        let key = spec.ordering.as_ref()?.key.clone();
+        let queue = *self.tenants[tenant as usize].queues.get(&spec.queue)?;
+        let order = *self.order_of.get(&(queue, key))?;
+        Some((order, self.orders[order].held?.0))
     }
 
     /// The state of a job that is due: it may start, or not yet.

@@ -6,7 +6,7 @@ use crate::command::TenantSettings;
 use crate::dead::GroupId;
 use crate::defaults::JobDefaults;
 use crate::explain::WorkerMatch;
-use crate::ids::{JobId, Millis, Name, TenantId, Timestamp};
+use crate::ids::{JobId, LogIndex, Millis, Name, TenantId, Timestamp};
 use crate::job::{JobRow, JobSpec, JobState, Origin};
 use crate::limit::{LimitRule, LimitSelector};
 use crate::quota::QuotaUse;
@@ -245,6 +245,8 @@ pub struct JobFilter {
     pub parent: Option<JobId>,
     /// What made them.
     pub origin: Option<Origin>,
+    /// Only jobs that finished at or before this log index; 0 means no limit.
+    pub as_of: LogIndex,
 }
 
 impl JobFilter {
@@ -264,6 +266,7 @@ impl JobFilter {
     pub fn fits_ended(&self, row: &JobRow) -> bool {
         self.fits(&row.spec, row.state)
             && row.ended_at >= self.ended_from
+            && (self.as_of == 0 || row.changed_index <= self.as_of)
             && (self.ended_before == 0 || row.ended_at < self.ended_before)
             && (self.group == 0 || row.group == self.group)
             && (!self.unrevived || row.redriven_as.is_none())

@@ -271,6 +271,9 @@ impl Unique {
     /// Whether the key and its time are in their ranges.
     pub fn check(&self) -> Result<(), OutOfRange> {
         check("unique.key", self.key.len(), &UNIQUE_KEY_BYTES)?;
+        if self.max_wait != 0 {
+            check_span("unique.max_wait", self.max_wait, &UNIQUE_FOR, "1 ms to 31 days")?;
+        }
         match self.until {
             Until::For(time) if !UNIQUE_FOR.contains(&time) => {
                 let given = format!("{time} ms");

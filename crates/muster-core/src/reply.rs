@@ -431,6 +431,12 @@ pub enum Event {
         state: JobState,
         /// Attempts begun.
         attempts: u32,
+        /// When it may start.
+        available_at: Timestamp,
+        /// When its `expires_in` is over; 0 if it has none.
+        expires_at: Timestamp,
+        /// Whether an earlier payload was started. The job then expires only after an attempt without a result.
+        started: bool,
     },
     /// A call that another job stands for, since that has its unique key. Its row goes to the history, which knows a repeat of it.
     CallMerged(Arc<JobRow>),

@@ -310,6 +310,7 @@ pub(crate) fn unique(id: u128, key: &str, until: Until, on_conflict: OnConflict)
             key: key.into(),
             until,
             on_conflict,
+            max_wait: 0,
         }))),
         payload: Payload {
             data: Bytes::from(id.to_string()),
@@ -355,5 +356,45 @@ pub(crate) fn failed(retryable: bool, retry_after: Millis) -> AttemptOutcome {
         error,
         retryable,
         retry_after,
+    }
+}
+
+/// Runs a scenario at the previous feature level and at the current one, and returns both results in that order.
+pub(crate) fn before_and_after<T>(scenario: impl Fn(&mut Bed) -> T) -> (T, T) {
+    let run = |level| scenario(&mut Bed::at_level(level));
+    (run(SECOND_RELEASE), run(LEVEL_MAX))
+}
+
+pub(crate) fn strict(spec: JobSpec) -> JobSpec {
+    let (key, policy) = ("account".into(), OrderingPolicy::Strict);
+    JobSpec {
+        ordering: Some(Box::new(OrderingKey { key, policy })),
+        ..spec
+    }
+}
+
+impl Bed {
+    /// Redrives a finished job under the id `id`.
+    pub(crate) fn redrive(&mut self, old: &JobRow, id: u128) -> Reply {
+        self.one(Command::Redrive {
+            from: old.spec.id,
+            spec: Box::new(old.revived(JobId(id), 1, u64::MAX, self.core.level())),
+            by: 0,
+        })
+    }
+
+    pub(crate) fn cancel(&mut self, job: u128) {
+        let (tenant, job) = ("default".into(), JobId(job));
+        assert!(matches!(self.one(Command::Cancel { tenant, job }), Reply::Cancelled(_)));
+    }
+
+    /// Lets each started job succeed until no more start, and returns them in order.
+    pub(crate) fn run_one_by_one(&mut self) -> Vec<u128> {
+        let mut order = Vec::new();
+        while let [job] = self.started()[..] {
+            order.push(job);
+            self.end(job, succeeded());
+        }
+        order
     }
 }

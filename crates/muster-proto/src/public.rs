@@ -822,6 +822,8 @@ pub struct Unique {
     pub hold_for: ::core::option::Option<::prost_types::Duration>,
     #[prost(enumeration = "OnConflict", tag = "4")]
     pub on_conflict: i32,
+    #[prost(message, optional, tag = "5")]
+    pub max_wait: ::core::option::Option<::prost_types::Duration>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JobSpec {
@@ -1060,6 +1062,8 @@ pub struct Job {
     pub ordering_policy: i32,
     #[prost(uint64, tag = "27")]
     pub sequence: u64,
+    #[prost(uint64, tag = "130")]
+    pub first_sequence: u64,
     #[prost(map = "string, string", tag = "28")]
     pub required_labels: ::std::collections::HashMap<
         ::prost::alloc::string::String,
@@ -2716,6 +2720,8 @@ pub struct EndedJobs {
     pub group: ::prost::alloc::string::String,
     #[prost(bool, tag = "9")]
     pub not_redriven: bool,
+    #[prost(uint64, tag = "10")]
+    pub as_of: u64,
     #[prost(string, tag = "90")]
     pub batch: ::prost::alloc::string::String,
     #[prost(string, tag = "91")]
@@ -2745,6 +2751,8 @@ pub struct CountHistoryResponse {
     pub jobs: u64,
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub as_of: u64,
 }
 /// Generated client implementations.
 pub mod history_service_client {
@@ -5766,7 +5774,7 @@ pub struct StartRedriveResponse {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Redrive {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
@@ -5788,6 +5796,19 @@ pub struct Redrive {
     pub ended_at: ::core::option::Option<::prost_types::Timestamp>,
     #[prost(bool, tag = "10")]
     pub stopped: bool,
+    #[prost(message, repeated, tag = "11")]
+    pub skipped: ::prost::alloc::vec::Vec<SkippedJobs>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SkippedJobs {
+    #[prost(string, tag = "1")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub jobs: u64,
+    #[prost(string, tag = "3")]
+    pub job_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub message: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListRedrivesRequest {}
@@ -6846,6 +6867,16 @@ pub struct BackfillScheduleResponse {
     #[prost(uint32, tag = "1")]
     pub runs: u32,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StopBackfillRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StopBackfillResponse {
+    #[prost(uint32, tag = "1")]
+    pub runs: u32,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PreviewScheduleRequest {
     #[prost(string, tag = "1")]
@@ -7235,6 +7266,30 @@ pub mod schedule_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        pub async fn stop_backfill(
+            &mut self,
+            request: impl tonic::IntoRequest<super::StopBackfillRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::StopBackfillResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.ScheduleService/StopBackfill",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.ScheduleService", "StopBackfill"));
+            self.inner.unary(req, path, codec).await
+        }
         pub async fn preview_schedule(
             &mut self,
             request: impl tonic::IntoRequest<super::PreviewScheduleRequest>,
@@ -7497,6 +7552,8 @@ pub struct WorkflowJob {
     pub job: ::core::option::Option<JobSpec>,
     #[prost(message, repeated, tag = "3")]
     pub after: ::prost::alloc::vec::Vec<WorkflowParent>,
+    #[prost(enumeration = "WorkflowCondition", tag = "4")]
+    pub when: i32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RunWorkflowRequest {
@@ -7609,6 +7666,8 @@ pub struct WorkflowMember {
     pub started_at: ::core::option::Option<::prost_types::Timestamp>,
     #[prost(message, optional, tag = "8")]
     pub ended_at: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(enumeration = "WorkflowCondition", tag = "9")]
+    pub when: i32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ParentResult {
@@ -7657,6 +7716,35 @@ impl ParentNeed {
             "PARENT_NEED_SUCCEEDED" => Some(Self::Succeeded),
             "PARENT_NEED_ENDED" => Some(Self::Ended),
             "PARENT_NEED_FAILED" => Some(Self::Failed),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum WorkflowCondition {
+    Unspecified = 0,
+    AnyFailed = 1,
+    Finally = 2,
+}
+impl WorkflowCondition {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "WORKFLOW_CONDITION_UNSPECIFIED",
+            Self::AnyFailed => "WORKFLOW_CONDITION_ANY_FAILED",
+            Self::Finally => "WORKFLOW_CONDITION_FINALLY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "WORKFLOW_CONDITION_UNSPECIFIED" => Some(Self::Unspecified),
+            "WORKFLOW_CONDITION_ANY_FAILED" => Some(Self::AnyFailed),
+            "WORKFLOW_CONDITION_FINALLY" => Some(Self::Finally),
             _ => None,
         }
     }

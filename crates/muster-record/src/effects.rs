@@ -217,7 +217,14 @@ fn command_effects(effects: &mut Vec<Effect>, core: &Core, command: &Command, re
     match (command, reply) {
         (Command::Enqueue(spec), Reply::Enqueued(reply)) => accepted(effects, now, spec, None, reply),
         (Command::Redrive { spec, from, .. }, Reply::Enqueued(reply)) => {
-            accepted(effects, now, spec, Some(*from), reply);
+            let mut spec = JobSpec::clone(spec);
+            // The job may have left its unique key to a job behind it.
+            if let Some(extras) = &mut spec.extras
+                && core.job(reply.job).is_some_and(|row| row.spec.unique().is_none())
+            {
+                extras.unique = None;
+            }
+            accepted(effects, now, &spec, Some(*from), reply);
         }
         (Command::EnqueueMany { jobs, .. }, Reply::EnqueuedMany(replies)) => {
             for (spec, reply) in jobs.iter().zip(replies) {
@@ -382,6 +389,7 @@ fn accepted(
         kind: spec.kind.clone(),
         claims: Claims::of(spec),
         redrives: from.map(Id::from),
+        returns: spec.first_sequence() != 0,
         state: reply.state,
         due: match spec.start {
             Start::Available => spec.available_at,
@@ -488,7 +496,20 @@ fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &Event, caus
             };
             accepted(effects, core.meta().now, spec, None, &made);
         }
-        Event::JobReplaced { job, .. } => effects.push(Effect::Replaced { job: (*job).into() }),
+        &Event::JobReplaced {
+            job,
+            attempts,
+            available_at,
+            expires_at,
+            started,
+            ..
+        } => effects.push(Effect::Replaced {
+            job: job.into(),
+            attempts,
+            due: available_at,
+            expires_at,
+            started,
+        }),
         Event::OrderReleased { job, .. } => effects.push(Effect::Released { job: (*job).into() }),
         Event::PriorityChanged { job, .. } => {
             effects.extend(cause.priority.map(|priority| Effect::Prioritised {

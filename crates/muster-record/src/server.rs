@@ -59,6 +59,14 @@ pub enum Effect {
     Replaced {
         /// The job.
         job: Id,
+        /// The attempts that count from now on.
+        attempts: u32,
+        /// When it may start, in milliseconds.
+        due: u64,
+        /// When it expires; 0 means never.
+        expires_at: u64,
+        /// Whether an earlier payload was started.
+        started: bool,
     },
     /// A job waits for its backoff until an instant of replicated time.
     Waits {
@@ -345,6 +353,9 @@ pub struct AcceptedJob {
     pub claims: Claims,
     /// The dead job that it revives.
     pub redrives: Option<Id>,
+    /// Whether it may return to the original position of that job in their ordering key.
+    #[serde(default)]
+    pub returns: bool,
     /// First state.
     pub state: JobState,
     /// Not to start before, as the client asked; milliseconds.

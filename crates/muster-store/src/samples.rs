@@ -73,6 +73,7 @@ fn followed() -> JobSpec {
             key: "account-17".into(),
             until: Until::For(60_000),
             on_conflict: OnConflict::Debounce,
+            max_wait: 0,
         }),
         named: OptionSet::PRIORITY,
         heartbeat_timeout: 30_000,
@@ -89,6 +90,7 @@ fn followed() -> JobSpec {
         })),
         batch: Some(Box::new(batch_samples::place())),
         wait: Some(Box::new(event_samples::wait())),
+        ..JobExtras::default()
     }));
     spec
 }
@@ -470,7 +472,7 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
         (
             "row-redrive",
             Row::Redrive(RedriveRow {
-                what: redrive(),
+                what: Box::new(redrive()),
                 tenant: TenantId(3),
                 begun_at: 1_700_000_000_800,
                 seen: seen(50),
@@ -480,6 +482,7 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
                 waits: "quota".into(),
                 ended_at: 1_700_000_000_900,
                 stopped: true,
+                skipped: Vec::new(),
             }),
         ),
         ("row-workflow", Row::Workflow(workflow_samples::workflow())),
@@ -808,6 +811,7 @@ pub(crate) fn batch() -> CommandBatch {
             tried: 7,
             left: 1,
             waits: "quota".into(),
+            skipped: Vec::new(),
         }))
         .into(),
         schedule_samples::command(),

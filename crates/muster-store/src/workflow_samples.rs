@@ -24,6 +24,8 @@ pub(crate) fn workflow() -> WorkflowRow {
         created_at: 1_700_000_000_000,
         ended_at: 1_700_000_000_900,
         retries: 2,
+        reruns: Vec::new(),
+        retry_window: 0,
     }
 }
 
@@ -98,6 +100,9 @@ pub(crate) fn retry() -> Command {
         revives: vec![Some(JobId(7))],
         ended: workflow().ended,
         parents: vec![parent()],
+        reruns: Vec::new(),
+        replaces: 0,
+        staged: Vec::new(),
     }))
     .into()
 }

@@ -34,6 +34,7 @@ mod recover;
 mod refusals;
 mod released;
 mod retention;
+mod retries;
 mod schedules;
 mod scheduling;
 mod stale;

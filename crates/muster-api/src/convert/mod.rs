@@ -209,6 +209,7 @@ pub(crate) fn job_without_data(row: &JobRow) -> v1::Job {
         ordering_key: ordering_key(spec),
         ordering_policy: ordering_policy(spec),
         sequence: sequence(spec, row.sequence),
+        first_sequence: sequence(spec, row.first_sequence()),
         required_labels: pairs(&spec.options.required_labels),
         preferred_labels: pairs(&spec.options.preferred_labels),
         slots: spec.options.slots,

@@ -95,6 +95,7 @@ pub(crate) fn unique(unique: &Unique) -> v1::Unique {
         until: until.into(),
         hold_for,
         on_conflict: on_conflict(unique.on_conflict).into(),
+        max_wait: super::some_millis(unique.max_wait),
     }
 }
 

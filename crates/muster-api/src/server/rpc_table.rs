@@ -176,6 +176,7 @@ verbs! {
         call resume_schedule(ResumeScheduleRequest) -> ResumeScheduleResponse;
         call_with_jobs trigger_schedule(TriggerScheduleRequest) -> TriggerScheduleResponse;
         call_with_jobs backfill_schedule(BackfillScheduleRequest) -> BackfillScheduleResponse;
+        call stop_backfill(StopBackfillRequest) -> StopBackfillResponse;
         call preview_schedule(PreviewScheduleRequest) -> PreviewScheduleResponse;
         call set_calendar(SetCalendarRequest) -> SetCalendarResponse;
         call delete_calendar(DeleteCalendarRequest) -> DeleteCalendarResponse;

@@ -1,7 +1,7 @@
 //! Unique keys.
 
 use muster_core::ranges::{UNIQUE_FOR, UNIQUE_KEY_BYTES};
-use muster_core::{OnConflict, Unique, Until};
+use muster_core::{OnConflict, Start, Timestamp, Unique, Until};
 use muster_proto::v1;
 
 use super::field;
@@ -14,6 +14,13 @@ pub(super) fn unique(unique: Option<v1::Unique>) -> Result<Option<Unique>, Viola
     if unique.key.is_empty() {
         return Err(field::required("unique.key", "a key of 1 to 256 bytes"));
     }
+    // The policy may also come from the defaults of the job's kind or queue.
+    let may_debounce = matches!(
+        unique.on_conflict(),
+        v1::OnConflict::Unspecified | v1::OnConflict::Debounce
+    );
+    let given = [("unique.max_wait", unique.max_wait.is_some() && !may_debounce)];
+    field::absent(&given, "absent unless on_conflict is debounce")?;
     Ok(Some(Unique {
         key: field::text("unique.key", &unique.key, *UNIQUE_KEY_BYTES.end())?,
         until: until(
@@ -23,7 +30,33 @@ pub(super) fn unique(unique: Option<v1::Unique>) -> Result<Option<Unique>, Viola
         )?
         .unwrap_or_default(),
         on_conflict: on_conflict("unique.on_conflict", unique.on_conflict)?,
+        max_wait: field::span(
+            "unique.max_wait",
+            unique.max_wait.as_ref(),
+            *UNIQUE_FOR.start(),
+            *UNIQUE_FOR.end(),
+            0,
+        )?,
     }))
+}
+
+/// Rejects a maximum wait that is shorter than the job's own wait.
+pub(super) fn check_max_wait(unique: Option<&Unique>, start: Start, now: Timestamp) -> Result<(), Violation> {
+    let wait = match start {
+        Start::Available => 0,
+        Start::After(delay) => delay,
+        Start::At(at) => at.saturating_sub(now),
+    };
+    match unique.map(|unique| unique.max_wait) {
+        Some(max_wait) if max_wait != 0 && max_wait < wait => {
+            let (given, allowed) = (
+                format!("{max_wait} ms"),
+                format!("at least the job's delay of {wait} ms"),
+            );
+            Err(Violation::new(Reason::OutOfRange, "unique.max_wait", given, allowed))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// How long a job holds its key, if that is said. `fields`: the names of the two.

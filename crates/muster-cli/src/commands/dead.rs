@@ -1,9 +1,10 @@
 //! `muster dead …`
 
 use std::fmt::Write as _;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use clap::{Args, Subcommand};
+use indicatif::{ProgressBar, ProgressStyle};
 use muster_client::{DeadGroup, JobSearch, NewRedrive, RateLimit, RedriveInfo};
 use serde_json::{Value, json};
 
@@ -60,7 +61,7 @@ pub struct Redrive {
     /// How fast, e.g. 50/s or 600/m [default: as fast as it goes]
     #[arg(long, value_parser = parse::rate)]
     rate: Option<RateLimit>,
-    /// Retry only this many, the newest first, to see whether they succeed
+    /// Redrive at most this many: the newest jobs without an ordering key, then the earliest with one
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
     /// Give them this payload instead of theirs: JSON text, @FILE for a file, or - for standard input
@@ -78,7 +79,7 @@ pub struct Redrive {
 }
 
 /// Between two looks at a redrive.
-const LOOK: Duration = Duration::from_millis(300);
+const LOOK: Duration = Duration::from_millis(150);
 
 const REDRIVES: [&str; 7] = ["ID", "GROUP", "BEGUN", "STATE", "REVIVED", "NOT REVIVED", "WAITS FOR"];
 const GROUPS: [&str; 6] = ["GROUP", "JOBS", "FIRST", "LAST", "KIND", "LAST ERROR"];
@@ -155,18 +156,57 @@ async fn redrive(run: &Run, which: Redrive) -> Result<(), Failure> {
     let id = begun.map_err(|error| {
         Failure::new("redrive the group", error).if_unknown("see `muster dead redrives`; repeating it is safe")
     })?;
-    if !which.no_wait {
+    let redrive = if which.no_wait {
+        find(run, &id).await?
+    } else {
         run.output.remark(&format!(
             "redrive {id} has begun; it continues if you interrupt this command"
         ));
+        follow(run, &id, Duration::MAX).await?
+    };
+    run.output.text(redrive_json(&redrive), &said(&redrive));
+    report_skipped(run, &redrive);
+    Ok(())
+}
+
+/// Waits until a redrive has finished, or has been blocked without progress for `blocked_max`.
+pub(super) async fn follow(run: &Run, id: &str, blocked_max: Duration) -> Result<RedriveInfo, Failure> {
+    // It draws on standard error, and only on a terminal.
+    let bar = ProgressBar::no_length().with_finish(indicatif::ProgressFinish::AndClear);
+    if let Ok(style) = ProgressStyle::with_template("{spinner} {human_pos} jobs redriven") {
+        bar.set_style(style);
     }
+    let (mut revived, mut progressed) = (0, Instant::now());
     loop {
-        let redrive = find(run, &id).await?;
-        if redrive.ended_at.is_some() || which.no_wait {
-            run.output.text(redrive_json(&redrive), &said(&redrive));
-            return Ok(());
+        let redrive = find(run, id).await?;
+        if redrive.waits.is_empty() || redrive.revived != revived {
+            (revived, progressed) = (redrive.revived, Instant::now());
         }
+        if redrive.ended_at.is_some() || progressed.elapsed() >= blocked_max {
+            return Ok(redrive);
+        }
+        bar.set_position(revived);
         tokio::time::sleep(LOOK).await;
+    }
+}
+
+/// Prints how many jobs a redrive skipped for each reason, with an example.
+pub(super) fn report_skipped(run: &Run, redrive: &RedriveInfo) {
+    let mut unexplained = redrive.not_revived;
+    for skipped in redrive.skipped() {
+        unexplained = unexplained.saturating_sub(skipped.jobs);
+        let (jobs, reason) = (human::count(skipped.jobs), &skipped.reason);
+        let line = format!(
+            "{jobs} skipped with {reason}, for example job {}: {}",
+            skipped.job_id, skipped.message
+        );
+        run.output.remark(&line);
+    }
+    if unexplained > 0 {
+        let jobs = human::count(unexplained);
+        run.output.remark(&format!(
+            "{jobs} skipped; `muster job redrive ID` shows the reason for a job"
+        ));
     }
 }
 
@@ -181,7 +221,7 @@ async fn kind(run: &Run, group: Option<&str>) -> Result<Option<String>, Failure>
     Ok(group.map(|group| group.kind))
 }
 
-async fn find(run: &Run, id: &str) -> Result<RedriveInfo, Failure> {
+pub(super) async fn find(run: &Run, id: &str) -> Result<RedriveInfo, Failure> {
     let redrives = run.client.redrives().await;
     let redrives = redrives.map_err(|error| Failure::new(format!("look at redrive {id}"), error))?;
     let found = redrives.into_iter().find(|redrive| redrive.id == id);
@@ -204,11 +244,7 @@ fn said(redrive: &RedriveInfo) -> String {
         human::count(redrive.revived)
     );
     if redrive.not_revived > 0 {
-        let _ = write!(
-            text,
-            ", {} could not be; `muster job redrive ID` says why",
-            human::count(redrive.not_revived)
-        );
+        let _ = write!(text, ", {} were skipped", human::count(redrive.not_revived));
     }
     text
 }
@@ -232,6 +268,7 @@ fn redrive_json(redrive: &RedriveInfo) -> Value {
         "state": state(redrive).replace(' ', "_"),
         "revived": redrive.revived,
         "not_revived": redrive.not_revived,
+        "skipped": redrive.skipped(),
         "waits": redrive.waits,
         "begun_at": redrive.begun_at.and_then(json::rfc3339),
         "ended_at": redrive.ended_at.and_then(json::rfc3339),

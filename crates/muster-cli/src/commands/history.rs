@@ -64,15 +64,17 @@ fn search(which: Which) -> JobSearch {
 }
 
 pub(super) async fn purge(run: &Run, jobs: &JobSearch, dry_run: bool) -> Result<(), Failure> {
-    let counted = run.client.count_purgeable(jobs).await;
-    let count = counted.map_err(|error| Failure::new("count the jobs to purge", error))?;
-    let said = if dry_run { "would be purged" } else { "are purged" };
-    if !dry_run {
-        run.client
-            .purge_history(jobs)
-            .await
-            .map_err(|error| Failure::new("purge ended jobs", error).if_unknown("repeating the command is safe"))?;
-    }
+    let (count, said) = if dry_run {
+        let counted = run.client.count_purgeable(jobs).await;
+        (
+            counted.map_err(|error| Failure::new("count the jobs to purge", error))?,
+            "would be purged",
+        )
+    } else {
+        let purged = run.client.count_and_purge(jobs).await;
+        let failed = |error| Failure::new("purge ended jobs", error).if_unknown("repeating the command is safe");
+        (purged.map_err(failed)?, "are purged")
+    };
     let value = json!({ "jobs": count, "purged": !dry_run });
     run.output.text(value, &format!("{} jobs {said}", human::count(count)));
     Ok(())

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use clap::{Args, FromArgMatches, Subcommand};
-use muster_client::{JobId, Need, Workflow};
+use muster_client::{JobId, Need, Workflow, WorkflowCondition};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -24,6 +24,8 @@ pub enum Verb {
     ///
     /// [job.NAME] has the options of `muster job enqueue` as keys, the name of the handler as `kind`, and the jobs that it waits for as `after`:
     /// "NAME", "NAME:ended" or "NAME:failed". `name` at the top is what people call the workflow.
+    ///
+    /// Instead of `after`, a job can have when = "any-failed" or when = "finally" to wait for the whole workflow.
     Run {
         /// The file
         file: PathBuf,
@@ -62,15 +64,24 @@ pub enum Verb {
 struct File {
     #[serde(default)]
     name: String,
-    job: BTreeMap<String, Described>,
+    job: BTreeMap<toml::Spanned<String>, Described>,
 }
 
 #[derive(Debug, Deserialize)]
 struct Described {
     #[serde(default)]
     after: Vec<String>,
+    when: Option<When>,
     #[serde(flatten)]
     options: BTreeMap<String, toml::Value>,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum When {
+    #[serde(alias = "any_failed")]
+    AnyFailed,
+    Finally,
 }
 
 fn unreadable(file: &Path, why: impl ToString) -> Failure {
@@ -99,13 +110,25 @@ fn add(workflow: Workflow, name: &str, job: &Described) -> Result<Workflow, Stri
         let (parent, need) = parent(text)?;
         workflow = workflow.after(parent, need);
     }
-    Ok(workflow)
+    Ok(match job.when {
+        None => workflow,
+        Some(When::AnyFailed) => workflow.when(WorkflowCondition::AnyFailed),
+        Some(When::Finally) => workflow.when(WorkflowCondition::Finally),
+    })
 }
 
 fn read(text: &str) -> Result<Workflow, String> {
     let file: File = toml::from_str(text).map_err(|error| error.to_string())?;
     let mut workflow = Workflow::new(file.name);
-    for (name, job) in &file.job {
+    // Steps with an ordering key run in the order of the file. Other files are sent in the order of their names, because a repeated `--id`
+    // is recognised only with the same order.
+    let mut jobs: Vec<_> = file.job.iter().collect();
+    let is_ordered = |job: &Described| job.options.keys().any(|key| key.replace('-', "_") == "ordering_key");
+    if file.job.values().any(is_ordered) {
+        jobs.sort_by_key(|(name, _)| name.span().start);
+    }
+    for (name, job) in jobs {
+        let name = name.get_ref();
         workflow = add(workflow, name, job).map_err(|why| format!("job {name}: {why}"))?;
     }
     Ok(workflow)

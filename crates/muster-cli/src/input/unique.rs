@@ -1,6 +1,6 @@
 //! Unique jobs on the command line: `--unique document:17 --on-conflict debounce`.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use clap::Args;
 use muster_client::{Enqueue, JobState, OnConflict, Unique, UniqueKeyWait, UniqueUntil};
@@ -21,6 +21,9 @@ pub(crate) struct UniqueArgs {
     /// or supersede it [default: reject]
     #[arg(long, requires = "unique", value_name = "POLICY", value_parser = on_conflict)]
     on_conflict: Option<OnConflict>,
+    /// With --on-conflict debounce, start the job at most this long after the first enqueue, e.g. 1m [default: no limit]
+    #[arg(long, requires = "unique", value_name = "TIME", value_parser = crate::input::parse::duration)]
+    debounce_max_wait: Option<Duration>,
 }
 
 impl UniqueArgs {
@@ -33,6 +36,9 @@ impl UniqueArgs {
         }
         if let Some(policy) = self.on_conflict {
             options = options.on_conflict(policy);
+        }
+        if let Some(max_wait) = self.debounce_max_wait {
+            options = options.debounce_max_wait(max_wait);
         }
         options
     }
@@ -110,8 +116,6 @@ pub(crate) fn wait_json(wait: &UniqueKeyWait) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]

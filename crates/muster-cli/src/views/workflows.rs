@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::fmt::Write;
 use std::time::SystemTime;
 
-use muster_client::{JobState, MemberJob, Need, WorkflowInfo};
+use muster_client::{JobState, MemberJob, Need, WorkflowCondition, WorkflowInfo};
 
 use crate::output::human;
 use crate::output::json;
@@ -115,7 +115,11 @@ fn graph(members: &[MemberJob]) -> String {
         let state = job.state.map_or("forgotten", JobState::as_str);
         let _ = write!(text, "{drawn:<width$}  {state:<10} {}", job.job);
         let above = above[at].map(|parent| members[parent].name.as_str());
-        let conditions: Vec<String> = job.after.iter().filter_map(|parent| condition(parent, above)).collect();
+        let mut conditions: Vec<String> = job.after.iter().filter_map(|parent| condition(parent, above)).collect();
+        conditions.extend(job.when().map(|when| match when {
+            WorkflowCondition::AnyFailed => "if any job fails".to_owned(),
+            _ => "finally".to_owned(),
+        }));
         if !conditions.is_empty() {
             let _ = write!(text, "  {}", human::shorten(&conditions.join(", "), ERROR_CHARS));
         }

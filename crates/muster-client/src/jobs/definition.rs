@@ -474,6 +474,13 @@ impl Enqueue {
         self
     }
 
+    /// Limits how long [`OnConflict::Debounce`] can postpone the job, measured from when the waiting job was first accepted. It must be at
+    /// least the job's delay. By default there is no limit.
+    pub fn debounce_max_wait(mut self, max_wait: Duration) -> Self {
+        self.unique.max_wait = Some(max_wait);
+        self
+    }
+
     /// Adds the job to an open batch. See [`Client::open_batch`](crate::Client::open_batch).
     pub fn batch(mut self, batch: JobId) -> Self {
         self.batch = Some(batch);

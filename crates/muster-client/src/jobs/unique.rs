@@ -5,7 +5,7 @@ use std::time::Duration;
 use muster_proto::v1;
 use serde::{Deserialize, Serialize};
 
-use crate::duration::length;
+use crate::duration::{length, optional};
 use crate::error::Result;
 use crate::jobs::definition::text;
 
@@ -123,6 +123,7 @@ pub(crate) struct UniqueOptions {
     pub(crate) key: Option<String>,
     pub(crate) until: Option<UniqueUntil>,
     pub(crate) on_conflict: Option<OnConflict>,
+    pub(crate) max_wait: Option<Duration>,
 }
 
 impl UniqueOptions {
@@ -131,6 +132,7 @@ impl UniqueOptions {
             key: self.key.or(defaults.key),
             until: self.until.or(defaults.until),
             on_conflict: self.on_conflict.or(defaults.on_conflict),
+            max_wait: self.max_wait.or(defaults.max_wait),
         }
     }
 
@@ -146,6 +148,7 @@ impl UniqueOptions {
             until: until.into(),
             hold_for,
             on_conflict: on_conflict.into(),
+            max_wait: optional("unique.max_wait", self.max_wait)?,
         }))
     }
 }
@@ -166,6 +169,7 @@ mod tests {
                     key: Some("k".into()),
                     until: Some(until),
                     on_conflict: Some(on_conflict),
+                    max_wait: None,
                 };
                 let sent = options.into_proto().unwrap().unwrap();
                 let expected = Unique {

@@ -322,6 +322,13 @@ impl Client {
         Ok(response.runs)
     }
 
+    /// Drops the backfill runs of a schedule that have not been enqueued yet, and returns their number. Enqueued jobs continue.
+    pub async fn stop_backfill(&self, name: &str) -> Result<u32> {
+        let message = v1::StopBackfillRequest { name: name.to_owned() };
+        let response = self.change(rpc!(ScheduleServiceClient::stop_backfill), message).await?;
+        Ok(response.runs)
+    }
+
     /// Returns the next `count` tick times of an existing schedule.
     ///
     /// `count` must be from 1 to 1,000. The times follow `after`, which defaults to the current time.

@@ -66,6 +66,7 @@ impl Core {
         }
         match self.meet_holder(tenant, &spec, from.is_some())? {
             Meeting::Existed(holder) => {
+                self.share_with(holder.job, &spec);
                 self.remember_merged(tenant, spec, fingerprint, holder.job);
                 Ok(holder)
             }
@@ -312,19 +313,8 @@ impl Core {
         let mut sequence = (self.entry.index << 24).wrapping_add(self.entry.accepted);
         self.entry.accepted += 1;
         let order = self.join_order(lane, &mut spec);
-        if order != NO_ORDER
-            && self.orders[order]
-                .held
-                .is_some_and(|(held_by, _)| Some(held_by) == from)
-        {
-            // It takes the place of the dead job, at the front.
-            let place = self.free_order(order).unwrap_or(sequence);
-            if awaits_parents {
-                // There it might wait for a job that stands behind it.
-                self.promote(order);
-            } else {
-                sequence = place;
-            }
+        if order != NO_ORDER {
+            sequence = self.sequence_in(order, &spec, from, sequence);
         }
         let awaits_key = spec.unique().is_some() && self.finds_key_taken(tenant, &spec);
         let state = if awaits_parents {
@@ -375,6 +365,7 @@ impl Core {
         self.mark_job(number);
         if let Some(from) = from {
             self.revive(from, id);
+            self.track_redriven_run(tenant, number);
         }
         self.refresh_lane(lane);
         self.take_enqueue_token(tenant);
@@ -405,21 +396,13 @@ impl Core {
 
     /// Number of the job's ordering key, or `NO_ORDER`; the key's name is shared from then on.
     pub(crate) fn join_order(&mut self, lane: u32, spec: &mut JobSpec) -> u32 {
-        let Some(ordering) = &mut spec.ordering else {
+        let outside = spec.extras.as_ref().is_some_and(|extras| extras.outside_order);
+        let Some(ordering) = spec.ordering.as_mut().filter(|_| !outside) else {
             return NO_ORDER;
         };
         let order = self.order_number(self.dispatch.lanes()[lane].queue, &ordering.key);
         ordering.key.clone_from(&self.orders[order].key);
         order
-    }
-
-    /// Whether a job that comes into this order at this place waits for another one.
-    fn must_wait(&self, order: u32, sequence: u64) -> bool {
-        if order == NO_ORDER {
-            return false;
-        }
-        let order = &self.orders[order];
-        order.held.is_some() || order.line.first().is_some_and(|(_, first, _)| first < sequence)
     }
 }
 

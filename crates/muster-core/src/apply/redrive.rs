@@ -23,6 +23,7 @@ impl Core {
             }
         }
         spec.origin = Origin::Redrive;
+        self.yield_unique_key(tenant, &mut spec, from);
         let enqueued = self.enqueue_from(spec, Some(from))?;
         if !enqueued.existed {
             self.count_redriven(by);
@@ -33,5 +34,84 @@ impl Core {
     /// The first release revived dead jobs alone.
     fn may_revive(&self, state: JobState) -> bool {
         state == JobState::Dead || (state.is_revivable() && self.level() >= SECOND_RELEASE)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::*;
+    use crate::*;
+
+    const WEEK: Millis = 7 * 24 * 3_600_000;
+
+    #[test]
+    fn redrives_return_to_their_positions_in_a_held_key() {
+        let orders = before_and_after(|bed| {
+            bed.open(1, 99);
+            (1..=4).for_each(|id| bed.enqueue(strict(job(id))));
+            let mut dead = Vec::new();
+            for id in 1..=3 {
+                let (tenant, queue, key) = ("default".into(), "q".into(), "account".into());
+                bed.one(Command::ReleaseOrder { tenant, queue, key });
+                bed.end(id, failed(false, 0));
+                dead.push(bed.ended(id));
+            }
+            for row in &dead {
+                bed.redrive(row, 10 + row.spec.id.0);
+            }
+            bed.run_one_by_one()
+        });
+        assert_eq!(orders, (vec![13, 4, 11, 12], vec![11, 12, 13, 4]));
+    }
+
+    #[test]
+    fn a_successor_with_the_same_unique_key_does_not_block_the_redrive_it_waits_for() {
+        let orders = before_and_after(|bed| {
+            let debounced = |id| strict(unique(id, "k", Until::Finished, OnConflict::Debounce));
+            bed.open(1, 99);
+            bed.enqueue(debounced(1));
+            bed.end(1, failed(false, 0));
+            let dead = bed.ended(1);
+            bed.enqueue(debounced(2));
+            bed.redrive(&dead, 11);
+            bed.run_one_by_one()
+        });
+        assert_eq!(orders, (vec![], vec![11, 2]));
+    }
+
+    #[test]
+    fn a_redrive_keeps_the_remaining_wait() {
+        for start in [Start::After(WEEK), Start::At(1_000_000 + WEEK)] {
+            let mut bed = Bed::new();
+            bed.enqueue(JobSpec { start, ..job(1) });
+            bed.cancel(1);
+            let cancelled = bed.ended(1);
+            bed.now += 5_000;
+            bed.redrive(&cancelled, 2);
+            let row = bed.row(2);
+            assert_eq!((row.state, row.available_at), (JobState::Scheduled, 1_000_000 + WEEK));
+
+            let (tenant, jobs) = ("default".into(), vec![JobId(2)]);
+            bed.one(OperateCommand::RunNow { tenant, jobs }.into());
+            bed.cancel(2);
+            bed.redrive(&bed.ended(2), 3);
+            assert_eq!(bed.state(3), Some(JobState::Available), "run-now ended the wait");
+        }
+    }
+
+    #[test]
+    fn a_redrive_keeps_a_snooze_but_not_a_backoff() {
+        for (outcome, state) in [
+            (snoozed(WEEK), JobState::Scheduled),
+            (failed(true, WEEK), JobState::Running),
+        ] {
+            let mut bed = Bed::new();
+            bed.open(1, 9);
+            bed.enqueue(job(1));
+            bed.end(1, outcome);
+            bed.cancel(1);
+            bed.redrive(&bed.ended(1), 2);
+            assert_eq!(bed.state(2), Some(state));
+        }
     }
 }

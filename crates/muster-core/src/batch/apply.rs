@@ -190,7 +190,12 @@ impl Core {
         }
         self.batches.change(key, |row| row.sweep = rest);
         for number in own {
-            self.cancel_live(tenant, number, grace);
+            let job = &self.jobs[number];
+            if job.spec.is_shared() && !job.cancel_asked {
+                self.detach_from_batch(tenant, number);
+            } else {
+                self.cancel_live(tenant, number, grace);
+            }
         }
     }
 

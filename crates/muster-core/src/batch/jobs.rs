@@ -1,5 +1,7 @@
 //! Jobs that come into batches, and end there.
 
+use std::sync::Arc;
+
 use super::{BatchChange, BatchJob, BatchRow, Entrance};
 use crate::core::Core;
 use crate::ids::{JobId, TenantId};
@@ -110,6 +112,17 @@ impl Core {
         }
         self.batches.change((tenant, id), |row| row.ended_at = 0);
         self.tell_of_batch((tenant, id), BatchChange::Resumed);
+    }
+
+    /// Removes a job from its batch, which counts it as cancelled. The job continues for the enqueue from outside that was merged into it.
+    pub(super) fn detach_from_batch(&mut self, tenant: u32, number: u32) {
+        let spec = Arc::clone(&self.jobs[number].spec);
+        self.leave_batch(self.tenants[tenant as usize].row.id, &spec, JobState::Cancelled);
+        let job = &mut self.jobs[number];
+        self.job_bytes -= job.memory();
+        Arc::make_mut(&mut job.spec).extras.get_or_insert_default().batch = None;
+        self.job_bytes += job.memory();
+        self.mark_job(number);
     }
 
     /// Counts a job that has ended. What comes of that is done at the end of the entry.

@@ -47,7 +47,7 @@ fn add(spec: JobSpec) -> Command {
 fn revive(dead: &JobRow, id: JobId) -> Command {
     Command::Redrive {
         from: dead.spec.id,
-        spec: dead.revived(id, 1, u64::MAX).into(),
+        spec: dead.revived(id, 1, u64::MAX, LEVEL_MAX).into(),
         by: 0,
     }
 }
@@ -373,7 +373,7 @@ fn a_retry_revives_no_job_of_a_cancelled_batch_and_a_cancel_stops_those_within()
         bed.one(DeadCommand::Redrive(Box::new(retry)).into());
         let revive = Command::Redrive {
             from: JobId(1),
-            spec: dead.revived(JobId(1).revived(), 1, u64::MAX).into(),
+            spec: dead.revived(JobId(1).revived(), 1, u64::MAX, LEVEL_MAX).into(),
             by: 7,
         };
         (bed, revive)
@@ -383,4 +383,37 @@ fn a_retry_revives_no_job_of_a_cancelled_batch_and_a_cancel_stops_those_within()
     let (mut bed, revive) = begun(false, INNER);
     bed.one(cancel(OUTER));
     assert!(matches!(bed.one(revive), Reply::Refused(_)));
+}
+
+#[test]
+fn cancelling_a_batch_spares_a_job_that_an_outside_enqueue_was_merged_into() {
+    for policy in [OnConflict::ReturnExisting, OnConflict::Replace, OnConflict::Debounce] {
+        let states = before_and_after(|bed| {
+            bed.one(open(OUTER, None, &[]));
+            for (id, key, inside) in [(1, "a", true), (2, "a", false), (3, "b", true), (4, "b", true)] {
+                let mut spec = unique(id, key, Until::Finished, policy);
+                if inside {
+                    spec.put_in_batch(OUTER, Entrance::Outside);
+                }
+                bed.one(add(spec));
+            }
+            bed.one(cancel(OUTER));
+            assert_ne!(bed.core.batch(TenantId(1), OUTER).unwrap().ended_at, 0);
+            [bed.state(1), bed.state(3)]
+        });
+        assert_eq!(states, ([None, None], [Some(JobState::Available), None]));
+    }
+}
+
+#[test]
+fn an_expired_job_of_a_batch_is_retained_as_long_as_a_dead_one() {
+    let days = before_and_after(|bed| {
+        bed.one(HistoryCommand::Set(SetHistory::of_new_cluster()).into());
+        let mut spec = of(OUTER, 1);
+        spec.options.expires_in = 1;
+        bed.all(vec![open(OUTER, None, &[]), add(spec)]);
+        bed.tick();
+        (bed.ended(1).leaves_at - bed.now) / (24 * 3_600_000)
+    });
+    assert_eq!(days, (1, 14));
 }

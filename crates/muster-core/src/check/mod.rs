@@ -71,7 +71,7 @@ impl Core {
             same(
                 &format!("ordering of job {id}"),
                 job.order != NO_ORDER,
-                job.spec.ordering.is_some(),
+                job.spec.ordering.is_some() && !job.spec.extras.as_ref().is_some_and(|extras| extras.outside_order),
             )?;
             let running = job.state == JobState::Running;
             same(&format!("lease of job {id}"), job.run.is_some(), running)?;

@@ -55,7 +55,9 @@ impl Core {
             }
             if let Some((_, sequence)) = order.held {
                 held.entry(order.queue).or_default().insert(order.key.clone());
-                holds(line.keys().all(|own| *own > sequence), || {
+                let may_stand =
+                    |(own, job): (&u64, &u32)| *own > sequence || self.jobs[*job].spec.first_sequence() == *own;
+                holds(line.iter().all(may_stand), || {
                     "a job stands before the dead one that holds its ordering key".to_owned()
                 })?;
             }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::row::{NewPayload, Seen};
+use super::row::{NewPayload, Seen, Skipped};
 use crate::command::Command;
 use crate::ids::Name;
 use crate::limit::RateLimit;
@@ -39,7 +39,7 @@ pub struct Redrive {
     pub jobs: JobFilter,
     /// How fast; `None`: as fast as it goes.
     pub rate: Option<RateLimit>,
-    /// At most so many, those first that ended last; 0: all.
+    /// The maximum number of jobs to redrive; 0 means all.
     pub limit: u64,
     /// What they get instead of their payloads.
     pub payload: Option<NewPayload>,
@@ -60,6 +60,8 @@ pub struct RedriveStep {
     pub left: u32,
     /// Why it does not go on now; empty: it does.
     pub waits: Name,
+    /// The reasons for the jobs counted in `left`.
+    pub skipped: Vec<Skipped>,
 }
 
 impl DeadCommand {

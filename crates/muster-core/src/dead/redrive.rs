@@ -44,14 +44,14 @@ impl Core {
     pub(crate) fn dead_command(&mut self, command: DeadCommand) -> Result<Reply, Refusal> {
         self.needs_level(SECOND_RELEASE)?;
         match command {
-            DeadCommand::Redrive(redrive) => self.begin_redrive(*redrive)?,
+            DeadCommand::Redrive(redrive) => self.begin_redrive(redrive)?,
             DeadCommand::StopRedrive { tenant, id } => self.stop_redrive(&tenant, id)?,
             DeadCommand::Advance(advance) => self.advance(&advance)?,
         }
         Ok(Reply::Done)
     }
 
-    fn begin_redrive(&mut self, what: Redrive) -> Result<(), Refusal> {
+    fn begin_redrive(&mut self, what: Box<Redrive>) -> Result<(), Refusal> {
         let number = self.tenant_number(&what.tenant)?;
         let tenant = self.tenants[number as usize].row.id;
         if let Some(known) = self.dead.redrives.get(&what.id) {
@@ -96,6 +96,7 @@ impl Core {
             waits: "".into(),
             ended_at: 0,
             stopped: false,
+            skipped: Vec::new(),
         });
         Ok(())
     }
@@ -140,6 +141,9 @@ impl Core {
                 row.arrival = gcra::take(rate, row.arrival, now, advance.tried);
             }
             row.left += u64::from(advance.left);
+            for skipped in &advance.skipped {
+                skipped.clone().add_to(&mut row.skipped);
+            }
             row.waits.clone_from(&advance.waits);
             match advance.to {
                 Some(seen) => row.seen = seen,
@@ -234,6 +238,7 @@ mod tests {
             to: seen(3),
             tried: 3,
             left: 1,
+            skipped: Vec::new(),
             waits: "".into(),
         };
         let next = |advance: &RedriveStep| DeadCommand::Advance(Box::new(advance.clone())).into();

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{GroupId, Redrive};
 use crate::gcra;
-use crate::ids::{LogIndex, Name, TenantId, Timestamp};
+use crate::ids::{JobId, LogIndex, Name, TenantId, Timestamp};
 use crate::job::Payload;
 
 /// The groups of dead jobs that a tenant got in a day.
@@ -37,16 +37,40 @@ pub enum NewPayload {
     Merged(Bytes),
 }
 
+/// Jobs that a bulk redrive skipped for the same reason.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Skipped {
+    /// The error reason, such as `UNIQUE_CONFLICT`.
+    pub reason: Name,
+    /// The number of jobs.
+    pub jobs: u64,
+    /// The first of these jobs.
+    pub job: JobId,
+    /// The error message for that job.
+    pub message: Name,
+}
+
+impl Skipped {
+    /// Adds these jobs to a list that has one entry per reason.
+    pub fn add_to(self, list: &mut Vec<Self>) {
+        match list.iter_mut().find(|other| other.reason == self.reason) {
+            Some(other) => other.jobs += self.jobs,
+            None => list.push(self),
+        }
+    }
+}
+
 /// A redrive of many jobs, under way or ended lately.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RedriveRow {
     /// As it was begun.
-    pub what: Redrive,
+    pub what: Box<Redrive>,
     /// Owner.
     pub tenant: TenantId,
     /// When it was begun.
     pub begun_at: Timestamp,
-    /// The last job that was looked at; they are looked at from the newest on.
+    /// The last job that was visited. Jobs without an ordering key are visited first, newest first. The others follow in their original
+    /// order; for them `ended_index` is 0 and `sequence` is [`crate::JobRow::first_sequence`].
     pub seen: Seen,
     /// New jobs.
     pub revived: u64,
@@ -60,6 +84,8 @@ pub struct RedriveRow {
     pub ended_at: Timestamp,
     /// Somebody ended it.
     pub stopped: bool,
+    /// The reasons for the jobs counted in `left`.
+    pub skipped: Vec<Skipped>,
 }
 
 impl RedriveRow {

@@ -174,7 +174,7 @@ fn a_revived_job_keeps_its_options_and_one_that_a_cancel_brings_gets_defaults() 
         ..JobDefaults::default()
     };
     give(&mut bed, LimitLevel::Queue, &defaults);
-    let spec = Box::new(dead.revived(JobId(2), 7, u64::MAX));
+    let spec = Box::new(dead.revived(JobId(2), 7, u64::MAX, LEVEL_MAX));
     let redriven = bed.one(Command::Redrive {
         from: JobId(1),
         spec,

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::rules::EventRule;
 use crate::command::Command;
+use crate::hash::digest;
 use crate::ids::{JobId, Millis, Name, TenantId};
 use crate::job::JobSpec;
 use crate::reply::Enqueued;
@@ -12,7 +13,7 @@ use crate::reply::Enqueued;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EventCommand {
     /// Enqueues a job for each rule that fits, and ends the waits for it. By the API. Refused as a whole if one of the jobs is. A known id does
-    /// nothing if name and payload are the same, and is refused ([`crate::Refusal::EventConflict`]) if not.
+    /// nothing if name, key and payload are the same, and is refused ([`crate::Refusal::EventConflict`]) if not.
     Publish(NewEvent),
     /// Makes a rule, or replaces the one of its name. By the API. Refused when the tenant has too many.
     SetRule(EventRule),
@@ -49,6 +50,11 @@ impl NewEvent {
             keep_for,
             call,
         }
+    }
+
+    /// Hash of name, key and payload. Events published before `THIRD_RELEASE` are stored with the fingerprint of `call`, which omits the key.
+    pub fn fingerprint(&self) -> u64 {
+        digest(&(self.call.fingerprint(), &self.key))
     }
 }
 

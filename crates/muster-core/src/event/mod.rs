@@ -20,7 +20,7 @@ pub(crate) use waits::Waits;
 use crate::apply::{Decision, out_of_range};
 use crate::core::Core;
 use crate::hash::{Effect, text};
-use crate::level::SECOND_RELEASE;
+use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
 use crate::memory::Demand;
 use crate::ranges::{EVENT_BYTES_MAX, EVENT_KEPT_MAX};
 use crate::reply::{Event, Refusal, Reply};
@@ -38,8 +38,16 @@ impl Core {
     /// `None`: it was published before.
     fn publish(&mut self, event: NewEvent) -> Result<Option<Arc<Published>>, Refusal> {
         let (owner, fingerprint) = match self.decide(&event.call, None) {
+            Ok(Decision::Accept(owner, _)) if self.level() >= THIRD_RELEASE => (owner, event.fingerprint()),
             Ok(Decision::Accept(owner, fingerprint)) => (owner, fingerprint),
             Ok(Decision::Existed(_)) => return Ok(None),
+            Err(Refusal::Conflict { first, .. })
+                if self
+                    .known(first)
+                    .is_some_and(|(_, _, stored)| stored == event.fingerprint()) =>
+            {
+                return Ok(None);
+            }
             Err(Refusal::Conflict { .. }) => return Err(Refusal::EventConflict(event.id)),
             Err(other) => return Err(other),
         };

@@ -12,13 +12,17 @@ use crate::core::Core;
 use crate::hash::{Effect, digest, text};
 use crate::ids::{Name, TenantId, Timestamp};
 use crate::job::{JobSpec, Origin};
-use crate::ranges::{EVENT_RULES_MAX, RULES_OF_EVENT_MAX};
+use crate::level::THIRD_RELEASE;
+use crate::ranges::{EVENT_RULES_MAX, RULES_OF_EVENT_MAX, UNIQUE_KEY_BYTES};
 use crate::reply::{Refusal, Reply};
 use crate::rows::Rows;
 use crate::unique::Unique;
 
 /// Memory of a rule, about. It has no payload.
 const RULE_MEMORY: u64 = 2_048;
+
+/// In a rule's unique key or ordering key, this text is replaced with the key of each event.
+const EVENT_KEY: &str = "{key}";
 
 /// Which events bring which job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +38,13 @@ pub struct EventRule {
 }
 
 impl EventRule {
+    /// Whether the job's unique key or ordering key refers to the event's key.
+    pub fn uses_event_key(&self) -> bool {
+        let unique = self.job.unique().map(|unique| &unique.key);
+        let ordering = self.job.ordering.as_ref().map(|ordering| &ordering.key);
+        unique.into_iter().chain(ordering).any(|key| key.contains(EVENT_KEY))
+    }
+
     fn fits(&self, metadata: &[(Name, Name)]) -> bool {
         self.filter.iter().all(|(wanted, pattern)| {
             let found = metadata.iter().find(|(key, _)| key == wanted);
@@ -43,6 +54,25 @@ impl EventRule {
                     .map_or(value == pattern, |stem| value.starts_with(stem))
             })
         })
+    }
+}
+
+/// Substitutes an event's key in a job's unique key and ordering key. A result that is too long is truncated and ends with its hash.
+fn insert_event_key(spec: &mut JobSpec, event_key: &str) {
+    let unique = spec.extras.as_mut().and_then(|extras| extras.unique.as_mut());
+    let ordering = spec.ordering.as_mut().map(|ordering| &mut ordering.key);
+    let keys = unique.map(|unique| &mut unique.key).into_iter().chain(ordering);
+    for key in keys.filter(|key| key.contains(EVENT_KEY)) {
+        let mut full = key.replace(EVENT_KEY, event_key);
+        if full.len() > *UNIQUE_KEY_BYTES.end() {
+            let hash = format!("~{:016x}", text(&full));
+            full.truncate(full.floor_char_boundary(UNIQUE_KEY_BYTES.end() - hash.len()));
+            full.push_str(&hash);
+        }
+        // A key cannot be empty, so events without a key share the placeholder itself.
+        if !full.is_empty() {
+            *key = full.into();
+        }
     }
 }
 
@@ -203,6 +233,9 @@ impl Core {
                 .zip([&rule.event, &event.id, &rule.name].map(Name::clone));
             spec.metadata.extend_from_slice(&call.metadata);
             spec.add_metadata(told);
+            if self.level() >= THIRD_RELEASE {
+                insert_event_key(&mut spec, &event.key);
+            }
             self.fill_in(&mut spec);
             (rule.name.clone(), spec)
         });

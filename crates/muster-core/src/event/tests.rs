@@ -316,3 +316,39 @@ fn a_job_that_meets_the_holder_of_its_key_needs_no_room_in_the_quota() {
         assert_eq!(bed.core.live().total(), 1);
     }
 }
+
+#[test]
+fn an_event_id_cannot_be_reused_with_another_key() {
+    let replies = before_and_after(|bed| {
+        publish(bed, "e", "order-7");
+        assert_eq!(publish(bed, "e", "order-7"), Reply::Published(None));
+        publish(bed, "e", "order-8")
+    });
+    let conflict = Reply::Refused(Refusal::EventConflict("e".into()));
+    assert_eq!(replies, (Reply::Published(None), conflict));
+}
+
+#[test]
+fn an_event_published_before_the_upgrade_is_still_recognised() {
+    let mut bed = Bed::at_level(SECOND_RELEASE);
+    publish(&mut bed, "e", "order-7");
+    bed.one(Command::SetLevel { level: LEVEL_MAX });
+    assert_eq!(publish(&mut bed, "e", "order-7"), Reply::Published(None));
+}
+
+#[test]
+fn a_rule_can_debounce_by_the_key_of_the_event() {
+    let jobs = before_and_after(|bed| {
+        bed.one(set(
+            "r",
+            &[],
+            unique(0, "index:{key}", Until::Finished, OnConflict::Debounce),
+        ));
+        let long = |end| format!("{}{end}", "x".repeat(255));
+        for (id, key) in ["a", "b", "a", &long(1), &long(2), &long(1)].iter().enumerate() {
+            assert!(matches!(publish(bed, &id.to_string(), key), Reply::Published(Some(_))));
+        }
+        bed.core.live().total()
+    });
+    assert_eq!(jobs, (1, 4));
+}

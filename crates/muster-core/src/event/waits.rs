@@ -111,7 +111,14 @@ impl Waits {
         self.memory_of(tenant) > 0
     }
 
-    fn forget(&mut self, topic: &Topic) {
+    /// Stores an event, replacing the one with the same name and key.
+    pub(crate) fn keep(&mut self, row: KeptEventRow) {
+        self.forget(&Stored::key(&row));
+        self.index.add(&row);
+        self.kept.insert(row);
+    }
+
+    pub(crate) fn forget(&mut self, topic: &Topic) {
         if let Some(row) = self.kept.remove(topic) {
             self.index.remove(&row);
         }
@@ -218,8 +225,7 @@ impl Core {
                 event,
                 until,
             };
-            self.waits.index.add(&row);
-            self.waits.kept.insert(row);
+            self.waits.keep(row);
         }
         woken
     }

@@ -8,8 +8,8 @@ mod removal;
 mod row;
 
 pub use command::{HistoryCommand, SetHistory};
-pub use removal::{Purge, Release, Removal, Removed, Revived};
-pub use row::{HistoryRow, KEPT_IDS, KEPT_KEYS, Keep};
+pub use removal::{Purge, Release, Removal, Removed, Retained, Revived};
+pub use row::{HELD, HistoryRow, KEPT_IDS, KEPT_KEYS, Keep};
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::core::Core;
 use crate::hash::{Effect, digest};
 use crate::ids::{JobId, Millis, Name, TenantId, Timestamp};
 use crate::job::{JobSpec, JobState};
-use crate::level::SECOND_RELEASE;
+use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
 use crate::query::JobFilter;
 use crate::reply::{Event, Refusal, Reply};
 use crate::row::{Changes, Row};
@@ -86,7 +86,31 @@ impl Core {
     /// When a job of this tenant that ends now in this state leaves the history; 0: never.
     pub(crate) fn leaves_at(&self, tenant: u32, job: &JobSpec, state: JobState) -> Timestamp {
         let own = &self.tenants[tenant as usize].row.settings.retention;
-        leaves_at(own, &self.history.row.retention, job, state, self.meta.now)
+        let as_if = |state| leaves_at(own, &self.history.row.retention, job, state, self.meta.now);
+        match as_if(state) {
+            time if time == 0 || job.extras.is_none() || self.level() < THIRD_RELEASE => time,
+            time if self.is_step_of_tracked_workflow(tenant, job) => HELD + time,
+            // A batch retry needs the expired jobs for as long as the dead ones.
+            time if state == JobState::Expired && job.batch().is_some() => match as_if(JobState::Dead) {
+                0 => 0,
+                dead => dead.max(time),
+            },
+            time => time,
+        }
+    }
+
+    /// How long the rules retain a job that finishes in this state; [`Millis::MAX`] means forever.
+    pub(crate) fn retention_of(&self, tenant: TenantId, job: &JobSpec, state: JobState) -> Millis {
+        let own = &self.tenants[(tenant.0 - 1) as usize].row.settings.retention;
+        let time = keep(own, job, state).or_else(|| keep(&self.history.row.retention, job, state));
+        time.filter(|time| *time != 0).unwrap_or(Millis::MAX)
+    }
+
+    /// Retains the finished steps of a workflow by their own rules, but at least for `time` from now.
+    pub(crate) fn retain_steps(&mut self, jobs: Vec<JobId>, time: Millis) {
+        let at = self.meta.now;
+        let until = together(at.saturating_add(time), time).min(HELD);
+        self.remove_ended(Removed::Retained(Box::new(Retained { jobs, at, until })));
     }
 
     /// Others do not wait any more for a dead job, so it leaves like others from now on.

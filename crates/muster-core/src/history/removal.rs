@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::leaves_at;
-use super::row::Keep;
+use super::row::{HELD, Keep};
 use crate::ids::{JobId, LogIndex, TenantId, Timestamp};
 use crate::job::JobRow;
 use crate::query::JobFilter;
@@ -31,6 +31,8 @@ pub enum Removed {
     Released(Box<Release>),
     /// None: others take their places. In the order of their ids.
     Revived(Vec<Revived>),
+    /// No job is removed: the retention of a workflow's steps changes, because the workflow finished or is retried.
+    Retained(Box<Retained>),
 }
 
 /// An ended job that another one revives.
@@ -58,6 +60,30 @@ impl Release {
     pub fn leaves_at(&self, row: &JobRow) -> Timestamp {
         let [own, others] = &self.rules;
         leaves_at(own, others, &row.spec, row.state, self.at)
+    }
+}
+
+/// A new retention for the finished steps of a workflow.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Retained {
+    /// The latest run of each step.
+    pub jobs: Vec<JobId>,
+    /// When the retention changed.
+    pub at: Timestamp,
+    /// The steps are retained at least until this time. [`HELD`] retains them until the next change.
+    pub until: Timestamp,
+}
+
+impl Retained {
+    /// When one of the jobs leaves the history; 0 means never.
+    pub fn leaves_at(&self, row: &JobRow) -> Timestamp {
+        let own = row.leaves_at % HELD;
+        match self.until {
+            // The row is retained forever, or has already left.
+            _ if row.leaves_at <= self.at => row.leaves_at,
+            HELD => HELD + own,
+            until => own.max(until),
+        }
     }
 }
 

@@ -11,6 +11,8 @@ const DAY: Millis = 24 * 3_600_000;
 pub const KEPT_IDS: Millis = DAY;
 /// An idempotency key is taken for so long after the acceptance of its job, and as long as that lives.
 pub const KEPT_KEYS: Millis = DAY;
+/// Added to the `leaves_at` of a finished step while its workflow runs, because a retry of the workflow would need the step. About 2,200 years.
+pub const HELD: Timestamp = 1 << 46;
 /// Part of the smallest member's file system that the history of a new cluster may take.
 pub(super) const DEFAULT_DISK_PERCENT: u32 = 25;
 

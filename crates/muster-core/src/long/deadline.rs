@@ -17,8 +17,9 @@ const GRACE: Millis = 10_000;
 impl Job {
     /// When it ends whatever becomes of it, unless it is to stop already.
     pub(super) fn ends_by(&self) -> Option<Timestamp> {
-        let deadline = self.spec.deadline();
-        (deadline != 0 && !self.cancel_asked).then(|| self.enqueued_at.saturating_add(deadline))
+        let extras = self.spec.extras.as_ref()?;
+        let from = self.enqueued_at.max(extras.deadline_from);
+        (extras.deadline != 0 && !self.cancel_asked).then(|| from.saturating_add(extras.deadline))
     }
 }
 

@@ -299,6 +299,7 @@ fn a_unique_job_that_no_worker_received_still_expires() {
         key: "k".into(),
         until: Until::Finished,
         on_conflict: OnConflict::Reject,
+        max_wait: 0,
     });
     bed.enqueue(spec);
     assert_eq!(bed.one(detach(1, vec![], 0)), Reply::Done);

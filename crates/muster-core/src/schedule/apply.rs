@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use super::row::{CalendarRow, Cause, Day, ScheduleId, ScheduleRow, ScheduleSpec, ScheduledRun, TickOutcome, TicksRow};
 use super::tick::record;
-use super::{NEVER, ScheduleCommand, Timing, scheduled_job};
+use super::{NEVER, Overlap, ScheduleCommand, Timing, scheduled_job};
 use crate::apply::out_of_range;
 use crate::core::Core;
 use crate::hash::{Effect, digest, text};
 use crate::ids::{Millis, Name, TenantId, Timestamp};
-use crate::level::SECOND_RELEASE;
+use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
 use crate::memory::Demand;
 use crate::quota::{Excess, QuotaBound};
 use crate::ranges::{BACKFILL_MAX, CALENDAR_DAYS_MAX, CALENDARS_MAX, SCHEDULES_DEFAULT};
@@ -45,6 +45,7 @@ impl Core {
                 Ok(Reply::Done)
             }
             ScheduleCommand::SetZones { rules } => Ok(self.set_zones(rules)),
+            ScheduleCommand::StopBackfill { tenant, name } => self.stop_backfill(&tenant, &name),
         }
     }
 
@@ -143,6 +144,9 @@ impl Core {
         let (now, index) = (self.time_of_day(), self.entry.index);
         if let Some(row) = self.schedules.rows.get(&id).cloned() {
             self.schedules.owned.remove(&row);
+            if row.spec.overlap == Overlap::Allow && spec.overlap != Overlap::Allow {
+                self.track_overlapping_runs(&row);
+            }
         }
         self.schedules.change(id, |row, ticks| {
             let before = std::mem::replace(&mut row.spec, spec);
@@ -264,6 +268,19 @@ impl Core {
         Ok(Reply::Done)
     }
 
+    fn stop_backfill(&mut self, tenant: &Name, name: &Name) -> Result<Reply, Refusal> {
+        self.needs_level(THIRD_RELEASE)?;
+        let id = self.schedule_id(tenant, name)?;
+        let dropped = self.schedules.step(id, |_, ticks| {
+            let before = ticks.waiting.len();
+            ticks.waiting.retain(|run| run.cause != Cause::Backfill);
+            before - ticks.waiting.len()
+        });
+        let count = dropped.unwrap_or_default() as u64;
+        self.effects.note(Effect::ScheduleFilled, id, count);
+        Ok(Reply::Left { count })
+    }
+
     fn set_calendar(&mut self, tenant: &Name, name: Name, days: Arc<[Day]>) -> Result<Reply, Refusal> {
         let tenant = self.owner(tenant)?;
         if days.len() > CALENDAR_DAYS_MAX || !days.is_sorted_by(|a, b| a < b) {
@@ -326,9 +343,10 @@ impl Core {
         self.plan_anew(|row| ahead.contains(&row.id));
     }
 
-    /// The next instants of these are to be worked out again, from where they were decided.
+    /// Has the leader recompute the next tick of the selected schedules. A tick that is already due still runs, but the change creates no
+    /// other tick in the past.
     fn plan_anew(&mut self, which: impl Fn(&ScheduleRow) -> bool) {
-        let index = self.entry.index;
+        let (index, now, closes_past) = (self.entry.index, self.time_of_day(), self.level() >= THIRD_RELEASE);
         let ids: Vec<ScheduleId> = self
             .schedules
             .rows
@@ -340,6 +358,9 @@ impl Core {
             self.schedules.change(id, |row, ticks| {
                 row.revision = index;
                 if row.paused.is_none() {
+                    if closes_past && ticks.next != 0 {
+                        ticks.done = ticks.done.max(now.min(ticks.next - 1));
+                    }
                     (ticks.next, ticks.due) = (0, 0);
                 }
             });

@@ -78,6 +78,13 @@ pub enum ScheduleCommand {
         /// As the zone database calls itself, e.g. `2026a`.
         rules: Name,
     },
+    /// Drops the backfill runs that have not been enqueued yet, and replies with their number. Proposed by the API for an operator.
+    StopBackfill {
+        /// The owning tenant.
+        tenant: Name,
+        /// The schedule's name.
+        name: Name,
+    },
 }
 
 impl From<ScheduleCommand> for Command {

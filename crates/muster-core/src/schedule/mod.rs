@@ -188,7 +188,13 @@ impl JobSpec {
     /// The schedule that made the job, and the instant for which, as it is written.
     pub fn scheduled_by(&self) -> Option<(&str, &str)> {
         let made = self.origin == Origin::Schedule;
-        made.then(|| Some((self.pair(SCHEDULE_KEY)?, self.pair(SCHEDULED_FOR_KEY)?)))?
+        self.run_of().filter(|_| made)
+    }
+
+    /// Like [`Self::scheduled_by`], but also for a redrive of a scheduled job.
+    pub(crate) fn run_of(&self) -> Option<(&str, &str)> {
+        let is_run = matches!(self.origin, Origin::Schedule | Origin::Redrive);
+        is_run.then(|| Some((self.pair(SCHEDULE_KEY)?, self.pair(SCHEDULED_FOR_KEY)?)))?
     }
 }
 

@@ -7,6 +7,7 @@ use crate::job::JobState;
 use crate::quota::{Excess, QuotaBound};
 use crate::ranges::BACKFILL_MAX;
 use crate::reply::{Refusal, Reply};
+use crate::tenancy::TenancyCommand;
 use crate::testing::*;
 
 /// A schedule that ticks every ten seconds.
@@ -539,4 +540,140 @@ fn runs_go_on_whose_forerunner_a_waiting_run_of_another_schedule_superseded() {
         bed.one(backfill.into());
     }
     assert_eq!(bed.core.next_schedule(), Some(0), "a leader is to look at once");
+}
+
+fn create(bed: &mut Bed, spec: &ScheduleSpec) {
+    bed.open(1, 99);
+    assert_eq!(bed.one(set("s", spec, true)), Reply::Done);
+    bed.one(found(bed, &[]));
+}
+
+fn backfill_three(bed: &mut Bed) {
+    let (tenant, name, instants) = ("default".into(), "s".into(), vec![10_000, 20_000, 30_000]);
+    assert_eq!(
+        bed.one(ScheduleCommand::Backfill { tenant, name, instants }.into()),
+        Reply::Done
+    );
+}
+
+#[test]
+fn a_backfill_continues_when_its_tenant_is_resumed() {
+    let runs = before_and_after(|bed| {
+        create(bed, &spec(Overlap::Skip));
+        backfill_three(bed);
+        let first = bed.started()[0];
+        bed.suspend("default");
+        bed.end(first, succeeded());
+        bed.one(TenancyCommand::Resume { name: "default".into() }.into());
+        if !bed.core.due_schedules(bed.now, 1).is_empty() {
+            bed.one(found(bed, &[]));
+        }
+        bed.run_one_by_one().len()
+    });
+    assert_eq!(runs, (0, 2));
+}
+
+#[test]
+fn a_tick_does_not_cancel_a_backfill_run() {
+    let cancelled = before_and_after(|bed| {
+        create(bed, &spec(Overlap::CancelRunning));
+        backfill_three(bed);
+        let first = bed.started()[0];
+        tick(bed);
+        bed.row(first).cancel_asked
+    });
+    assert_eq!(cancelled, (true, false));
+}
+
+#[test]
+fn a_backfill_can_be_stopped() {
+    let mut bed = bed(Overlap::Skip);
+    backfill_three(&mut bed);
+    let first = bed.started()[0];
+    let (tenant, name) = ("default".into(), "s".into());
+    let stop = ScheduleCommand::StopBackfill { tenant, name };
+    assert_eq!(bed.one(stop.into()), Reply::Left { count: 2 });
+    bed.end(first, succeeded());
+    assert_eq!(live(&bed), []);
+}
+
+/// The ticks, numbered from 1, that run after an outage of `ticks` periods of 20 s.
+fn after_outage(bed: &mut Bed, spec: &ScheduleSpec, ticks: u64) -> Vec<u64> {
+    create(bed, spec);
+    let start = bed.now;
+    let instants: Vec<_> = (1..=ticks).map(|nth| start + nth * 20_000).collect();
+    bed.now += ticks * 20_000 + 5_000;
+    bed.one(found(bed, &instants));
+    let number = |job: u128| (JobId(job).minted_at().unwrap() - start) / 20_000;
+    bed.run_one_by_one().into_iter().map(number).collect()
+}
+
+#[test]
+fn catch_up_all_also_runs_the_ticks_of_the_last_minute() {
+    let all = |overlap| ScheduleSpec {
+        catch_up: CatchUp::All { max: 100 },
+        ..spec(overlap)
+    };
+    let ticks = before_and_after(|bed| after_outage(bed, &all(Overlap::Skip), 7));
+    assert_eq!(ticks, (vec![1, 2, 3, 4], (1..=7).collect()));
+    let ticks = before_and_after(|bed| after_outage(bed, &all(Overlap::CancelRunning), 3));
+    assert_eq!(ticks, (vec![3], vec![1, 2, 3]));
+}
+
+#[test]
+fn after_a_short_outage_the_latest_tick_runs() {
+    let ticks = before_and_after(|bed| after_outage(bed, &spec(Overlap::Skip), 3));
+    assert_eq!(ticks, (vec![1], vec![3]));
+}
+
+#[test]
+fn replacing_a_calendar_does_not_reopen_the_past() {
+    let undecided = before_and_after(|bed| {
+        let calendar = |days: &[Day]| {
+            let (tenant, name, days) = ("default".into(), "holidays".into(), days.into());
+            ScheduleCommand::SetCalendar { tenant, name, days }.into()
+        };
+        bed.one(calendar(&[0]));
+        let except = vec!["holidays".into()];
+        create(
+            bed,
+            &ScheduleSpec {
+                except,
+                ..spec(Overlap::Skip)
+            },
+        );
+        bed.now += 9_000;
+        bed.one(calendar(&[1]));
+        bed.now - view(bed).ticks.done
+    });
+    assert_eq!(undecided, (9_000, 0));
+}
+
+#[test]
+fn skip_counts_a_run_that_started_under_allow() {
+    let jobs = before_and_after(|bed| {
+        create(bed, &spec(Overlap::Allow));
+        tick(bed);
+        bed.one(set("s", &spec(Overlap::Skip), false));
+        tick(bed);
+        live(bed).len()
+    });
+    assert_eq!(jobs, (2, 1));
+}
+
+#[test]
+fn skip_counts_a_redriven_run() {
+    let ticks = before_and_after(|bed| {
+        create(bed, &spec(Overlap::Skip));
+        tick(bed);
+        let run = bed.started()[0];
+        bed.end(run, failed(false, 0));
+        bed.redrive(&bed.ended(run), 5);
+        tick(bed);
+        let beside = bed.started().len();
+        bed.end(5, succeeded());
+        tick(bed);
+        (beside, bed.started().len())
+    });
+    assert_eq!(ticks, ((1, 0), (0, 1)));
 }

@@ -9,6 +9,8 @@ use crate::core::Core;
 use crate::hash::{Effect, digest};
 use crate::ids::{Millis, Name, TenantId, Timestamp};
 use crate::job::{JobSpec, Origin};
+use crate::level::THIRD_RELEASE;
+use crate::query::Acceptance;
 use crate::ranges::BACKFILL_MAX;
 use crate::reply::{Enqueued, Event, Refusal, Ticked};
 
@@ -16,6 +18,8 @@ use crate::reply::{Enqueued, Event, Refusal, Ticked};
 pub(super) const RECORDS_MAX: usize = 16;
 /// When a run is tried again for which the quota of its tenant had no room, and when another leader may know a zone.
 const TRY_AGAIN: Millis = 10_000;
+/// How often a backfill of a suspended tenant is tried. Resuming the tenant does not wait for this.
+const SUSPENDED_RETRY: Millis = 3_600_000;
 
 /// A record of ticks without a job: the first and the last of them.
 pub(super) fn record(
@@ -47,6 +51,15 @@ impl Core {
         }
         self.effects.note(Effect::ScheduleAdvanced, id, digest(&found));
         let (paused, overlaps) = (row.paused.is_some(), row.spec.overlap == Overlap::Allow);
+        // Several ticks are due at once after an outage, even if none of them is late enough to count as missed.
+        let backlog = self.level() >= THIRD_RELEASE && found.run.len() > 1;
+        let runs_all = backlog && matches!(row.spec.catch_up, CatchUp::All { .. });
+        let superseded = match row.spec.overlap {
+            _ if !backlog || runs_all => 0,
+            Overlap::BufferOne if ticks.live.is_empty() => found.run.len() - 2,
+            Overlap::Skip | Overlap::BufferOne => found.run.len() - 1,
+            Overlap::BufferAll | Overlap::CancelRunning | Overlap::Allow => 0,
+        };
         self.schedules.step(id, |row, ticks| {
             if paused {
                 ticks.due = NEVER;
@@ -64,8 +77,17 @@ impl Core {
             if let Some(missed) = found.missed {
                 self.record_tick(id, record(missed, 0, now, Cause::Tick, TickOutcome::Missed));
             }
-            for instant in found.run {
-                self.take_tick(id, instant);
+            // If the overlap policy has no room for all of them, the latest ticks run.
+            let (older, latest) = found.run.split_at(superseded);
+            if let (Some(first), Some(last)) = (older.first(), older.last()) {
+                let count = older.len() as u32;
+                self.record_tick(
+                    id,
+                    record((*first, *last), count, now, Cause::Tick, TickOutcome::Missed),
+                );
+            }
+            for (nth, instant) in latest.iter().enumerate() {
+                self.take_tick(id, *instant, runs_all.then_some(nth));
                 // Only those that find no room are to count as waiting.
                 if overlaps {
                     self.run_waiting(id);
@@ -75,8 +97,8 @@ impl Core {
         self.run_waiting(id);
     }
 
-    /// The time of a tick has come: it runs, waits or is skipped.
-    fn take_tick(&mut self, id: ScheduleId, instant: Timestamp) {
+    /// Runs, buffers or skips a due tick. `in_backlog` is its position among several due ticks that all have to run.
+    fn take_tick(&mut self, id: ScheduleId, instant: Timestamp, in_backlog: Option<usize>) {
         let now = self.time_of_day();
         let (Some(row), Some(ticks)) = (self.schedules.rows.get(&id), self.schedules.ticks.get(&id)) else {
             return;
@@ -91,8 +113,8 @@ impl Core {
         let waiting = ticks.waiting.iter().filter(of_ticks).count();
         let lives = ticks.live.iter().any(|run| of_ticks(&run));
         // Who wants all missed ticks wants none of them skipped because others run late as well.
-        let catches_up =
-            matches!(row.spec.catch_up, CatchUp::All { .. }) && row.due(instant).saturating_add(LATE) < now;
+        let is_late = row.due(instant).saturating_add(LATE) < now;
+        let catches_up = in_backlog.is_some() || (is_late && matches!(row.spec.catch_up, CatchUp::All { .. }));
         let skipped = match row.spec.overlap {
             _ if waiting >= BACKFILL_MAX => true,
             Overlap::Skip | Overlap::BufferOne if catches_up => false,
@@ -109,7 +131,7 @@ impl Core {
             job: scheduled_job(id, instant, ticks.set_back),
             cause: Cause::Tick,
         };
-        if row.spec.overlap == Overlap::CancelRunning {
+        if row.spec.overlap == Overlap::CancelRunning && in_backlog.is_none_or(|nth| nth == 0) {
             self.replace_earlier(id);
         }
         self.schedules.step(id, |_, ticks| {
@@ -125,7 +147,15 @@ impl Core {
             return;
         };
         let tenant = row.spec.job.tenant.clone();
-        for run in ticks.live.clone() {
+        // Backfill runs and merged enqueues were requested separately, so the tick waits for them.
+        let is_shared = |job| {
+            self.live_number(job)
+                .is_some_and(|number| self.jobs[number].spec.is_shared())
+        };
+        let is_spared = |run: &ScheduledRun| run.cause == Cause::Backfill || is_shared(run.job);
+        let mut earlier = ticks.live.clone();
+        earlier.retain(|run| self.level() < THIRD_RELEASE || !is_spared(run));
+        for run in earlier {
             // One that has ended is not live, so this cannot be refused.
             let _ = self.cancel(&tenant, run.job, None);
         }
@@ -169,6 +199,14 @@ impl Core {
                 }
                 Err(Refusal::MemoryFull(_)) => {
                     let again = now.saturating_add(TRY_AGAIN);
+                    self.schedules.step(id, |_, ticks| ticks.due = ticks.due.min(again));
+                    return;
+                }
+                // Resuming the tenant continues the backfill.
+                Err(Refusal::TenantSuspended { .. })
+                    if run.cause == Cause::Backfill && self.level() >= THIRD_RELEASE =>
+                {
+                    let again = now.saturating_add(SUSPENDED_RETRY);
                     self.schedules.step(id, |_, ticks| ticks.due = ticks.due.min(again));
                     return;
                 }
@@ -252,9 +290,69 @@ impl Core {
         });
     }
 
+    /// Has the leader continue the waiting runs of a tenant that is resumed.
+    pub(crate) fn wake_schedules_of(&mut self, tenant: TenantId) {
+        let waits = |id: &ScheduleId| {
+            self.schedules
+                .ticks
+                .get(id)
+                .is_some_and(|ticks| !ticks.waiting.is_empty())
+        };
+        let waiting: Vec<ScheduleId> = self.schedules.of_tenant(tenant, &"".into()).filter(waits).collect();
+        for id in waiting {
+            self.schedules.step(id, |_, ticks| ticks.due = 0);
+        }
+    }
+
+    /// Makes the overlap policy of a schedule count the redrive of one of its runs.
+    pub(crate) fn track_redriven_run(&mut self, tenant: u32, number: u32) {
+        let name = self.jobs[number].spec.run_of().map(|(name, _)| Name::from(name));
+        let id = name.and_then(|name| self.schedules.id(self.tenants[tenant as usize].row.id, &name));
+        let row = id.and_then(|id| self.schedules.rows.get(&id));
+        if let Some(row) = row.filter(|row| self.level() >= THIRD_RELEASE && row.spec.overlap != Overlap::Allow) {
+            self.track_run(row.id, number);
+        }
+    }
+
+    /// Makes a new overlap policy count the runs that started under `allow`, which does not track them.
+    pub(super) fn track_overlapping_runs(&mut self, row: &ScheduleRow) {
+        if self.level() < THIRD_RELEASE {
+            return;
+        }
+        let since = Acceptance {
+            at: row.created_at,
+            sequence: 0,
+        };
+        let jobs = self.tenants[(row.tenant.0 - 1) as usize].jobs.range(since..);
+        let is_run = |number: &u32| (self.jobs[*number].spec.run_of()).is_some_and(|(name, _)| name == &*row.name);
+        let runs: Vec<u32> = jobs
+            .rev()
+            .map(|(_, number)| *number)
+            .filter(is_run)
+            .take(BACKFILL_MAX)
+            .collect();
+        for number in runs.into_iter().rev() {
+            self.track_run(row.id, number);
+        }
+    }
+
+    fn track_run(&mut self, id: ScheduleId, number: u32) {
+        let job = &self.jobs[number];
+        let run = ScheduledRun {
+            instant: job.enqueued_at.saturating_add_signed(self.meta.clock_offset),
+            job: job.spec.id,
+            cause: Cause::Trigger,
+        };
+        self.schedules.step(id, |_, ticks| {
+            if ticks.live.len() < BACKFILL_MAX && ticks.live.iter().all(|live| live.job != run.job) {
+                ticks.live.push(run);
+            }
+        });
+    }
+
     /// A job that a schedule made has ended: the next run may wait for that. It starts at the end of the entry.
     pub(crate) fn scheduled_job_ended(&mut self, tenant: TenantId, spec: &JobSpec) {
-        let name = spec.scheduled_by().map(|(name, _)| Name::from(name));
+        let name = spec.run_of().map(|(name, _)| Name::from(name));
         let Some(id) = name.and_then(|name| self.schedules.id(tenant, &name)) else {
             return;
         };

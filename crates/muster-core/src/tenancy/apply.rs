@@ -10,7 +10,7 @@ use crate::hash::{Effect, text};
 use crate::history::{Purge, Removed};
 use crate::ids::{JobId, Name};
 use crate::job::JobState;
-use crate::level::SECOND_RELEASE;
+use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
 use crate::limit::{LimitLevel, LimitSelector};
 use crate::query::JobFilter;
 use crate::reply::{Event, Refusal, Reply};
@@ -60,6 +60,9 @@ impl Core {
         }
         let digest = note.as_ref().map_or(0, |note| text(note) | 1);
         self.effects.note(Effect::TenantSuspended, u64::from(tenant), digest);
+        if note.is_none() && self.level() >= THIRD_RELEASE {
+            self.wake_schedules_of(self.tenants[tenant as usize].row.id);
+        }
         self.pause_tenant(tenant, note);
         Ok(Reply::Done)
     }

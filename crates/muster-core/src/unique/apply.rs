@@ -8,8 +8,9 @@ use super::{Key, OnConflict, Taken, key_of, row_key};
 use crate::attempt::Attempts;
 use crate::core::{Core, ENDED};
 use crate::hash::Effect;
-use crate::ids::JobId;
-use crate::job::{JobRow, JobSpec, JobState};
+use crate::ids::{JobId, Timestamp};
+use crate::job::{JobRow, JobSpec, JobState, Start};
+use crate::level::THIRD_RELEASE;
 use crate::live::Kept;
 use crate::reply::{Enqueued, Event, Refusal};
 use crate::row::EndedJob;
@@ -38,7 +39,11 @@ impl Core {
         match unique.on_conflict {
             _ if redriven => Err(taken.refuse(&key)),
             OnConflict::Reject => Err(taken.refuse(&key)),
-            OnConflict::ReturnExisting => Ok(Meeting::Existed(self.existing(taken.holder))),
+            OnConflict::ReturnExisting => Ok(match taken.next {
+                _ if !self.is_being_cancelled(taken.holder) => Meeting::Existed(self.existing(taken.holder)),
+                Some(next) => Meeting::Existed(self.existing(self.jobs[next].spec.id)),
+                None => Meeting::Accept { instead_of: None },
+            }),
             OnConflict::Replace | OnConflict::Debounce => Ok(match self.waiting_for_key(taken) {
                 Some(number) => Meeting::Change(number),
                 None => Meeting::Accept { instead_of: None },
@@ -46,6 +51,41 @@ impl Core {
             OnConflict::Supersede => Ok(Meeting::Accept {
                 instead_of: self.waiting_for_key(taken),
             }),
+        }
+    }
+
+    /// Whether a running job was asked to stop, and therefore cannot stand in for a new enqueue.
+    fn is_being_cancelled(&self, job: JobId) -> bool {
+        self.level() >= THIRD_RELEASE
+            && self
+                .live_number(job)
+                .is_some_and(|number| self.jobs[number].cancel_asked)
+    }
+
+    /// Removes the unique key from the redrive of `dead` if a job that is blocked behind `dead` holds that key. Otherwise each would wait for
+    /// the other. Their ordering key keeps the two from running at the same time.
+    pub(crate) fn yield_unique_key(&self, tenant: u32, spec: &mut JobSpec, dead: JobId) {
+        let taken = key_of(tenant, spec).and_then(|key| self.holder_now(&key));
+        if self.level() >= THIRD_RELEASE
+            && let Some(successor) = taken.and_then(|taken| self.live_number(taken.holder))
+            && self.held_order_of(tenant, spec) == Some((self.jobs[successor].order, dead))
+            && let Some(extras) = &mut spec.extras
+        {
+            extras.unique = None;
+        }
+    }
+
+    /// Marks a job as shared if `call`, which is merged into it, comes from outside the job's batch or schedule.
+    pub(crate) fn share_with(&mut self, job: JobId, call: &JobSpec) {
+        let Some(number) = self.live_number(job).filter(|_| self.level() >= THIRD_RELEASE) else {
+            return;
+        };
+        let own = &mut self.jobs[number].spec;
+        let other_batch = (own.batch()).is_some_and(|place| call.batch().is_none_or(|of| of.batch != place.batch));
+        let other_schedule = (own.run_of()).is_some_and(|(name, _)| call.run_of().is_none_or(|(of, _)| of != name));
+        if (other_batch || other_schedule) && !own.is_shared() {
+            Arc::make_mut(own).extras.get_or_insert_default().shared = true;
+            self.mark_job(number);
         }
     }
 
@@ -102,10 +142,8 @@ impl Core {
 
     /// A waiting job takes the payload of a call, and its time if the call says so. The call's own id stands for that job from now on.
     pub(crate) fn change_waiting(&mut self, tenant: u32, number: u32, spec: JobSpec, fingerprint: u64) -> Enqueued {
-        let begins_again = spec
-            .unique()
-            .is_some_and(|unique| unique.on_conflict == OnConflict::Debounce);
-        let available_at = self.start_of(&spec);
+        let renews = self.level() >= THIRD_RELEASE;
+        let restart = self.restart_at(number, &spec);
         let job = &self.jobs[number];
         let (id, lane, waited) = (job.spec.id, job.lane, job.state == JobState::Available);
         // What attempts have done was for the old payload.
@@ -115,24 +153,29 @@ impl Core {
         }
         let stood = self.before_change(lane);
         self.unindex(number);
+        if renews {
+            self.reset_attempts(number);
+        }
         self.forget_bytes(tenant, number);
         let job = &mut self.jobs[number];
         let own = Arc::make_mut(&mut job.spec);
         own.payload.clone_from(&spec.payload);
         own.set_blob(None);
         // Its schedule knows it by these when it ends.
-        let marks = own
-            .scheduled_by()
-            .map(|(name, instant)| marks(name.into(), instant.into()));
+        let run = if renews { own.run_of() } else { own.scheduled_by() };
+        let marks = run.map(|(name, instant)| marks(name.into(), instant.into()));
         own.metadata.clone_from(&spec.metadata);
         own.add_metadata(marks.into_iter().flatten());
         own.schema_version = spec.schema_version;
-        if begins_again {
-            own.start = spec.start;
+        if let Some((start, available_at)) = restart {
+            own.start = start;
             own.available_at = available_at;
             job.available_at = available_at;
         }
-        let own = Arc::clone(&job.spec);
+        if renews {
+            self.restart_time_limits(number, &spec);
+        }
+        let own = Arc::clone(&self.jobs[number].spec);
         self.count_bytes(tenant, number);
         // Its schema version may be another, and so its lane.
         let other = self.lane_number(tenant, &own);
@@ -140,7 +183,7 @@ impl Core {
         if other != lane {
             self.hold_lane(other);
         }
-        if begins_again {
+        if let Some((_, available_at)) = restart {
             self.jobs[number].state = if available_at > self.meta.now {
                 JobState::Scheduled
             } else {
@@ -152,10 +195,53 @@ impl Core {
         self.lane_changed(id, lane, other, waited);
         self.mark_job(number);
         self.note_changed(tenant, number, fingerprint);
+        self.share_with(id, &spec);
         self.remember_merged(tenant, spec, fingerprint, id);
         self.take_enqueue_token(tenant);
         self.mark_tenant(tenant);
         self.existing(id)
+    }
+
+    /// The new start time of a waiting job whose payload `call` replaces; `None` if the job keeps its time.
+    fn restart_at(&self, number: u32, call: &JobSpec) -> Option<(Start, Timestamp)> {
+        let (job, unique, requested) = (&self.jobs[number], call.unique()?, self.start_of(call));
+        if unique.on_conflict == OnConflict::Debounce {
+            let latest = job.enqueued_at.saturating_add(unique.max_wait);
+            let capped = unique.max_wait != 0 && latest < requested;
+            return Some(if capped {
+                (Start::Available, latest)
+            } else {
+                (call.start, requested)
+            });
+        }
+        let too_late = call.deadline() != 0 && self.due_at(job) >= self.meta.now.saturating_add(call.deadline());
+        let restarts = self.level() >= THIRD_RELEASE && (job.state == JobState::Retrying || too_late);
+        restarts.then_some((call.start, requested))
+    }
+
+    /// Gives a waiting job all its attempts again, because the earlier ones ran another payload. The job must not be indexed.
+    fn reset_attempts(&mut self, number: u32) {
+        let job = &mut self.jobs[number];
+        (job.attempts, job.failures, job.crashes) = (0, 0, 0);
+        if job.rare.is_some() {
+            self.change_rare(number, |rare| (rare.error, rare.returned) = (None, None));
+        }
+    }
+
+    /// Replaces the `deadline` and `expires_in` of a waiting job with those of `call`, counted from now. The job must not be indexed.
+    fn restart_time_limits(&mut self, number: u32, call: &JobSpec) {
+        self.take_deadline(number);
+        let (now, deadline, expires_in) = (self.meta.now, call.deadline(), call.options.expires_in);
+        let own = Arc::make_mut(&mut self.jobs[number].spec);
+        if own.options.expires_in != expires_in {
+            own.options.expires_in = expires_in;
+        }
+        if expires_in != 0 {
+            own.available_at = own.available_at.max(now);
+        }
+        let extras = own.extras.get_or_insert_default();
+        (extras.deadline, extras.deadline_from) = (deadline, if deadline == 0 { 0 } else { now });
+        self.add_deadline(number);
     }
 
     /// Takes what a job came with out of the sums, since it changes.
@@ -186,6 +272,12 @@ impl Core {
             job: id,
             state,
             attempts,
+            available_at: job.available_at,
+            expires_at: match job.spec.options.expires_in {
+                0 => 0,
+                time => job.spec.available_at.saturating_add(time),
+            },
+            started: job.started_at != 0,
         });
     }
 
@@ -257,6 +349,13 @@ impl Core {
             sole_worker: None,
         };
         self.entry.events.push(Event::CallMerged(Arc::new(row)));
+    }
+}
+
+impl JobSpec {
+    /// Whether an enqueue from outside the job's batch or schedule was merged into it.
+    pub(crate) fn is_shared(&self) -> bool {
+        self.extras.as_ref().is_some_and(|extras| extras.shared)
     }
 }
 

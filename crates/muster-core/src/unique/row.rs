@@ -13,6 +13,8 @@ pub struct Unique {
     pub until: Until,
     /// What becomes of the job if another one holds it.
     pub on_conflict: OnConflict,
+    /// Debouncing postpones the job by at most this long after it was first accepted; 0 means no limit.
+    pub max_wait: Millis,
 }
 
 /// How long a job holds its unique key.

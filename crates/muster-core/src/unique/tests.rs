@@ -358,3 +358,80 @@ fn a_job_that_takes_anothers_place_takes_it_in_the_quota() {
         Reply::Refused(Refusal::QuotaExceeded { .. })
     ));
 }
+
+fn debounced(id: u128, delay: Millis, change: impl FnOnce(&mut JobExtras)) -> Command {
+    let mut spec = unique(id, "k", Until::Finished, OnConflict::Debounce);
+    spec.start = Start::After(delay);
+    change(spec.extras.as_mut().unwrap());
+    Command::Enqueue(Box::new(spec))
+}
+
+#[test]
+fn debouncing_restarts_the_deadline() {
+    let states = before_and_after(|bed| {
+        bed.open(1, 9);
+        bed.one(debounced(1, 3_000, |extras| extras.deadline = 5_000));
+        bed.now += 2_500;
+        bed.one(debounced(2, 3_000, |extras| extras.deadline = 5_000));
+        bed.tick();
+        bed.state(1)
+    });
+    assert_eq!(states, (None, Some(JobState::Running)));
+}
+
+#[test]
+fn replacing_restarts_the_expiry() {
+    let waits = before_and_after(|bed| {
+        for id in [1, 2] {
+            let mut spec = unique(id, "k", Until::Finished, OnConflict::Replace);
+            spec.options.expires_in = 5_000;
+            bed.now += 4_000;
+            bed.one(Command::Enqueue(Box::new(spec)));
+        }
+        bed.tick()
+    });
+    assert_eq!(waits, (1_000, 5_000));
+}
+
+#[test]
+fn debouncing_stops_at_the_maximum_wait() {
+    let mut bed = Bed::new();
+    bed.open(1, 9);
+    let accepted_at = bed.now;
+    for id in 1..=4 {
+        bed.one(debounced(id, 3_000, |extras| {
+            extras.unique.as_mut().unwrap().max_wait = 8_000;
+        }));
+        bed.now += 2_000;
+    }
+    bed.tick();
+    assert_eq!((bed.started(), bed.now), (vec![1], accepted_at + 8_000));
+    assert_eq!(bed.row(1).spec.payload.data, "4");
+}
+
+#[test]
+fn a_replaced_payload_gets_all_attempts_and_no_backoff() {
+    let rows = before_and_after(|bed| {
+        let replacing = |id| unique(id, "k", Until::Finished, OnConflict::Replace);
+        bed.open(1, 9);
+        bed.enqueue(replacing(1));
+        bed.end(1, failed(true, 3_600_000));
+        bed.one(Command::Enqueue(Box::new(replacing(2))));
+        (bed.row(1).state, bed.row(1).failures)
+    });
+    assert_eq!(rows, ((JobState::Retrying, 1), (JobState::Running, 0)));
+}
+
+#[test]
+fn return_existing_does_not_return_a_job_that_is_being_cancelled() {
+    let started = before_and_after(|bed| {
+        let returning = |id| unique(id, "k", Until::Finished, OnConflict::ReturnExisting);
+        bed.open(1, 9);
+        bed.enqueue(returning(1));
+        bed.cancel(1);
+        bed.all([2, 3].map(|id| Command::Enqueue(Box::new(returning(id)))).to_vec());
+        bed.end(1, AttemptOutcome::Cancelled);
+        bed.run_one_by_one()
+    });
+    assert_eq!(started, (vec![], vec![2]));
+}

@@ -4,14 +4,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{ENDED_MAX, Graph, KEPT_RESULTS_MAX, MemberEnd, NONE, UNKNOWN, memory, parent_memory};
-use super::{EndCounts, ParentEnd, ParentRow, WorkflowCommand, WorkflowJob, WorkflowRetry, WorkflowRow};
+use super::{EndCounts, Need, ParentEnd, ParentRow, WorkflowCommand, WorkflowJob, WorkflowRow};
+use super::{Graph, KEPT_RESULTS_MAX, MemberEnd, NONE, UNKNOWN, capacity, memory, parent_memory};
 use crate::apply::out_of_range;
 use crate::core::Core;
 use crate::hash::{Effect, digest};
 use crate::ids::{JobId, Millis, Name, TenantId};
 use crate::job::{JobError, JobRow, JobSpec, JobState, Start};
-use crate::level::SECOND_RELEASE;
+use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
+use crate::order::{NO_ORDER, place};
 use crate::ranges::{WORKFLOW_EDGES_MAX, WORKFLOW_JOBS_MAX, check_cancel_grace};
 use crate::reply::{Refusal, Reply};
 
@@ -22,6 +23,7 @@ impl Core {
             WorkflowCommand::Run { tenant, id, name, jobs } => self.run_workflow(&tenant, id, name, jobs),
             WorkflowCommand::Cancel { tenant, id, grace } => self.cancel_workflow(&tenant, id, grace),
             WorkflowCommand::Retry(retry) => self.retry_workflow(*retry),
+            WorkflowCommand::Stage(event) => self.stage_event(*event),
         }
     }
 
@@ -55,6 +57,8 @@ impl Core {
             created_at: self.meta.now,
             ended_at: 0,
             retries: 0,
+            reruns: Vec::new(),
+            retry_window: 0,
         };
         self.begin_workflow(row, jobs, &own, &[]);
         Ok(Reply::WorkflowRun { existed: false })
@@ -62,7 +66,7 @@ impl Core {
 
     /// No job of a workflow was accepted before: its id would be that of another tenant's workflow, of one that is not known any more, or near the
     /// id of a job.
-    fn check_new(&self, id: JobId, jobs: &[JobSpec]) -> Result<(), Refusal> {
+    pub(super) fn check_new(&self, id: JobId, jobs: &[JobSpec]) -> Result<(), Refusal> {
         if self.workflows.graphs.contains_key(&id) || jobs.iter().any(|spec| self.known(spec.id).is_some()) {
             return Err(Refusal::WorkflowConflict(id));
         }
@@ -70,7 +74,13 @@ impl Core {
     }
 
     /// `own`: the fingerprints of the jobs. `revives`: those whose places they take, if they do.
-    fn begin_workflow(&mut self, row: WorkflowRow, jobs: Vec<JobSpec>, own: &[u64], revives: &[Option<JobId>]) {
+    pub(super) fn begin_workflow(
+        &mut self,
+        row: WorkflowRow,
+        jobs: Vec<JobSpec>,
+        own: &[u64],
+        revives: &[Option<JobId>],
+    ) {
         let tenant = (row.tenant.0 - 1) as u32;
         let (id, of) = (row.id, row.tenant);
         let what = digest(&(row.jobs, row.ended, row.retries));
@@ -98,7 +108,7 @@ impl Core {
                 .graphs
                 .get(&id)
                 .map_or(NONE, |graph| graph.nodes[position].number);
-            if number != NONE {
+            if number != NONE && self.condition_of(number) != Some(Need::Finally) {
                 match self.cancel_live(tenant, number, grace) {
                     JobState::Running => running += 1,
                     _ => cancelled += 1,
@@ -108,35 +118,14 @@ impl Core {
         Ok(Reply::WorkflowCancelled { cancelled, running })
     }
 
-    fn retry_workflow(&mut self, retry: WorkflowRetry) -> Result<Reply, Refusal> {
-        let tenant = self.tenant_number(&retry.tenant)?;
-        let (of, id) = (self.tenants[tenant as usize].row.id, retry.id);
-        let row = self.workflow(of, id).ok_or(Refusal::UnknownWorkflow(id))?;
-        let jobs = retry.jobs.len() as u32;
-        if row.retries == retry.retries.saturating_add(1) {
-            return Ok(Reply::WorkflowRetried { jobs });
-        }
-        if row.ended_at == 0 || row.retries != retry.retries {
-            return Err(Refusal::WorkflowGoesOn(id));
-        }
-        if u64::from(retry.ended.total()) + u64::from(jobs) != u64::from(row.jobs) {
-            return Err(out_of_range("jobs", jobs, "all that are to run again"));
-        }
-        check_jobs(&retry.tenant, id, (row.jobs as usize, row.retries + 1), &retry.jobs)?;
-        self.check_new(id, &retry.jobs)?;
-        if let Some(refusals) = self.refuse_all(&retry.jobs) {
-            return Ok(Reply::EnqueuedMany(refusals.into_iter().map(Err).collect()));
-        }
-        let mut row = row.clone();
-        self.workflows.forget_ended(of, row.ended_at, id);
-        (row.ended, row.ended_at) = (retry.ended, 0);
-        row.retries += 1;
-        let own = fingerprints(&retry.jobs);
-        self.begin_workflow(row, retry.jobs, &own, &retry.revives);
-        for parent in retry.parents.into_iter().filter(|parent| parent.workflow == id) {
-            self.keep_parent(parent);
-        }
-        Ok(Reply::WorkflowRetried { jobs })
+    fn condition_of(&self, number: u32) -> Option<Need> {
+        self.jobs[number].spec.member()?.condition()
+    }
+
+    /// Whether the job is a step of a workflow that updates the retention of its steps when it finishes.
+    pub(crate) fn is_step_of_tracked_workflow(&self, tenant: u32, spec: &JobSpec) -> bool {
+        let row = |member: &WorkflowJob| self.workflow(self.tenants[tenant as usize].row.id, member.workflow);
+        spec.member().and_then(row).is_some_and(WorkflowRow::tracks_runs)
     }
 
     /// Whether a job that is about to be accepted waits for others.
@@ -207,7 +196,14 @@ impl Core {
         });
         self.release_parents(member);
         let now = self.meta.now;
+        let needs_retry = self.level() >= THIRD_RELEASE && end.state.is_revivable() && !end.skipped;
+        let window = if needs_retry {
+            self.retention_of(of, &spec, end.state)
+        } else {
+            0
+        };
         let done = self.workflows.rows.change(&(of, member.workflow), |row| {
+            row.retry_window = row.retry_window.max(window);
             row.ended.add(end.state, end.skipped);
             if row.ended.total() == row.jobs {
                 self.workflows.memory.remove(of, memory(row));
@@ -234,22 +230,53 @@ impl Core {
             .map_or(&[][..], |member| &member.parents);
         let edge = parents.binary_search_by_key(&parent.position, |edge| edge.position);
         let need = edge.map(|edge| parents[edge].need).unwrap_or_default();
-        if need.is_met_by(state) {
+        let message = if need.is_met_by(state) {
             node.pending -= 1;
-            if node.pending == 0 {
-                self.release_child(number);
+            if node.pending > 0 {
+                return;
             }
-            return;
-        }
+            let tenant = graph.tenant;
+            // The counts do not include `parent` yet.
+            let has_failed =
+                |row: &WorkflowRow| Need::Failed.is_met_by(state) || row.ended.dead + row.ended.expired > 0;
+            if need != Need::AnyFailed || self.workflow(tenant, parent.workflow).is_some_and(has_failed) {
+                self.bypass_held_order(tenant, number);
+                return self.release_child(number);
+            }
+            "no step failed".to_owned()
+        } else {
+            format!("{} ended as {}", parent.name, format!("{state:?}").to_lowercase())
+        };
         let why = JobError {
             class: "parent".into(),
-            message: format!("{} ended as {}", parent.name, format!("{state:?}").to_lowercase()).into(),
+            message: message.into(),
             details: "".into(),
         };
         self.set_error(number, why);
         self.end_job(number, JobState::Cancelled, Bytes::new(), None);
         if let Some(own) = self.entry.member_ends.back_mut() {
             own.skipped = true;
+        }
+    }
+
+    /// Takes a step out of its ordering key if one of its dependencies died and holds that key. The step exists to react to that failure, and
+    /// would otherwise wait until the failure is repaired.
+    fn bypass_held_order(&mut self, tenant: TenantId, number: u32) {
+        let job = &self.jobs[number];
+        if job.order != NO_ORDER
+            && self.level() >= THIRD_RELEASE
+            && let Some((holder, _)) = self.orders[job.order].held
+            && let Some(member) = job.spec.member()
+            && let Some(row) = self.workflow(tenant, member.workflow)
+            && member.parents.iter().any(|parent| row.step(parent.position) == holder)
+        {
+            let job = &mut self.jobs[number];
+            self.orders[job.order].line.remove(place(job, number));
+            job.order = NO_ORDER;
+            Arc::make_mut(&mut job.spec)
+                .extras
+                .get_or_insert_default()
+                .outside_order = true;
         }
     }
 
@@ -280,7 +307,7 @@ impl Core {
     }
 
     /// Keeps how a job ended, if it has children that have not.
-    fn keep_parent(&mut self, mut row: ParentRow) {
+    pub(super) fn keep_parent(&mut self, mut row: ParentRow) {
         let kept_max = if self.is_memory_exhausted() {
             0
         } else {
@@ -321,9 +348,14 @@ impl Core {
 
     fn workflow_ended(&mut self, tenant: TenantId, id: JobId) {
         self.workflows.graphs.remove(&id);
-        let ended = self.workflows.ended.entry(tenant).or_default();
+        let Some(row) = self.workflow(tenant, id) else { return };
+        let list = row.list();
+        if self.level() >= THIRD_RELEASE && row.tracks_runs() {
+            self.retain_steps(row.steps(), row.retry_window);
+        }
+        let ended = self.workflows.ended.entry(list).or_default();
         ended.insert((self.meta.now.max(1), id));
-        if ended.len() > ENDED_MAX
+        if ended.len() > capacity(list)
             && let Some((_, oldest)) = ended.pop_first()
         {
             self.workflows.remove(tenant, oldest);
@@ -332,13 +364,15 @@ impl Core {
 
     /// A tenant is removed, and has no jobs any more.
     pub(crate) fn forget_workflows_of(&mut self, tenant: TenantId) {
-        for (_, id) in self.workflows.ended.remove(&tenant).unwrap_or_default() {
-            self.workflows.remove(tenant, id);
+        for retryable in [false, true] {
+            for (_, id) in self.workflows.ended.remove(&(tenant, retryable)).unwrap_or_default() {
+                self.workflows.remove(tenant, id);
+            }
         }
     }
 }
 
-fn fingerprints(jobs: &[JobSpec]) -> Vec<u64> {
+pub(super) fn fingerprints(jobs: &[JobSpec]) -> Vec<u64> {
     jobs.iter().map(JobSpec::fingerprint).collect()
 }
 
@@ -349,7 +383,12 @@ fn fingerprint(jobs: &[JobSpec], own: &[u64]) -> u64 {
 }
 
 /// Whether these jobs can be jobs of this workflow. `all`: how many it has, and how often they may have been retried.
-fn check_jobs(tenant: &Name, id: JobId, (all, retries): (usize, u32), jobs: &[JobSpec]) -> Result<(), Refusal> {
+pub(super) fn check_jobs(
+    tenant: &Name,
+    id: JobId,
+    (all, retries): (usize, u32),
+    jobs: &[JobSpec],
+) -> Result<(), Refusal> {
     if !(1..=WORKFLOW_JOBS_MAX).contains(&jobs.len()) {
         return Err(out_of_range("jobs", jobs.len(), "1 to 10,000 jobs"));
     }

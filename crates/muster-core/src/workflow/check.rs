@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{ENDED_MAX, NONE, Workflows};
+use super::{EndedList, NONE, Workflows, capacity};
 use crate::check::{holds, same};
 use crate::core::Core;
-use crate::ids::{JobId, TenantId, Timestamp};
+use crate::ids::{JobId, Timestamp};
 
 impl Core {
     /// A job waits for as many parents as live, and each ended parent is kept as long as it has live children.
@@ -19,13 +19,13 @@ impl Core {
         } = &self.workflows;
         let going: BTreeSet<JobId> = rows.iter().filter(|row| row.ended_at == 0).map(|row| row.id).collect();
         same("workflows that go on", &graphs.keys().copied().collect(), &going)?;
-        let mut counted: BTreeMap<TenantId, BTreeSet<(Timestamp, JobId)>> = BTreeMap::new();
+        let mut counted: BTreeMap<EndedList, BTreeSet<(Timestamp, JobId)>> = BTreeMap::new();
         for row in rows.iter().filter(|row| row.ended_at != 0) {
-            counted.entry(row.tenant).or_default().insert((row.ended_at, row.id));
+            counted.entry(row.list()).or_default().insert((row.ended_at, row.id));
             same("ended jobs of an ended workflow", row.ended.total(), row.jobs)?;
         }
         same("workflows that ended", ended, &counted)?;
-        let few = ended.values().all(|ended| ended.len() <= ENDED_MAX);
+        let few = ended.iter().all(|(list, ended)| ended.len() <= capacity(*list));
         holds(few, || "too many ended workflows are kept".to_owned())?;
         let mut live: BTreeMap<JobId, Vec<(u32, u32)>> = BTreeMap::new();
         let mut children: BTreeMap<(JobId, u32), u32> = BTreeMap::new();

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::row::{EndCounts, ParentRow};
 use crate::command::Command;
+use crate::event::NewEvent;
 use crate::ids::{JobId, Millis, Name};
 use crate::job::JobSpec;
 
@@ -31,8 +32,11 @@ pub enum WorkflowCommand {
         /// After so long running ones lose their leases. `None`: as their kind or queue says, else never.
         grace: Option<Millis>,
     },
-    /// Runs jobs of an ended workflow again. By the API, which reads them from the history. Refused when the workflow has not ended.
+    /// Runs jobs of an ended workflow again. By the API, which reads them from the history. Rejected if the workflow still has live
+    /// steps that the retry does not replace.
     Retry(Box<WorkflowRetry>),
+    /// Stores a received event under its `key` for a retry that is too large for one command. Proposed by the API before that retry.
+    Stage(Box<NewEvent>),
 }
 
 /// The jobs of a workflow that are to run again, and what they need of the others.
@@ -52,6 +56,12 @@ pub struct WorkflowRetry {
     pub ended: EndCounts,
     /// Those of them that have children among the jobs.
     pub parents: Vec<ParentRow>,
+    /// The new [`super::WorkflowRow::reruns`]. Empty below `THIRD_RELEASE`.
+    pub reruns: Vec<u8>,
+    /// The number of live steps that the retry replaces. None of them may have started.
+    pub replaces: u32,
+    /// Jobs whose received event was sent ahead: the index in `jobs`, and the key of [`WorkflowCommand::Stage`].
+    pub staged: Vec<(u32, Name)>,
 }
 
 impl WorkflowCommand {
@@ -60,6 +70,7 @@ impl WorkflowCommand {
         match self {
             Self::Run { jobs, .. } => jobs,
             Self::Retry(retry) => &retry.jobs,
+            Self::Stage(event) => std::slice::from_ref(&event.call),
             Self::Cancel { .. } => &[],
         }
     }
@@ -67,8 +78,11 @@ impl WorkflowCommand {
     /// Bytes of results that it carries.
     pub(crate) fn result_bytes(&self) -> usize {
         match self {
-            Self::Retry(retry) => retry.parents.iter().map(|parent| parent.end.bytes() + 100).sum(),
-            Self::Run { .. } | Self::Cancel { .. } => 0,
+            Self::Retry(retry) => {
+                let results: usize = retry.parents.iter().map(|parent| parent.end.bytes() + 100).sum();
+                results + retry.reruns.len() + retry.staged.iter().map(|(_, key)| key.len() + 8).sum::<usize>()
+            }
+            Self::Run { .. } | Self::Cancel { .. } | Self::Stage(_) => 0,
         }
     }
 }

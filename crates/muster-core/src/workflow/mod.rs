@@ -10,6 +10,7 @@
 mod apply;
 mod check;
 mod command;
+mod retry;
 mod row;
 #[cfg(test)]
 mod tests;
@@ -34,8 +35,17 @@ use crate::rows::{Rows, Stored};
 pub const PARENT_RESULTS_MAX: usize = 1 << 20;
 /// Bytes of results that are kept for the jobs of one workflow.
 const KEPT_RESULTS_MAX: usize = 64 << 20;
-/// Ended workflows that are listed, of each tenant.
+/// Finished workflows that are retained per tenant.
 const ENDED_MAX: usize = 1_000;
+/// The same for workflows that can be retried. They are counted separately, so that successful workflows do not displace them.
+const RETRYABLE_MAX: usize = 10_000;
+
+/// A tenant, and whether the workflows can be retried.
+type EndedList = (TenantId, bool);
+
+fn capacity((_, retryable): EndedList) -> usize {
+    if retryable { RETRYABLE_MAX } else { ENDED_MAX }
+}
 
 /// `available_at` of a job that waits for its parents.
 pub(crate) const UNKNOWN: Timestamp = Timestamp::MAX;
@@ -135,7 +145,7 @@ pub(crate) struct Workflows {
     /// Of those that go on.
     graphs: BTreeMap<JobId, Graph>,
     /// The others, oldest end first.
-    ended: BTreeMap<TenantId, BTreeSet<(Timestamp, JobId)>>,
+    ended: BTreeMap<EndedList, BTreeSet<(Timestamp, JobId)>>,
     /// Memory of the rows, graphs and stored parent results, without the jobs.
     pub(crate) memory: TenantTotals,
 }
@@ -145,7 +155,7 @@ const ROW_MEMORY: u64 = 320;
 
 /// Memory of a workflow. While it is open, it has a graph with a node and about two links for each job, even finished ones.
 fn memory(row: &WorkflowRow) -> u64 {
-    ROW_MEMORY + if row.ended_at == 0 { u64::from(row.jobs) * 32 } else { 0 }
+    ROW_MEMORY + row.reruns.len() as u64 + if row.ended_at == 0 { u64::from(row.jobs) * 32 } else { 0 }
 }
 
 fn parent_memory(row: &ParentRow) -> u64 {
@@ -166,11 +176,11 @@ impl Workflows {
         }
     }
 
-    fn forget_ended(&mut self, tenant: TenantId, ended_at: Timestamp, id: JobId) {
-        if let Some(ended) = self.ended.get_mut(&tenant) {
-            ended.remove(&(ended_at, id));
+    fn forget_ended(&mut self, row: &WorkflowRow) {
+        if let Some(ended) = self.ended.get_mut(&row.list()) {
+            ended.remove(&(row.ended_at, row.id));
             if ended.is_empty() {
-                self.ended.remove(&tenant);
+                self.ended.remove(&row.list());
             }
         }
     }
@@ -272,7 +282,7 @@ impl Core {
             let (tenant, id) = Stored::key(row);
             flows.memory.add(tenant, memory(row));
             if row.ended_at != 0 {
-                flows.ended.entry(tenant).or_default().insert((row.ended_at, id));
+                flows.ended.entry(row.list()).or_default().insert((row.ended_at, id));
             } else if flows.graphs.insert(id, Graph::new(tenant, row.jobs)).is_some() {
                 return wrong(format!("two tenants have workflow {id}"));
             }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{JobId, Name, TenantId, Timestamp};
+use crate::ids::{JobId, Millis, Name, TenantId, Timestamp};
 use crate::job::{JobError, JobSpec, JobState};
 
 /// What a job demands of the end of a parent. If that ends otherwise, the job is cancelled.
@@ -17,6 +17,10 @@ pub enum Need {
     Ended = 1,
     /// It dies or expires. Cancelled is not failed.
     Failed = 2,
+    /// It finishes in any state. Once all dependencies have finished, the job runs only if a step of the workflow died or expired.
+    AnyFailed = 3,
+    /// It finishes in any state. Cancelling the workflow does not cancel the job.
+    Finally = 4,
 }
 
 impl Need {
@@ -24,7 +28,7 @@ impl Need {
     pub fn is_met_by(self, state: JobState) -> bool {
         match self {
             Self::Succeeded => state == JobState::Succeeded,
-            Self::Ended => state.is_terminal(),
+            Self::Ended | Self::AnyFailed | Self::Finally => state.is_terminal(),
             Self::Failed => matches!(state, JobState::Dead | JobState::Expired),
         }
     }
@@ -50,6 +54,14 @@ pub struct WorkflowJob {
     pub name: Name,
     /// Sorted by position.
     pub parents: Vec<Parent>,
+}
+
+impl WorkflowJob {
+    /// [`Need::AnyFailed`] or [`Need::Finally`] if the step waits for the workflow as a whole. All its dependencies then have that need.
+    pub fn condition(&self) -> Option<Need> {
+        let need = self.parents.first()?.need;
+        matches!(need, Need::AnyFailed | Need::Finally).then_some(need)
+    }
 }
 
 /// Jobs of a workflow by how they ended.
@@ -107,6 +119,33 @@ pub struct WorkflowRow {
     pub ended_at: Timestamp,
     /// How often it was retried.
     pub retries: u32,
+    /// How often each step was run again, by position. Empty before the first retry, and after retries below `THIRD_RELEASE`.
+    pub reruns: Vec<u8>,
+    /// How long after its end the workflow can be retried: the longest retention of a step that died, expired or was cancelled. 0 if there
+    /// is no such step, [`Millis::MAX`] for forever.
+    pub retry_window: Millis,
+}
+
+impl WorkflowRow {
+    /// Whether [`Self::step`] knows the latest run of each step.
+    pub fn tracks_runs(&self) -> bool {
+        self.retries == 0 || !self.reruns.is_empty()
+    }
+
+    /// The id of the latest run of a step.
+    pub fn step(&self, position: u32) -> JobId {
+        let reruns = self.reruns.get(position as usize).copied().unwrap_or_default();
+        (0..reruns).fold(self.id.member(position), |id, _| id.retried())
+    }
+
+    pub(super) fn steps(&self) -> Vec<JobId> {
+        (0..self.jobs).map(|position| self.step(position)).collect()
+    }
+
+    /// The list of finished workflows that it belongs to.
+    pub(super) fn list(&self) -> super::EndedList {
+        (self.tenant, self.retry_window != 0)
+    }
 }
 
 /// How a parent ended, as its children get it.

@@ -322,6 +322,9 @@ fn a_retry_runs_what_failed_and_what_was_behind_it() {
                 ..EndCounts::default()
             },
             parents: vec![kept.clone()],
+            reruns: vec![0, 1, 1],
+            replaces: 0,
+            staged: vec![],
         })))
     };
     assert_eq!(
@@ -506,6 +509,9 @@ fn a_retried_job_that_waits_for_parents_does_not_stand_before_them_in_its_order(
         revives: vec![Some(JobId(at(0))), Some(JobId(at(1)))],
         ended: EndCounts::default(),
         parents: vec![],
+        reruns: vec![1, 1],
+        replaces: 0,
+        staged: vec![],
     };
     bed.one(WorkflowCommand::Retry(Box::new(retry)).into());
     let again = |position| JobId(at(position)).retried().0;
@@ -547,4 +553,111 @@ fn errors_of_parents_count_like_their_results() {
 fn workflows_whose_ids_are_counted_up_share_no_job() {
     let ids = (0..100).flat_map(|number| (0..100).map(move |position| JobId(FLOW.0 + number).member(position)));
     assert_eq!(ids.collect::<std::collections::BTreeSet<_>>().len(), 10_000);
+}
+
+#[test]
+fn any_failed_runs_after_a_failure_anywhere_and_finally_always() {
+    use Need::{AnyFailed, Finally, Succeeded};
+    let steps = || {
+        let all = |need, count| (0..count).map(|position| (position, need)).collect::<Vec<_>>();
+        run(graph(&[&[], &[(0, Succeeded)], &all(AnyFailed, 2), &all(Finally, 3)]))
+    };
+    let after = |change: &dyn Fn(&mut Bed)| {
+        let mut bed = Bed::new();
+        bed.open(1, 9);
+        bed.one(steps());
+        change(&mut bed);
+        let order = bed.run_one_by_one();
+        assert_ne!(flow(&bed).ended_at, 0);
+        order
+    };
+    assert_eq!(after(&|_| {}), [at(0), at(1), at(3)]);
+    assert_eq!(after(&|bed| _ = bed.end(at(0), dead())), [at(2), at(3)]);
+    let cancelled = after(&|bed| {
+        bed.one(cancel());
+        bed.end(at(0), AttemptOutcome::Cancelled);
+    });
+    assert_eq!(cancelled, [at(3)]);
+}
+
+#[test]
+fn a_failure_step_runs_although_its_dependency_holds_their_strict_key() {
+    let started = before_and_after(|bed| {
+        bed.open(1, 9);
+        bed.one(run(graph(&[&[], &[(0, Need::Failed)]])
+            .into_iter()
+            .map(strict)
+            .collect()));
+        bed.enqueue(strict(job(1)));
+        bed.end(at(0), dead());
+        bed.run_one_by_one()
+    });
+    assert_eq!(started, (vec![], vec![at(1)]));
+}
+
+#[test]
+fn a_retry_replaces_steps_that_are_blocked_behind_a_dead_step_and_keeps_their_order() {
+    let mut bed = Bed::new();
+    bed.open(1, 9);
+    let mut steps: Vec<_> = graph(&[&[], &[], &[(1, Need::Succeeded)]])
+        .into_iter()
+        .map(strict)
+        .collect();
+    steps[1].extras.as_mut().unwrap().on_cancel = Some(Box::new(job(99)));
+    bed.one(run(steps));
+    bed.enqueue(strict(job(1)));
+    bed.end(at(0), dead());
+    let rows = [bed.ended(at(0)), bed.row(at(1)), bed.row(at(2))];
+    let again = |row: &JobRow| {
+        let mut spec = row.revived(row.spec.id.retried(), 1, u64::MAX, LEVEL_MAX);
+        spec.extras.as_mut().unwrap().member = row.spec.member().cloned().map(Box::new);
+        spec
+    };
+    let retry = |replaces| {
+        Command::from(WorkflowCommand::Retry(Box::new(WorkflowRetry {
+            tenant: "default".into(),
+            id: FLOW,
+            retries: 0,
+            jobs: rows.iter().map(again).collect(),
+            revives: rows.iter().map(|row| Some(row.spec.id)).collect(),
+            ended: EndCounts::default(),
+            parents: vec![],
+            reruns: vec![1; 3],
+            replaces,
+            staged: vec![],
+        })))
+    };
+    assert_eq!(bed.one(retry(1)), Reply::Refused(Refusal::WorkflowGoesOn(FLOW)));
+    assert_eq!(bed.one(retry(2)), Reply::WorkflowRetried { jobs: 3 });
+    let second = |position| JobId(at(position)).retried().0;
+    assert_eq!(bed.run_one_by_one(), [second(0), second(1), second(2), 1]);
+    assert_eq!((flow(&bed).ended.succeeded, bed.core.live().total()), (3, 0));
+}
+
+#[test]
+fn steps_are_retained_as_long_as_their_workflow_can_be_retried() {
+    const DAY: Millis = 24 * 3_600_000;
+    // The days for which the first step remains after the second one finishes, three days later.
+    let days = |outcome: AttemptOutcome| {
+        before_and_after(|bed| {
+            bed.one(HistoryCommand::Set(SetHistory::of_new_cluster()).into());
+            bed.open(1, 9);
+            bed.one(run(graph(&[&[], &[(0, Need::Succeeded)]])));
+            bed.end(at(0), succeeded());
+            let mut first = bed.ended(at(0));
+            bed.now += 3 * DAY;
+            bed.end(at(1), outcome.clone());
+            for event in &bed.events {
+                if let Event::HistoryRemoved(removal) = event
+                    && let Removed::Retained(retained) = &removal.jobs
+                {
+                    assert_eq!(retained.jobs, [JobId(at(0)), JobId(at(1))]);
+                    first.leaves_at = retained.leaves_at(&first);
+                }
+            }
+            first.leaves_at.saturating_sub(bed.now) / DAY
+        })
+    };
+    assert_eq!(days(dead()), (0, 14));
+    assert_eq!(days(succeeded()), (0, 0));
 }

@@ -76,6 +76,8 @@ struct Job {
     /// When it took its key.
     took: Option<Timestamp>,
     superseded: bool,
+    /// Its worker was asked to stop.
+    cancelled: bool,
 }
 
 impl Job {
@@ -165,6 +167,7 @@ impl Run {
                 (job.started, job.lease) = (true, Some(given.lease));
                 assert_eq!(*given.spec.payload.data, job.payload.to_be_bytes());
             }
+            Event::CancelAsked { job, .. } => self.job(*job).cancelled = true,
             Event::JobChanged { job, .. } => self.job(*job).lease = None,
             Event::JobEnded(row) => {
                 let job = self.job(row.spec.id);
@@ -215,6 +218,9 @@ impl Run {
         let waits = held.ended.is_none() && held.lease.is_none();
         match unique.on_conflict {
             OnConflict::Reject => Err(holder),
+            OnConflict::ReturnExisting if held.cancelled && held.ended.is_none() => {
+                Ok(self.next(&unique.key).map_or((spec.id, false), |job| (job, true)))
+            }
             OnConflict::ReturnExisting => Ok((holder, true)),
             OnConflict::Supersede => Ok((spec.id, false)),
             OnConflict::Replace | OnConflict::Debounce => {
@@ -260,6 +266,7 @@ impl Run {
                 ended: None,
                 took: None,
                 superseded: false,
+                cancelled: false,
             });
         } else if policy != OnConflict::ReturnExisting {
             self.job(job).payload = spec.id.0;
@@ -290,6 +297,7 @@ impl Run {
                     key: ["a", "b", "c"][*key].into(),
                     until: *until,
                     on_conflict: OnConflict::ALL[*policy],
+                    max_wait: 0,
                 })));
                 spec.payload.data = id.0.to_be_bytes().to_vec().into();
                 spec.options.expires_in = *expires;

@@ -182,7 +182,7 @@ const parts = (jobs: Job[]): string[][] =>
 const AT_ONCE = 8;
 
 /** Makes one call per job and stops at the first error that is not specific to a job. Returns the reasons why jobs were skipped. */
-const each = async <T,>(jobs: T[], work: (job: T) => Promise<void>): Promise<string[]> => {
+const each = async <T,>(jobs: T[], work: (job: T) => Promise<void>, atOnce = AT_ONCE): Promise<string[]> => {
   const left = jobs.slice();
   const skipped: string[] = [];
   const one = async () => {
@@ -194,7 +194,7 @@ const each = async <T,>(jobs: T[], work: (job: T) => Promise<void>): Promise<str
       });
     }
   };
-  await Promise.all(Array.from({ length: AT_ONCE }, one));
+  await Promise.all(Array.from({ length: atOnce }, one));
   return skipped;
 };
 
@@ -227,22 +227,25 @@ export const cancelJobs = (jobs: Job[]): void =>
     },
   });
 
-const redrive = (jobs: Pick<Job, 'id'>[]): Promise<boolean> => {
+const redrive = (jobs: Pick<Job, 'id' | 'firstSequence'>[]): Promise<boolean> => {
+  // Jobs with an ordering key are redriven one at a time, in the order of their original enqueue.
+  const sorted = jobs.slice().sort((a, b) => Number(BigInt(a.firstSequence ?? 0) - BigInt(b.firstSequence ?? 0)));
+  const atOnce = jobs.some((job) => job.firstSequence) ? 1 : AT_ONCE;
   let revived = 0;
   let before = 0;
   return act(async () => {
-    const skipped = await each(jobs, async ({ id }) => {
+    const skipped = await each(sorted, async ({ id }) => {
       const { job } = await write<{ job?: { existed?: boolean } }>('JobService/RedriveJob', { id });
       if (job?.existed) before += 1;
       else revived += 1;
-    });
+    }, atOnce);
     if (skipped.length === jobs.length) throw new Error(skipped[0]);
     return `${counted(revived, 'job')} redriven${before ? `; ${count(before)} already redriven earlier` : ''}${skipSummary(skipped.length, skipped[0])}.`;
   }, () => revived);
 };
 
 /** One job is redriven at once: a repeat makes no second one. */
-export const redriveJobs = (jobs: Pick<Job, 'id'>[]): Promise<boolean> | void =>
+export const redriveJobs = (jobs: Pick<Job, 'id' | 'firstSequence'>[]): Promise<boolean> | void =>
   jobs.length === 1
     ? redrive(jobs)
     : ask({

@@ -803,6 +803,14 @@ export type Redrive = {
   begunAt?: Timestamp;
   endedAt?: Timestamp;
   stopped?: boolean;
+  skipped?: SkippedJobs[];
+};
+
+export type SkippedJobs = {
+  reason?: string;
+  jobs?: string;
+  jobId?: string;
+  message?: string;
 };
 
 export type ListRedrivesRequest = {
@@ -919,6 +927,7 @@ export type EndedJobs = {
   correlationId?: string;
   group?: string;
   notRedriven?: boolean;
+  asOf?: string;
   batch?: string;
   parent?: string;
   origin?: JobOrigin;
@@ -940,6 +949,7 @@ export type CountHistoryRequest = {
 export type CountHistoryResponse = {
   jobs?: string;
   nextPageToken?: string;
+  asOf?: string;
 };
 
 export type Grant = {
@@ -1037,6 +1047,7 @@ export type Unique = {
   until?: UniqueUntil;
   holdFor?: Duration;
   onConflict?: OnConflict;
+  maxWait?: Duration;
 };
 
 export type JobSpec = {
@@ -1164,6 +1175,7 @@ export type Job = {
   orderingKey?: string;
   orderingPolicy?: OrderingPolicy;
   sequence?: string;
+  firstSequence?: string;
   requiredLabels?: { [key: string]: string };
   preferredLabels?: { [key: string]: string };
   slots?: number;
@@ -1798,6 +1810,14 @@ export type BackfillScheduleResponse = {
   runs?: number;
 };
 
+export type StopBackfillRequest = {
+  name?: string;
+};
+
+export type StopBackfillResponse = {
+  runs?: number;
+};
+
 export type PreviewScheduleRequest = {
   name?: string;
   schedule?: Schedule;
@@ -2094,6 +2114,7 @@ export type WorkflowJob = {
   name?: string;
   job?: JobSpec;
   after?: WorkflowParent[];
+  when?: WorkflowCondition;
 };
 
 export type RunWorkflowRequest = {
@@ -2168,6 +2189,7 @@ export type WorkflowMember = {
   error?: JobError;
   startedAt?: Timestamp;
   endedAt?: Timestamp;
+  when?: WorkflowCondition;
 };
 
 export type ParentResult = {
@@ -2182,5 +2204,7 @@ export type ParentResult = {
 };
 
 export type ParentNeed = "PARENT_NEED_UNSPECIFIED" | "PARENT_NEED_SUCCEEDED" | "PARENT_NEED_ENDED" | "PARENT_NEED_FAILED";
+
+export type WorkflowCondition = "WORKFLOW_CONDITION_UNSPECIFIED" | "WORKFLOW_CONDITION_ANY_FAILED" | "WORKFLOW_CONDITION_FINALLY";
 
 export type WorkflowState = "WORKFLOW_STATE_UNSPECIFIED" | "WORKFLOW_STATE_RUNNING" | "WORKFLOW_STATE_SUCCEEDED" | "WORKFLOW_STATE_FAILED" | "WORKFLOW_STATE_CANCELLED";

@@ -96,6 +96,19 @@ scenario('redriving a dead-job group spares jobs that died after the count', asy
   assert.equal((await listJobs({ kind: 'again', states: ['JOB_STATE_AVAILABLE'] })).length, 2);
 });
 
+scenario('redriving selected jobs keeps the order of their ordering key', async (page) => {
+  await enqueueMany(5, { kind: 'ordered', orderingKey: 'account' });
+  const ids = (await listJobs({ kind: 'ordered' })).map((job) => job.id);
+  await call('JobService/CancelJobs', { ids });
+  await visit(page, `${cluster.url}/jobs?kind=ordered`);
+  await click(page, 'Select 5 jobs');
+  await click(page, 'Redrive (5)');
+  await click(page, 'Redrive 5 jobs');
+  assert.match(await notice(page), /^5 jobs redriven/);
+  const redriven = (await listJobs({ kind: 'ordered' })).filter((job) => job.redrivenFrom);
+  assert.deepEqual(redriven.map((job) => job.redrivenFrom), ids);
+});
+
 scenario('cancelling a batch reports the number of jobs it had at that time', async (page) => {
   const { id } = await call<{ id: string }>('BatchService/OpenBatch', { name: 'growing' });
   await enqueueMany(2, { kind: 'member', batch: id });

@@ -257,7 +257,7 @@ async fn furnish_sources(cluster: &Cluster, admin: &str, id: &str) {
         jobs: vec![v1::WorkflowJob {
             name: MARK.to_owned(),
             job: made(),
-            after: Vec::new(),
+            ..v1::WorkflowJob::default()
         }],
     };
     let (schedule, rule) = (Some(schedule), Some(rule));

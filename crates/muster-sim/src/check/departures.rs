@@ -64,6 +64,10 @@ impl<'f> Departures<'f> {
                             let later = if state == JobState::Dead { time / 64 } else { 0 };
                             (own.may, own.must) = (index_at(entry.now + time), index_at(entry.now + time + later));
                         }
+                        // A retry of its workflow or batch may need it for longer.
+                        if job.member.is_some() || (job.batch.is_some() && state == JobState::Expired) {
+                            own.must = NEVER;
+                        }
                         ended.insert(id, own);
                         kept.entry(&job.tenant).or_default().push(id);
                     }

@@ -22,7 +22,8 @@ struct Told {
 fn from_outside(facts: &Facts, findings: &mut Findings) {
     let mut told = vec![Told::default(); facts.jobs()];
     let attempts = order::by_job(facts);
-    for job in order::jobs(&attempts) {
+    let replaced = facts.replaced();
+    for job in order::jobs(&attempts).filter(|job| !replaced.contains(&facts.id(job[0].job))) {
         let begun = || job.iter().filter(|attempt| attempt.started.is_some());
         for (one, next) in begun().zip(begun().skip(1)) {
             if next.number < one.number {
@@ -45,7 +46,12 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
         }
     }
     if findings.needs_scan(facts) {
-        for row in &facts.last.jobs {
+        for row in facts
+            .last
+            .jobs
+            .iter()
+            .filter(|row| !replaced.contains(&facts.id(row.job)))
+        {
             findings.judge(1);
             if let Err(why) = row_adds_up(row, told[row.job as usize]) {
                 findings.refuse([row.line], || format!("job {}: {why}", facts.id(row.job)));
@@ -133,6 +139,11 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                         }
                         How::Crashed => replay.crashes += 1,
                         How::Succeeded | How::Preempted | How::Snoozed | How::Throttled => {}
+                    }
+                }
+                Effect::Replaced { job, attempts: 0, .. } => {
+                    if let Some(replay) = jobs.get_mut(job) {
+                        (replay.failures, replay.crashes, replay.stopped) = (0, 0, false);
                     }
                 }
                 Effect::Granted { job, attempt, .. } => {

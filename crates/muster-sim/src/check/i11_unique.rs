@@ -33,8 +33,8 @@ impl Claim<'_> {
     }
 
     fn waits(&self) -> bool {
-        !matches!(self.unique.on_conflict, OnConflict::Reject | OnConflict::ReturnExisting)
-            && matches!(self.state, JobState::Blocked | JobState::Scheduled)
+        // `ReturnExisting` waits for a holder that is being cancelled.
+        self.unique.on_conflict != OnConflict::Reject && matches!(self.state, JobState::Blocked | JobState::Scheduled)
     }
 }
 

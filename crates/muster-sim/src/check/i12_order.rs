@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use crate::check::Findings;
 use crate::facts::{End, Facts, Fast, JobNo, Line, NameNo};
-use crate::history::{Effect, Id, JobState, Micros, Name};
+use crate::history::{AcceptedJob, Effect, Id, JobState, Micros, Name};
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     from_outside(facts, findings);
@@ -119,11 +119,55 @@ struct Row {
     live: Vec<Id>,
     held_by: Option<Id>,
     settled: HashSet<Id, Fast>,
+    ranks: HashMap<Id, Rank, Fast>,
+}
+
+/// The position of a job in its ordering key, and the position of the original enqueue if the job is a redrive that may return there.
+#[derive(Clone, Copy)]
+struct Rank {
+    own: usize,
+    first: Option<usize>,
+}
+
+impl Row {
+    fn accept(&mut self, job: &AcceptedJob) {
+        let dead = job.redrives.and_then(|dead| self.ranks.get(&dead).copied());
+        let first = dead.filter(|_| job.returns).map(|dead| dead.first.unwrap_or(dead.own));
+        let dying = job.redrives.filter(|dead| self.live.contains(dead));
+        let own = match (dead, first) {
+            (Some(dead), _) if dying.is_some() || self.held_by == job.redrives => dead.own,
+            (_, Some(first)) if self.is_open(first) => first,
+            _ => self.ranks.len(),
+        };
+        self.held_by = self.held_by.filter(|holder| Some(*holder) != job.redrives);
+        self.settled.extend(dying);
+        let at = self.live.partition_point(|other| self.ranks[other].own <= own);
+        self.live.insert(at, job.job);
+        self.ranks.insert(job.job, Rank { own, first });
+    }
+
+    /// Whether a redrive may return to this position: it is free, and either the key is held or an earlier redrive has returned to its front.
+    fn is_open(&self, position: usize) -> bool {
+        let mut taken = self.live.iter().chain(&self.held_by).map(|job| self.ranks[job].own);
+        let head = self.live.first().map(|head| self.ranks[head]);
+        taken.all(|own| own != position)
+            && (self.held_by.is_some() || head.is_some_and(|head| head.own < position && head.first == Some(head.own)))
+    }
+}
+
+/// Tenant, queue and ordering key, by name.
+type Key = (Name, Name, Name);
+
+/// Whether one workflow step depends on another.
+fn depends_on(step: &AcceptedJob, other: &AcceptedJob) -> bool {
+    (step.member.as_ref().zip(other.member.as_ref())).is_some_and(|(step, other)| {
+        step.workflow == other.workflow && step.parents.iter().any(|parent| parent.position == other.position)
+    })
 }
 
 fn from_inside(facts: &Facts, findings: &mut Findings) {
-    let mut rows: HashMap<(Name, Name, Name), Row, Fast> = HashMap::default();
-    let mut jobs: HashMap<Id, ((Name, Name, Name), bool), Fast> = HashMap::default();
+    let mut rows: HashMap<Key, Row, Fast> = HashMap::default();
+    let mut jobs: HashMap<Id, (Key, &AcceptedJob), Fast> = HashMap::default();
     for (index, entry) in &facts.entries {
         for effect in &entry.effects {
             match effect {
@@ -132,17 +176,17 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                         continue;
                     };
                     let group = (job.tenant.clone(), job.queue.clone(), key.clone());
+                    rows.entry(group.clone()).or_default().accept(job);
+                    jobs.insert(job.job, (group, job));
+                }
+                // A step that reacts to the death of the key's holder runs outside the order.
+                Effect::Entered { job, .. } => {
+                    let Some((group, step)) = jobs.get(job) else { continue };
                     let row = rows.entry(group.clone()).or_default();
-                    jobs.insert(job.job, (group, job.claims.strict));
-                    let dying = row.live.iter().position(|other| Some(*other) == job.redrives);
-                    let at = if row.held_by.is_some() && row.held_by == job.redrives {
-                        row.held_by = None;
-                        0
-                    } else {
-                        dying.map_or(row.live.len(), |at| at + 1)
-                    };
-                    row.settled.extend(dying.and(job.redrives));
-                    row.live.insert(at, job.job);
+                    if row.held_by.is_some_and(|holder| depends_on(step, jobs[&holder].1)) {
+                        row.live.retain(|other| other != job);
+                        jobs.remove(job);
+                    }
                 }
                 Effect::Granted { job, .. } => {
                     let Some((group, _)) = jobs.get(job) else { continue };
@@ -158,12 +202,12 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                     }
                 }
                 Effect::Ended { job, state, .. } => {
-                    let Some((group, strict)) = jobs.get(job) else {
+                    let Some((group, accepted)) = jobs.get(job) else {
                         continue;
                     };
                     let row = rows.entry(group.clone()).or_default();
                     row.live.retain(|other| other != job);
-                    if *state == JobState::Dead && *strict && !row.settled.remove(job) {
+                    if *state == JobState::Dead && accepted.claims.strict && !row.settled.remove(job) {
                         row.held_by = Some(*job);
                     }
                 }

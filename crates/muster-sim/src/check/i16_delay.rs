@@ -52,7 +52,7 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                 Effect::Accepted(job) => {
                     due.insert(job.job, (job.due, entry.line));
                 }
-                Effect::Waits { job, until } => {
+                Effect::Waits { job, until } | Effect::Replaced { job, due: until, .. } => {
                     due.insert(*job, (*until, entry.line));
                 }
                 Effect::Granted { job, .. } => {

@@ -21,7 +21,9 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
         *wait = Some(wait.map_or(ask.wait_min, |wait| wait.min(ask.wait_min)));
     }
     let attempts = order::by_job(facts);
-    for pair in attempts.windows(2).filter(|pair| pair[0].job == pair[1].job) {
+    let replaced = facts.replaced();
+    let retries = attempts.windows(2).filter(|pair| pair[0].job == pair[1].job);
+    for pair in retries.filter(|pair| !replaced.contains(&facts.id(pair[0].job))) {
         let (Some((failed, How::Failed { retry_after_ms })), Some(_)) = (pair[0].ended, pair[0].accepted) else {
             continue;
         };
@@ -111,6 +113,11 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                         findings.refuse([line, entry.line], || {
                             format!("job {job} at index {index} waits {wait} ms, its policy says {least} to {most}")
                         });
+                    }
+                }
+                Effect::Replaced { job, attempts: 0, .. } => {
+                    if let Some(replay) = jobs.get_mut(job) {
+                        (replay.failures, replay.crashes, replay.failed) = (0, 0, None);
                     }
                 }
                 Effect::Ended { job, .. } => {

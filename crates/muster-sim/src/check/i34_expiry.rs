@@ -15,7 +15,13 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
 
 fn from_outside(facts: &Facts, findings: &mut Findings) {
     let asks = facts.ask_of_jobs();
-    for row in &facts.last.jobs {
+    let replaced = facts.replaced();
+    for row in facts
+        .last
+        .jobs
+        .iter()
+        .filter(|row| !replaced.contains(&facts.id(row.job)))
+    {
         let Some(ask) = asks[row.job as usize] else { continue };
         if row.state == JobState::Expired {
             findings.judge(1);
@@ -64,7 +70,7 @@ impl Waiting {
     }
 
     fn starts(&mut self, job: Id) -> Option<&Fresh> {
-        let fresh = self.jobs.get_mut(&job)?;
+        let fresh = self.jobs.get_mut(&job).filter(|fresh| !fresh.runs)?;
         fresh.runs = true;
         self.by_time.remove(&(fresh.over, job));
         Some(fresh)
@@ -132,6 +138,20 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                     ..
                 }
                 | Effect::Revoked { job, why: how, .. } => waiting.attempt_ended(*job, *how),
+                Effect::Replaced {
+                    job,
+                    expires_at,
+                    started,
+                    ..
+                } => {
+                    waiting.ended(*job);
+                    if *expires_at != 0 {
+                        waiting.accepted(*job, *expires_at, entry.line);
+                    }
+                    if *started {
+                        waiting.starts(*job);
+                    }
+                }
                 Effect::Waits { job, until } => match dependants.remove(job) {
                     Some(time) => waiting.accepted(*job, until.saturating_add(time), entry.line),
                     None => waiting.waits(*job, *until),

@@ -98,7 +98,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     jobs.entry(job).or_default().held = None;
                     continue;
                 }
-                Effect::Replaced { job } => {
+                Effect::Replaced { job, .. } => {
                     let own = jobs.entry(job).or_default();
                     (own.checkpoint.2, own.steps, own.revives) = (0, Vec::new(), false);
                     continue;

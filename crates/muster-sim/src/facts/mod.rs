@@ -7,11 +7,11 @@ mod gather;
 mod intern;
 mod tables;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 pub use crate::facts::intern::{Fast, Numbers};
 pub use crate::facts::tables::*;
-use crate::history::{Applied, Fault, Header, Id, Leader, Micros, Name, OperationKind, Record};
+use crate::history::{Applied, Effect, Fault, Header, Id, Leader, Micros, Name, OperationKind, Record};
 
 /// Clocks that nobody moved on purpose agree to a quarter of a second.
 const EARLINESS: Micros = 250_000;
@@ -164,6 +164,16 @@ impl Facts {
         calls
             .filter(move |(call, _)| (call.kind, call.end) == (kind, End::Ok))
             .map(|(call, what)| (what, call.invoked.line))
+    }
+
+    /// Jobs whose payload a later enqueue replaced. That restarts their attempts and time limits, which only the log shows.
+    pub fn replaced(&self) -> HashSet<Id, Fast> {
+        let effects = self.entries.values().flat_map(|entry| &entry.effects);
+        let jobs = effects.filter_map(|effect| match effect {
+            Effect::Replaced { job, .. } => Some(*job),
+            _ => None,
+        });
+        jobs.collect()
     }
 
     /// Clocks of nodes were moved: replicated time says nothing about the recording clock.

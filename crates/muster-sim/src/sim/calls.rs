@@ -142,6 +142,7 @@ pub(super) fn unique(id: JobId) -> Option<Box<JobExtras>> {
             key: name(&format!("unique-{}", word / 12 % 2)),
             until,
             on_conflict,
+            max_wait: 0,
         }))
     })
 }

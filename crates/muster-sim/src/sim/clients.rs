@@ -332,7 +332,7 @@ impl World<'_> {
         } else {
             new_id(rng)
         };
-        spec.extras = row.revived(spec.id, 0, 0).extras;
+        spec.extras = row.revived(spec.id, 0, 0, muster_core::LEVEL_MAX).extras;
         spec.available_at = 0;
         let operation = Operation::Redrive {
             tenant: spec.tenant.clone(),

@@ -51,6 +51,14 @@ impl World<'_> {
             match &removal.jobs {
                 Removed::Matching(purge) if row.changed_index < removal.index && purge.takes(row) => return false,
                 Removed::Released(release) if release.job == row.spec.id => leaves_at = release.leaves_at(row),
+                Removed::Retained(retained)
+                    if row.changed_index <= removal.index && retained.jobs.contains(&row.spec.id) =>
+                {
+                    leaves_at = retained.leaves_at(&JobRow {
+                        leaves_at,
+                        ..row.clone()
+                    });
+                }
                 _ => {}
             }
         }

@@ -1,22 +1,22 @@
-//! Goes on with the redrives of many jobs, on the leader. What is replicated of each says where the next leader goes on.
+//! Runs bulk redrives on the leader. Every bulk retry takes this path: of a dead-job group, of a filter and of a batch. The position of each
+//! redrive is replicated, so that the next leader continues from there.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use muster_core::{
-    BLOB_WAIT_MAX, Blob, Command, Core, DeadCommand, Encoding, JobId, JobRow, JobSpec, Name, NewPayload, Payload,
-    RedriveRow, RedriveStep, Refusal, Reply, Seen,
+    BLOB_WAIT_MAX, Blob, Command, Core, DeadCommand, Encoding, JobId, JobRow, JobSpec, LogIndex, Name, NewPayload,
+    Payload, RedriveId, RedriveRow, RedriveStep, Refusal, Reply, Seen, Skipped, THIRD_RELEASE,
 };
 use muster_raft::{ProposeError, Role, blocking};
-use muster_store::HistoryCursor;
 use tokio::time::Instant;
 
 use super::merge::merged;
+use super::order::{Page, Sorting};
 use crate::api::{Api, WeakApi};
-use crate::errors::Error;
+use crate::errors::reason::Reason;
+use crate::errors::{Error, Violation};
 use crate::ids::Mint;
-use crate::services::jobs::list::HISTORY_BUDGET;
 
 /// Between two looks at what is under way, and after something was in the way.
 const LOOK: Duration = Duration::from_millis(250);
@@ -28,6 +28,8 @@ const JOBS_MAX: u32 = 500;
 const BYTES_MAX: usize = 4 << 20;
 /// Copies of large payloads in one part.
 const COPIES_MAX: usize = 16;
+/// Jobs of one ordering key in one part. Each is proposed only after the previous one was accepted.
+const ROUNDS_MAX: usize = 16;
 /// Longest reason that is kept.
 const REASON_MAX: usize = 300;
 
@@ -45,9 +47,9 @@ type Copies = HashMap<JobId, Blob>;
 
 /// Goes on with all redrives until the node is gone.
 pub(crate) async fn drive(api: WeakApi) {
-    let mut copies = Copies::new();
+    let (mut copies, mut sortings) = (Copies::new(), HashMap::new());
     while let Some(api) = api.upgrade() {
-        let pause = api.redrive_parts(&mut copies).await;
+        let pause = api.redrive_parts(&mut copies, &mut sortings).await;
         drop(api);
         tokio::time::sleep(pause).await;
     }
@@ -55,16 +57,20 @@ pub(crate) async fn drive(api: WeakApi) {
 
 impl Api {
     /// Goes on with each redrive, so that none waits for the end of another. Returns how long there is nothing to do.
-    async fn redrive_parts(&self, copies: &mut Copies) -> Duration {
+    async fn redrive_parts(&self, copies: &mut Copies, sortings: &mut HashMap<RedriveId, Sorting>) -> Duration {
         let (mut pause, now) = (LOOK, self.raft().clock());
         copies.retain(|_, blob| now < blob.stored_at + BLOB_WAIT_MAX / 2);
+        // Only redrives that are still running are put back.
+        let mut earlier = std::mem::take(sortings);
         if !matches!(*self.raft().role().borrow(), Role::Leader { .. }) {
             return pause;
         }
         let under_way = |row: &&RedriveRow| row.ended_at == 0;
         let rows = |core: &Core| core.redrives().filter(under_way).cloned().collect::<Vec<_>>();
         for row in self.raft().read(rows) {
-            match self.redrive_part(&row, copies).await {
+            let id = row.what.id;
+            let sorting = sortings.entry(id).or_insert(earlier.remove(&id).unwrap_or_default());
+            match self.redrive_part(&row, copies, sorting).await {
                 Ok(Part::Done) => pause = Duration::ZERO,
                 Ok(Part::Waits) => {}
                 Err(error) => {
@@ -78,7 +84,7 @@ impl Api {
         pause
     }
 
-    async fn redrive_part(&self, row: &RedriveRow, copies: &mut Copies) -> Result<Part, Error> {
+    async fn redrive_part(&self, row: &RedriveRow, copies: &mut Copies, sorting: &mut Sorting) -> Result<Part, Error> {
         let deadline = Instant::now() + TIMEOUT;
         let what = &row.what;
         // What was in the way is tried with one job.
@@ -92,72 +98,94 @@ impl Api {
         }
         // Read before the history is searched: what ends later, the core knows itself.
         let searched = self.raft().read(|core| core.meta().applied);
-        let bytes_max = self.tenant(&what.tenant, deadline).await?.settings.payload_bytes_max;
-        let (store, tenant, filter) = (self.history().clone(), row.tenant, what.jobs.clone());
-        let from = HistoryCursor {
-            ended_index: row.seen.ended_index,
-            sequence: row.seen.sequence,
-        };
+        let (store, redrive, mut taken) = (self.history().clone(), row.clone(), std::mem::take(sorting));
         let read = blocking(move || {
-            let (rows, next) = store.history_list(tenant, &filter, Some(from), most as usize, HISTORY_BUDGET)?;
-            let mut found = Vec::new();
-            for row in rows {
-                // The first release revived it.
-                let known = store.known_job(row.spec.id.revived())?.is_some();
-                found.push((row, known));
-            }
-            Ok::<_, muster_store::Error>((found, next))
-        });
-        let (found, next) = read
-            .await
-            .map_err(|error| Error::Internal(format!("reading the history: {error}")))??;
-        let next = next.map(|next| Seen {
-            ended_index: next.ended_index,
-            sequence: next.sequence,
-        });
-        let mut part = Vec::new();
-        let (mut bytes, mut last, mut cut) = (0, None, false);
-        let mut tried = Tried::default();
-        let mut mint = Mint::new();
-        for (job, known) in found {
-            let payload = match &what.payload {
-                _ if job.retried_with(job.spec.id.revived()).is_some() => None,
-                None => Some(job.spec.payload.clone()),
-                // Nothing is merged with what lies elsewhere.
-                Some(NewPayload::Merged(_)) if job.spec.blob().is_some() => None,
-                Some(new) => new_payload(&job.spec.payload, new, bytes_max as usize),
-            };
-            // To copy one takes its time, however small it is.
-            let copied = job.spec.blob().filter(|_| what.payload.is_none());
-            let copied = copied.map_or(0, |blob| (blob.bytes as usize).max(BYTES_MAX / COPIES_MAX));
-            let size = copied + payload.as_ref().map_or(0, |payload| payload.data.len());
-            if bytes + size > BYTES_MAX && last.is_some() {
-                cut = true;
-                break;
-            }
-            bytes += size;
-            last = Some(seen(&job));
-            match payload {
-                _ if known => {}
-                None => tried.left += 1,
-                Some(payload) => {
-                    let mut spec = JobSpec {
-                        payload,
-                        ..job.revived(job.spec.id.revived(), mint.seed(), searched)
-                    };
-                    if what.payload.is_some() {
-                        spec.set_blob(None);
-                    }
-                    if self.copy_once(&mut spec, copies, deadline).await? {
-                        part.push((job, spec));
-                    } else {
-                        tried.left += 1;
+            let mut page = taken.page(&store, &redrive, most as usize)?;
+            if let Some(page) = &mut page {
+                // Release 0.1 did not mark the jobs that it redrove.
+                let mut jobs = Vec::with_capacity(page.jobs.len());
+                for (position, job) in page.jobs.drain(..) {
+                    if store.known_job(job.spec.id.revived())?.is_none() {
+                        jobs.push((position, job));
                     }
                 }
+                page.jobs = jobs;
+            }
+            Ok::<_, muster_store::Error>((taken, page))
+        });
+        let (taken, page) = read
+            .await
+            .map_err(|error| Error::Internal(format!("reading the history: {error}")))??;
+        *sorting = taken;
+        let Some(page) = page else { return Ok(Part::Done) };
+        let (mut visits, next) = self.prepare_part(row, page, searched, copies, deadline).await?;
+        let mut tried = self.propose_part(row.what.id, &mut visits, deadline).await?;
+        // The position advances to just before the first job that has to be tried again.
+        let settled = visits.iter().take_while(|visit| visit.spec.is_none()).count();
+        let to = match settled.checked_sub(1) {
+            _ if settled == visits.len() => next,
+            Some(last) => Some(visits[last].position),
+            None => Some(row.seen),
+        };
+        for visit in &visits[..settled] {
+            copies.remove(&visit.job.revived());
+            if let Some(error) = &visit.skipped {
+                tried.skip(visit.job, error);
             }
         }
-        self.revive_part(row, part, if cut { last } else { next }, tried, copies, deadline)
-            .await
+        self.advance(row, to, &tried, deadline).await
+    }
+
+    /// Builds the new jobs for as much of a page as fits into one part. Also returns the position after that part.
+    async fn prepare_part(
+        &self,
+        row: &RedriveRow,
+        page: Page,
+        searched: LogIndex,
+        copies: &mut Copies,
+        deadline: Instant,
+    ) -> Result<(Vec<Visit>, Option<Seen>), Error> {
+        let bytes_max = self
+            .tenant(&row.what.tenant, deadline)
+            .await?
+            .settings
+            .payload_bytes_max as usize;
+        let (level, mut mint) = (self.raft().read(Core::level), Mint::new());
+        let (mut visits, mut bytes) = (Vec::<Visit>::new(), 0);
+        let mut rounds: HashMap<(Name, Name), usize> = HashMap::new();
+        for (position, job) in page.jobs {
+            let spec = job.revived(job.spec.id.revived(), mint.seed(), searched, level);
+            let mut spec = with_payload(&job, spec, row.what.payload.as_ref(), bytes_max);
+            // Copying a large payload takes time, whatever its size.
+            let copied = |spec: &JobSpec| {
+                spec.blob()
+                    .map_or(0, |blob| (blob.bytes as usize).max(BYTES_MAX / COPIES_MAX))
+            };
+            bytes += spec.as_ref().map_or(0, |spec| copied(spec) + spec.payload.data.len());
+            let round = job.spec.ordering.as_ref().map_or(0, |ordering| {
+                let earlier = rounds
+                    .entry((job.spec.queue.clone(), ordering.key.clone()))
+                    .or_default();
+                std::mem::replace(earlier, *earlier + 1)
+            });
+            if let Some(last) = visits.last().filter(|_| bytes > BYTES_MAX || round == ROUNDS_MAX) {
+                let next = Some(last.position);
+                return Ok((visits, next));
+            }
+            if let Ok(new) = &mut spec
+                && !self.copy_once(new, copies, deadline).await?
+            {
+                spec = Err(Error::PayloadLost(job.spec.id));
+            }
+            visits.push(Visit {
+                position,
+                job: job.spec.id,
+                round,
+                skipped: spec.as_ref().err().cloned(),
+                spec: spec.ok(),
+            });
+        }
+        Ok((visits, page.next))
     }
 
     /// As [`Self::copy_payload`], unless an earlier try has done it.
@@ -171,45 +199,44 @@ impl Api {
         Ok(is_there)
     }
 
-    async fn revive_part(
-        &self,
-        row: &RedriveRow,
-        part: Vec<(Arc<JobRow>, JobSpec)>,
-        to: Option<Seen>,
-        mut tried: Tried,
-        copies: &mut Copies,
-        deadline: Instant,
-    ) -> Result<Part, Error> {
-        let (jobs, commands): (Vec<_>, Vec<_>) = part
-            .into_iter()
-            .map(|(job, spec)| ((job.spec.id, seen(&job)), redrive(job.spec.id, spec, row.what.id)))
-            .unzip();
-        let answers = self.raft().propose_each(commands, deadline).await;
-        let mut before = row.seen;
-        for ((dead, place), answer) in jobs.into_iter().zip(answers) {
-            let waits = match answer {
-                Ok(Reply::Refused(Refusal::SearchHistoryAgain { .. })) => return Ok(Part::Done),
-                Ok(Reply::Refused(refusal @ (Refusal::QuotaExceeded { .. } | Refusal::TenantSuspended { .. }))) => {
-                    refusal.to_string()
-                }
-                Ok(Reply::Refused(_)) => {
-                    tried.left += 1;
-                    String::new()
-                }
-                Ok(_) => String::new(),
-                Err(error @ ProposeError::Unknown { .. }) => return Err(error.into()),
-                Err(error) => error.to_string(),
-            };
-            if !waits.is_empty() {
-                // Those behind it are tried again; each is revived once all the same.
-                tried.waits = waits[..waits.floor_char_boundary(REASON_MAX)].into();
-                return self.advance(row, Some(before), &tried, deadline).await;
+    /// Proposes the jobs round by round, and stops after a round in which a job has to wait. No job can then overtake an earlier job of its
+    /// ordering key.
+    async fn propose_part(&self, by: RedriveId, visits: &mut [Visit], deadline: Instant) -> Result<Tried, Error> {
+        let mut tried = Tried::default();
+        for round in 0..ROUNDS_MAX {
+            let due = visits.iter_mut().filter(|visit| visit.round == round);
+            let (commands, mut due): (Vec<_>, Vec<_>) =
+                due.filter_map(|visit| Some((visit.command(by)?, visit))).unzip();
+            if commands.is_empty() {
+                continue;
             }
-            copies.remove(&dead.revived());
-            tried.jobs += 1;
-            before = place;
+            let answers = self.raft().propose_each(commands, deadline).await;
+            for (visit, answer) in due.iter_mut().zip(answers) {
+                match answer {
+                    Ok(Reply::Refused(Refusal::SearchHistoryAgain { .. })) => {}
+                    Ok(Reply::Refused(
+                        refusal @ (Refusal::QuotaExceeded { .. }
+                        | Refusal::TenantSuspended { .. }
+                        | Refusal::MemoryFull(_)),
+                    )) => {
+                        tried.waits = shortened(&refusal.to_string());
+                    }
+                    Ok(reply) => {
+                        tried.jobs += 1;
+                        visit.spec = None;
+                        if let Reply::Refused(refusal) = reply {
+                            visit.skipped = Some(refusal.into());
+                        }
+                    }
+                    Err(error @ ProposeError::Unknown { .. }) => return Err(error.into()),
+                    Err(error) => tried.waits = shortened(&error.to_string()),
+                }
+            }
+            if due.iter().any(|visit| visit.spec.is_some()) {
+                break;
+            }
         }
-        self.advance(row, to, &tried, deadline).await
+        Ok(tried)
     }
 
     /// Notes how far a redrive has come; `None`: it is through.
@@ -229,8 +256,13 @@ impl Api {
             from: row.seen,
             to,
             tried: tried.jobs,
-            left: tried.left,
+            left: tried.skipped.iter().map(|skipped| skipped.jobs as u32).sum(),
             waits: tried.waits.clone(),
+            skipped: if self.raft().read(Core::level) >= THIRD_RELEASE {
+                tried.skipped.clone()
+            } else {
+                Vec::new()
+            },
         };
         // A refusal says that somebody stopped it, or that another leader went on.
         self.raft()
@@ -240,41 +272,75 @@ impl Api {
     }
 }
 
+/// One job of a part.
+struct Visit {
+    position: Seen,
+    job: JobId,
+    /// The number of earlier jobs in the part that have the same ordering key.
+    round: usize,
+    /// The new job, until it is accepted or skipped.
+    spec: Option<JobSpec>,
+    skipped: Option<Error>,
+}
+
+impl Visit {
+    fn command(&self, by: RedriveId) -> Option<Command> {
+        let (from, spec) = (self.job, Box::new(self.spec.clone()?));
+        Some(Command::Redrive { from, spec, by })
+    }
+}
+
+/// The result of a part.
 #[derive(Default)]
 struct Tried {
+    /// Jobs that count for the rate.
     jobs: u32,
-    /// Those that could not be revived.
-    left: u32,
-    /// What is in the way of the others.
+    skipped: Vec<Skipped>,
+    /// What the remaining jobs wait for.
     waits: Name,
 }
 
-fn seen(job: &JobRow) -> Seen {
-    Seen {
-        ended_index: job.changed_index,
-        sequence: job.sequence,
+impl Tried {
+    fn skip(&mut self, job: JobId, error: &Error) {
+        let item = error.item();
+        let skipped = Skipped {
+            reason: item.reason.into(),
+            jobs: 1,
+            job,
+            message: shortened(&item.message),
+        };
+        skipped.add_to(&mut self.skipped);
     }
 }
 
-fn redrive(from: JobId, spec: JobSpec, by: u64) -> Command {
-    Command::Redrive {
-        from,
-        spec: Box::new(spec),
-        by,
-    }
+fn shortened(text: &str) -> Name {
+    text[..text.floor_char_boundary(REASON_MAX)].into()
 }
 
-/// `None`: this payload cannot be changed so.
-fn new_payload(old: &Payload, new: &NewPayload, bytes_max: usize) -> Option<Payload> {
-    let changes = match new {
-        NewPayload::Whole(payload) => return Some(payload.clone()),
-        NewPayload::Merged(changes) => changes,
+/// Gives `spec`, the redrive of `job`, the payload that the redrive asks for. An error is the reason for skipping the job.
+fn with_payload(job: &JobRow, mut spec: JobSpec, new: Option<&NewPayload>, bytes_max: usize) -> Result<JobSpec, Error> {
+    if let Some(workflow) = job.retried_with(spec.id) {
+        let job = job.spec.id;
+        return Err(Error::JobOfWorkflow { job, workflow });
+    }
+    spec.payload = match new {
+        None => return Ok(spec),
+        Some(NewPayload::Whole(payload)) => payload.clone(),
+        Some(NewPayload::Merged(changes)) => {
+            // An encrypted payload has a digest.
+            let old = &spec.payload;
+            let plain = old.encoding == Encoding::Identity && old.digest == 0 && spec.blob().is_none();
+            let data = merged(&old.data, changes).filter(|data| plain && data.len() <= bytes_max);
+            let data = data.ok_or_else(|| {
+                let allowed = format!("plain JSON that has at most {bytes_max} bytes after the merge");
+                Violation::new(Reason::OutOfRange, "payload", "not mergeable", allowed)
+            })?;
+            Payload {
+                data: data.into(),
+                ..old.clone()
+            }
+        }
     };
-    // One that a client encrypted has a digest.
-    let plain = old.encoding == Encoding::Identity && old.digest == 0;
-    let data = merged(&old.data, changes).filter(|data| plain && data.len() <= bytes_max)?;
-    Some(Payload {
-        data: data.into(),
-        ..old.clone()
-    })
+    spec.set_blob(None);
+    Ok(spec)
 }

@@ -3,6 +3,7 @@
 mod driver;
 mod groups;
 mod merge;
+mod order;
 mod redrives;
 
 pub(crate) use driver::drive;

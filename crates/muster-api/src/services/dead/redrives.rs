@@ -1,7 +1,7 @@
 //! Redrives of many jobs: begun, looked at, stopped.
 
 use bytes::Bytes;
-use muster_core::{DeadCommand, JobFilter, JobState, NewPayload, Redrive, RedriveId, RedriveRow};
+use muster_core::{DeadCommand, JobFilter, JobState, NewPayload, Redrive, RedriveId, RedriveRow, Skipped};
 use muster_proto::v1;
 
 use super::merge::merged;
@@ -19,7 +19,7 @@ impl Api {
         caller: Caller,
         request: v1::StartRedriveRequest,
     ) -> Result<v1::StartRedriveResponse, Error> {
-        let mut jobs = self.ended_jobs(&request.jobs.unwrap_or_default())?;
+        let mut jobs = self.ended_jobs(request.jobs, caller.deadline).await?;
         if jobs.states.is_empty() {
             jobs.states.push(JobState::Dead);
         }
@@ -125,6 +125,16 @@ fn shown(row: &RedriveRow, time: TimeOfDay) -> v1::Redrive {
         begun_at: time.of(row.begun_at),
         ended_at: time.of(row.ended_at),
         stopped: row.stopped,
+        skipped: row.skipped.iter().map(skipped).collect(),
+    }
+}
+
+fn skipped(skipped: &Skipped) -> v1::SkippedJobs {
+    v1::SkippedJobs {
+        reason: skipped.reason.to_string(),
+        jobs: skipped.jobs,
+        job_id: skipped.job.to_string(),
+        message: skipped.message.to_string(),
     }
 }
 
@@ -140,6 +150,7 @@ fn ended_jobs(filter: &JobFilter, time: TimeOfDay) -> v1::EndedJobs {
         correlation_id: text(&filter.correlation),
         group: group_name(filter.group),
         not_redriven: filter.unrevived,
+        as_of: filter.as_of,
         batch: convert::id(filter.batch),
         parent: convert::id(filter.parent),
         origin: filter.origin.map_or(0, convert::origin),

@@ -3,13 +3,15 @@
 mod rules;
 
 use muster_core::ranges::EVENT_KEPT_MAX;
-use muster_core::{EventCommand, Millis, NewEvent, Published, Refusal, Reply, TenantId};
+use muster_core::{EventCommand, LogIndex, Millis, NewEvent, Published, Refusal, Reply, TenantId};
 use muster_proto::v1;
+use tokio::time::Instant;
 
 use crate::admission::duplicates::{self, Wanted};
 use crate::admission::pending::count_accepted;
+use crate::admission::search::unless_stale;
 use crate::api::{Api, unexpected};
-use crate::bounds::{EVENT_ID_BYTES_MAX, EVENT_KEY_BYTES_MAX, SEARCHES_MAX};
+use crate::bounds::{EVENT_ID_BYTES_MAX, EVENT_KEY_BYTES_MAX};
 use crate::caller::Caller;
 use crate::convert;
 use crate::errors::{Error, Violation};
@@ -25,47 +27,54 @@ impl Api {
         request: v1::PublishEventRequest,
     ) -> Result<v1::PublishEventResponse, Error> {
         let owner = self.tenant(&caller.tenant, caller.deadline).await?;
-        let mut event = described(request, &mut self.context_of(&owner))?;
+        let event = described(request, &mut self.context_of(&owner))?;
         let _room = self
             .job_bytes()
             .enter_with_jobs(&owner.name, event.call.memory() as usize)?;
         self.check_room(&owner, std::slice::from_ref(&event.call))?;
         self.await_second_release(caller.deadline).await;
-        for _ in 0..SEARCHES_MAX {
-            if self.was_published(owner.id, &mut event).await? {
-                return Ok(answer(&event, None));
-            }
-            match self
-                .propose(EventCommand::Publish(event.clone()).into(), caller.deadline)
-                .await
-            {
-                Ok(Reply::Published(done)) => {
-                    let jobs = done.iter().flat_map(|done| &done.jobs);
-                    count_accepted(jobs.filter(|(_, job)| !job.existed).count() as u64);
-                    return Ok(answer(&event, done.as_deref()));
-                }
-                Ok(other) => return Err(unexpected(&other)),
-                Err(Error::Refused(Refusal::SearchHistoryAgain { .. })) => self.linearize(caller.deadline).await?,
-                Err(error) => return Err(error),
-            }
-        }
-        Err(Error::NotDone("the history moved while it was searched".to_owned()))
+        let (event, tenant, deadline) = (&event, owner.id, caller.deadline);
+        let attempt =
+            |(), applied| async move { unless_stale(self.publish_once(tenant, event, applied, deadline).await) };
+        self.search_and_propose(deadline, (), attempt).await
     }
 
-    /// Whether the history knows the event's id. Notes how far it was searched: what comes later, the core knows itself.
-    async fn was_published(&self, tenant: TenantId, event: &mut NewEvent) -> Result<bool, Error> {
-        let (applied, now) = self.raft().read(|core| (core.meta().applied, core.meta().now));
-        event.call.history_searched = applied;
-        let (_, mut found) = duplicates::search(
-            self.history(),
-            now,
-            vec![Wanted::new(tenant, event.call.clone(), false)],
-        )
-        .await?;
-        match found.pop().flatten() {
-            Some(Err(_)) => Err(Refusal::EventConflict(event.id.clone()).into()),
-            found => Ok(found.is_some()),
+    async fn publish_once(
+        &self,
+        tenant: TenantId,
+        event: &NewEvent,
+        applied: LogIndex,
+        deadline: Instant,
+    ) -> Result<v1::PublishEventResponse, Error> {
+        if self.was_published(tenant, event).await? {
+            return Ok(answer(event, None));
         }
+        let mut searched = event.clone();
+        searched.call.history_searched = applied;
+        match self.propose(EventCommand::Publish(searched).into(), deadline).await? {
+            Reply::Published(done) => {
+                let jobs = done.iter().flat_map(|done| &done.jobs);
+                count_accepted(jobs.filter(|(_, job)| !job.existed).count() as u64);
+                Ok(answer(event, done.as_deref()))
+            }
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    /// Whether the history has this event. It is an error if the history has another event with the same id.
+    async fn was_published(&self, tenant: TenantId, event: &NewEvent) -> Result<bool, Error> {
+        let now = self.raft().read(|core| core.meta().now);
+        let wanted = vec![Wanted::new(tenant, event.call.clone(), false)];
+        let (_, mut found) = duplicates::search(self.history(), now, wanted).await?;
+        // The search compares the fingerprint without the key, under which release 0.2 stored events.
+        let first = match found.pop().flatten() {
+            Some(Err(Error::Refused(Refusal::Conflict { first, .. }))) => self.history().known_job(first)?,
+            found => return Ok(found.transpose()?.is_some()),
+        };
+        if first.is_some_and(|first| first.fingerprint == event.fingerprint()) {
+            return Ok(true);
+        }
+        Err(Refusal::EventConflict(event.id.clone()).into())
     }
 }
 

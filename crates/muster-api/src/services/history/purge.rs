@@ -2,9 +2,10 @@
 
 use std::collections::HashSet;
 
-use muster_core::{HistoryCommand, JobFilter, JobId};
+use muster_core::{HistoryCommand, JobFilter, JobId, THIRD_RELEASE};
 use muster_proto::v1;
 use muster_raft::blocking;
+use tokio::time::Instant;
 
 use crate::api::Api;
 use crate::caller::Caller;
@@ -25,7 +26,7 @@ impl Api {
     ) -> Result<v1::PurgeHistoryResponse, Error> {
         let purge = HistoryCommand::Purge {
             tenant: caller.tenant.clone(),
-            filter: self.ended_jobs(&request.jobs.unwrap_or_default())?,
+            filter: self.ended_jobs(request.jobs, caller.deadline).await?,
         };
         self.await_second_release(caller.deadline).await;
         self.done(purge.into(), caller).await?;
@@ -37,10 +38,22 @@ impl Api {
         caller: Caller,
         request: v1::CountHistoryRequest,
     ) -> Result<v1::CountHistoryResponse, Error> {
-        let filter = self.ended_jobs(&request.jobs.unwrap_or_default())?;
+        let mut filter = self.ended_jobs(request.jobs, caller.deadline).await?;
         self.linearize(caller.deadline).await?;
         let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
+        // The first request need not have `as_of`, so the page token does not depend on it.
+        let as_of = match std::mem::take(&mut filter.as_of) {
+            0 => self.raft().read(|core| {
+                if core.level() >= THIRD_RELEASE {
+                    core.meta().applied
+                } else {
+                    0
+                }
+            }),
+            given => given,
+        };
         let query = token::query(tenant, &filter);
+        filter.as_of = as_of;
         let cursor = match request.page_token.as_str() {
             "" => BEGIN,
             text => match token::parse(text, query)?.place {
@@ -68,10 +81,15 @@ impl Api {
         Ok(v1::CountHistoryResponse {
             jobs: jobs.iter().filter(|job| !holders.contains(&job.spec.id)).count() as u64,
             next_page_token: next.unwrap_or_default(),
+            as_of,
         })
     }
 
-    pub(crate) fn ended_jobs(&self, jobs: &v1::EndedJobs) -> Result<JobFilter, Error> {
+    pub(crate) async fn ended_jobs(&self, jobs: Option<v1::EndedJobs>, deadline: Instant) -> Result<JobFilter, Error> {
+        let jobs = jobs.unwrap_or_default();
+        if jobs.as_of != 0 {
+            self.require_upgrade("jobs.as_of", deadline).await?;
+        }
         let states = validate::states(&jobs.states)?;
         if let Some(live) = states.iter().find(|state| !state.is_terminal()) {
             let allowed = "states in which jobs end: succeeded, dead, cancelled, expired";
@@ -88,6 +106,7 @@ impl Api {
             correlation: optional_text("jobs.correlation_id", &jobs.correlation_id)?,
             group: group_id("jobs.group", &jobs.group)?,
             unrevived: jobs.not_redriven,
+            as_of: jobs.as_of,
             ..filter::filter(&jobs.batch, &jobs.parent, jobs.origin).map_err(|violation| violation.within("jobs"))?
         })
     }

@@ -1,5 +1,7 @@
 //! Cancelling jobs, and how long they have after it.
 
+use std::collections::HashMap;
+
 use muster_core::ranges::CANCEL_GRACE;
 use muster_core::{CancelCommand, Command, JobId, JobState, LimitLevel, Millis, Reply};
 use muster_proto::v1;
@@ -71,15 +73,17 @@ impl Api {
         if jobs.is_empty() {
             return Ok(answer);
         }
-        let states = if request.dry_run {
+        let states: Vec<_> = if request.dry_run {
             self.raft().read(|core| {
                 let mine = |job: &JobId| core.job(*job).filter(|row| row.tenant == tenant);
                 jobs.iter().map(|job| mine(job).map(|row| after(row.state))).collect()
             })
         } else {
-            self.cancel_each(&caller, jobs, grace).await?
+            self.cancel_each(&caller, jobs.clone(), grace).await?
         };
-        count(&mut answer, states.iter().copied().flatten());
+        // A job that is named twice counts once.
+        let distinct: HashMap<_, _> = jobs.iter().zip(&states).collect();
+        count(&mut answer, distinct.into_values().copied().flatten());
         if by_id {
             answer.states = states
                 .into_iter()

@@ -1,5 +1,7 @@
 //! Accepting jobs.
 
+use std::ops::ControlFlow;
+
 use muster_backup::Payloads;
 use muster_core::{Command, Enqueued, JobId, JobSpec, Refusal, Reply, TenantId};
 use muster_proto::v1;
@@ -10,7 +12,6 @@ use crate::admission::owners::check_one_owner;
 use crate::admission::pending::{Outcome, Pending, check_size, count_accepted};
 use crate::admission::quota::count_refused;
 use crate::api::{Api, unexpected};
-use crate::bounds::SEARCHES_MAX;
 use crate::caller::Caller;
 use crate::caller::access::Access;
 use crate::convert;
@@ -76,15 +77,21 @@ impl Api {
             check_one_owner(&jobs, &caller.tenant)?;
         }
         let owners = self.owners(caller, &jobs, deadline).await?;
-        // Read before the history is searched: what ends later, the core knows itself.
-        let applied = self.raft().read(|core| core.meta().applied);
-        let mut context = Context::new(self.raft().clock(), applied);
+        let has_max_wait = |job: &v1::JobSpec| job.unique.as_ref().is_some_and(|unique| unique.max_wait.is_some());
+        let mut too_new = None;
+        if jobs.iter().any(has_max_wait) {
+            too_new = self.require_upgrade("unique.max_wait", deadline).await.err();
+        }
+        let mut context = Context::new(self.raft().clock(), 0);
         context.large = self.large_payloads();
         let mut outcomes: Vec<Option<Outcome>> = Vec::with_capacity(jobs.len());
         let mut wanted = Vec::with_capacity(jobs.len());
         for (position, job) in jobs.into_iter().enumerate() {
             let id_given = !job.id.is_empty();
             let checked = owners.of(&job).and_then(|owner| {
+                if let Some(error) = too_new.as_ref().filter(|_| has_max_wait(&job)) {
+                    return Err(error.clone());
+                }
                 context.serve(&owner.name, owner.payload_bytes_max);
                 let mut spec = validate::job_spec(job, &mut context)?;
                 amend(&mut spec);
@@ -126,37 +133,31 @@ impl Api {
     }
 
     /// Searches, proposes, and does so again for jobs whose search was too old.
-    async fn settle(
+    async fn settle<'o>(
         &self,
-        mut pending: Pending,
+        pending: Pending,
         deadline: Instant,
-        outcomes: &mut [Option<Outcome>],
+        outcomes: &'o mut [Option<Outcome>],
     ) -> Result<(), Error> {
-        for _ in 0..SEARCHES_MAX {
-            pending = self.search(pending, outcomes).await?;
-            pending = self.refuse_without_room(pending, outcomes);
-            pending = self.store_payloads(pending, deadline, outcomes).await;
-            if pending.wanted.is_empty() {
-                return Ok(());
-            }
-            let mut replies = self.propose_jobs(&pending, deadline).await?;
-            self.know_own(&pending.wanted, &mut replies, deadline).await;
-            pending = pending.keep_unsearched(replies, outcomes);
-            if pending.wanted.is_empty() {
-                return Ok(());
-            }
-            self.linearize(deadline).await?;
-            let applied = self.raft().read(|core| core.meta().applied);
+        let attempt = |(mut pending, outcomes): (Pending, &'o mut [Option<Outcome>]), applied| async move {
             for wanted in &mut pending.wanted {
                 wanted.spec.history_searched = applied;
             }
-        }
-        for position in pending.positions {
-            outcomes[position] = Some(Err(Error::NotDone(
-                "the history moved while it was searched".to_owned(),
-            )));
-        }
-        Ok(())
+            pending = self.search(pending, outcomes).await?;
+            pending = self.refuse_without_room(pending, outcomes);
+            pending = self.store_payloads(pending, deadline, outcomes).await;
+            if !pending.wanted.is_empty() {
+                let mut replies = self.propose_jobs(&pending, deadline).await?;
+                self.know_own(&pending.wanted, &mut replies, deadline).await;
+                pending = pending.keep_unsearched(replies, outcomes);
+            }
+            Ok(if pending.wanted.is_empty() {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue((pending, outcomes))
+            })
+        };
+        self.search_and_propose(deadline, (pending, outcomes), attempt).await
     }
 
     /// A job that this very call made is new, also if the call or its proposal was repeated and met its own first try.

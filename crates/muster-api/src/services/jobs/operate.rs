@@ -1,5 +1,7 @@
 //! What operators do by hand: start jobs before their time, delete ended ones, drain a worker.
 
+use std::collections::HashSet;
+
 use muster_core::{
     Command, HistoryCommand, JobId, JobRow, JobState, OperateCommand, Refusal, Reply, Right, SessionId, TenantId,
 };
@@ -95,7 +97,9 @@ impl Api {
         }
         validate::count("ids", request.ids.len(), CHOSEN_MAX)?;
         let jobs = request.ids.iter().map(|id| validate::job_id("ids", id));
-        let jobs: Vec<JobId> = jobs.collect::<Result<_, _>>()?;
+        let mut jobs: Vec<JobId> = jobs.collect::<Result<_, _>>()?;
+        let mut named = HashSet::new();
+        jobs.retain(|job| named.insert(*job));
         self.linearize(caller.deadline).await?;
         let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
         let (live, holders) = self.raft().read(|core| {

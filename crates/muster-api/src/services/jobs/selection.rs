@@ -22,7 +22,7 @@ const LOOKS: usize = 50;
 pub(crate) enum Chosen {
     Ids(Vec<JobId>),
     /// With the token of the page.
-    Filter(JobFilter, String),
+    Filter(Box<JobFilter>, String),
 }
 
 impl Chosen {
@@ -45,7 +45,7 @@ impl Chosen {
         if !ids.is_empty() {
             return exclusive("filter");
         }
-        Ok(Self::Filter(job_filter(filter)?, page_token.to_owned()))
+        Ok(Self::Filter(Box::new(job_filter(filter)?), page_token.to_owned()))
     }
 }
 

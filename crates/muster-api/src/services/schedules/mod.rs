@@ -87,6 +87,8 @@ impl Api {
         self.times(owner.id, &spec)
             .and_then(|_| Ok(muster_cron::check_jitter(&spec)?))
             .map_err(|violation| violation.within("schedule"))?;
+        self.require_upgrade_for(std::slice::from_ref(&spec.job), caller.deadline)
+            .await?;
         Ok((name, Arc::new(spec)))
     }
 
@@ -292,6 +294,25 @@ impl Api {
             self.done(command.into(), caller).await?;
         }
         Ok(v1::BackfillScheduleResponse { runs })
+    }
+
+    pub(crate) async fn stop_backfill(
+        &self,
+        caller: Caller,
+        request: v1::StopBackfillRequest,
+    ) -> Result<v1::StopBackfillResponse, Error> {
+        let command = ScheduleCommand::StopBackfill {
+            tenant: caller.tenant,
+            name: validate::name("name", &request.name)?,
+        };
+        self.require_upgrade("StopBackfill", caller.deadline).await?;
+        match self
+            .propose_once(caller.request, command.into(), caller.deadline)
+            .await?
+        {
+            Reply::Left { count } => Ok(v1::StopBackfillResponse { runs: count as u32 }),
+            other => Err(unexpected(&other)),
+        }
     }
 
     pub(crate) async fn preview_schedule(

@@ -29,8 +29,15 @@ pub(super) fn graph(
     context: &mut Context,
 ) -> Result<Graph, Violation> {
     check_size(&given)?;
-    let parents = parents(&given)?;
-    let order = order(&given, &parents)?;
+    let mut parents = parents(&given)?;
+    add_conditions(&given, &mut parents)?;
+    let mut order = order(&given, &parents)?;
+    if given
+        .iter()
+        .any(|job| job.job.as_ref().is_some_and(|job| !job.ordering_key.is_empty()))
+    {
+        pull_parents_forward(&mut order, &parents);
+    }
     let mut position_of = vec![0; given.len()];
     for (position, at) in (0..).zip(&order) {
         position_of[*at] = position;
@@ -145,6 +152,56 @@ fn parents(given: &[v1::WorkflowJob]) -> Result<Vec<Vec<(usize, Need)>>, Violati
     Ok(all)
 }
 
+/// Gives each job that has a condition its parents: the jobs without one and, for `finally`, those with `any_failed`.
+fn add_conditions(given: &[v1::WorkflowJob], parents: &mut [Vec<(usize, Need)>]) -> Result<(), Violation> {
+    let mut edges: usize = parents.iter().map(Vec::len).sum();
+    for (at, job) in given.iter().enumerate() {
+        let wrong = |reason, field, value: String, allowed: &str| {
+            Violation::new(reason, format!("jobs[{at}].{field}"), value, allowed)
+        };
+        if let Some((parent, _)) = parents[at].iter().find(|(parent, _)| given[*parent].when != 0) {
+            let (value, allowed) = (shown(&given[*parent].name), "a job without `when`");
+            return Err(wrong(Reason::GraphInvalid, "after", value, allowed));
+        }
+        let need = match v1::WorkflowCondition::try_from(job.when) {
+            Ok(v1::WorkflowCondition::Unspecified) => continue,
+            Ok(v1::WorkflowCondition::AnyFailed) => Need::AnyFailed,
+            Ok(v1::WorkflowCondition::Finally) => Need::Finally,
+            Err(_) => {
+                let allowed = "1 (any failed) or 2 (finally)";
+                return Err(wrong(Reason::EnumInvalid, "when", job.when.to_string(), allowed));
+            }
+        };
+        if !job.after.is_empty() {
+            let value = "given together with after".to_owned();
+            return Err(wrong(Reason::FieldsExclusive, "when", value, "one of the two"));
+        }
+        // The conditions are numbered in the order in which their jobs run.
+        let earlier = given.iter().enumerate().filter(|(_, other)| other.when < job.when);
+        parents[at] = earlier.map(|(parent, _)| (parent, need)).collect();
+        if parents[at].is_empty() {
+            let allowed = "absent unless the workflow has another job to wait for";
+            return Err(wrong(Reason::GraphInvalid, "when", "given".to_owned(), allowed));
+        }
+        edges += parents[at].len();
+        validate::count("jobs.after", edges, WORKFLOW_EDGES_MAX)?;
+    }
+    Ok(())
+}
+
+/// Moves each parent up to the first job in the call that depends on it. Jobs that share an ordering key then run in the order of the call,
+/// even if one of them waits for a job that is listed later.
+fn pull_parents_forward(order: &mut [usize], parents: &[Vec<(usize, Need)>]) {
+    let mut needed_at: Vec<usize> = (0..order.len()).collect();
+    for child in order.iter().rev() {
+        for (parent, _) in &parents[*child] {
+            needed_at[*parent] = needed_at[*parent].min(needed_at[*child]);
+        }
+    }
+    // The sort is stable, so parents stay before their children.
+    order.sort_by_key(|job| needed_at[*job]);
+}
+
 /// Parents before their children, else as in the call (Kahn, Topological sorting of large networks, CACM 1962).
 fn order(given: &[v1::WorkflowJob], parents: &[Vec<(usize, Need)>]) -> Result<Vec<usize>, Violation> {
     let mut waits: Vec<usize> = parents.iter().map(Vec::len).collect();
@@ -231,6 +288,7 @@ mod tests {
                     ..v1::JobSpec::default()
                 }),
                 after: after.split_whitespace().map(parent).collect(),
+                when: 0,
             }
         };
         lines.iter().map(job).collect()
@@ -268,6 +326,41 @@ mod tests {
         assert_eq!(graph.given, [1, 2, 3, 0]);
         let ids: Vec<JobId> = graph.jobs.iter().map(|spec| spec.id).collect();
         assert!(ids.is_sorted_by(|a, b| a.0 + 1 == b.0), "{ids:?}");
+    }
+
+    #[test]
+    fn steps_with_an_ordering_key_keep_the_order_of_the_call() {
+        let mut given = described(&["first: setup", "second", "setup"]);
+        for step in &mut given[..2] {
+            step.job.as_mut().unwrap().ordering_key = "k".to_owned();
+        }
+        assert_eq!(read(given).expect("a graph").given, [2, 0, 1]);
+    }
+
+    #[test]
+    fn a_step_with_a_condition_waits_for_all_earlier_steps() {
+        use v1::WorkflowCondition::{AnyFailed, Finally};
+        let with = |lines: &[&str], conditions: &[v1::WorkflowCondition]| {
+            let mut given = described(lines);
+            for (step, when) in given.iter_mut().zip(conditions) {
+                step.set_when(*when);
+            }
+            read(given)
+        };
+        let graph = with(&["clean", "alert", "a", "b: a"], &[Finally, AnyFailed]).expect("a graph");
+        let steps = graph.jobs.iter().filter_map(JobSpec::member);
+        let steps: Vec<_> = steps
+            .map(|step| (&*step.name, step.parents.len(), step.condition()))
+            .collect();
+        let (alert, clean) = (("alert", 2, Some(Need::AnyFailed)), ("clean", 3, Some(Need::Finally)));
+        assert_eq!(steps, [("a", 0, None), ("b", 1, None), alert, clean]);
+        for (lines, field) in [
+            (&["clean"][..], "jobs[0].when"),
+            (&["clean: a", "a"], "jobs[0].when"),
+            (&["clean", "a: clean"], "jobs[1].after"),
+        ] {
+            assert_eq!(with(lines, &[Finally]).err().expect("rejected").field, field);
+        }
     }
 
     #[test]

@@ -5,15 +5,18 @@ mod retry;
 
 use std::sync::Arc;
 
-use muster_core::{JobId, JobRow, JobSpec, Need, Refusal, Reply, TenantId, WorkflowCommand, WorkflowRow};
+use muster_core::{
+    JobId, JobRow, JobSpec, LogIndex, Name, Need, Refusal, Reply, TenantId, WorkflowCommand, WorkflowJob, WorkflowRow,
+};
 use muster_proto::v1;
 use muster_store::StateStore;
 use tokio::time::Instant;
 
 use self::graph::{Graph, graph};
 use crate::admission::pending::count_accepted;
+use crate::admission::search::unless_stale;
 use crate::api::{Api, unexpected};
-use crate::bounds::{PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX, SEARCHES_MAX, TITLE_BYTES_MAX};
+use crate::bounds::{PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX, TITLE_BYTES_MAX};
 use crate::caller::Caller;
 use crate::convert::{self, TimeOfDay};
 use crate::errors::Error;
@@ -38,57 +41,64 @@ impl Api {
         let owner = self.tenant(&caller.tenant, caller.deadline).await?;
         let mut context = self.context_of(&owner);
         context.large = self.large_payloads();
-        let Graph { mut jobs, given } = graph(request.jobs, id, &caller.tenant, &mut context)?;
-        self.prepare(&owner, &mut jobs, caller.deadline).await?;
+        let mut graph = graph(request.jobs, id, &caller.tenant, &mut context)?;
+        self.prepare(&owner, &mut graph.jobs, caller.deadline).await?;
         self.await_second_release(caller.deadline).await;
-        let first = jobs.first().map_or((id, 0), |spec| (spec.id, spec.seed));
-        let answer = |existed| v1::RunWorkflowResponse {
-            id: id.to_string(),
-            existed,
+        let (caller, graph, name, tenant) = (&caller, &graph, &name, owner.id);
+        let attempt = |(), applied| async move {
+            unless_stale(self.run_workflow_once(caller, tenant, (id, name), graph, applied).await)
         };
-        for _ in 0..SEARCHES_MAX {
-            // Read before the history is searched: what ends later, the core knows itself.
-            let applied = self.raft().read(|core| core.meta().applied);
-            if let Some(job) = self.ended_before(owner.id, id, &jobs, caller.deadline).await? {
-                // One that is not listed any more is known by its first job.
-                let known = self.known(owner.id, job, caller.deadline).await?;
-                if job == first.0 && known.is_some_and(|known| known.fingerprint == jobs[0].fingerprint()) {
-                    return Ok(answer(true));
-                }
-                return Err(Refusal::WorkflowConflict(id).into());
+        Ok(v1::RunWorkflowResponse {
+            existed: self.search_and_propose(caller.deadline, (), attempt).await?,
+            id: id.to_string(),
+        })
+    }
+
+    /// Returns whether the workflow existed before this call.
+    async fn run_workflow_once(
+        &self,
+        caller: &Caller,
+        tenant: TenantId,
+        (id, name): (JobId, &Name),
+        graph: &Graph,
+        applied: LogIndex,
+    ) -> Result<bool, Error> {
+        let (first, deadline) = (&graph.jobs[0], caller.deadline);
+        if let Some(job) = self.ended_before(tenant, id, &graph.jobs, deadline).await? {
+            // A workflow that is no longer listed is recognised by its first job.
+            let known = self.known(tenant, job, deadline).await?;
+            if job == first.id && known.is_some_and(|known| known.fingerprint == first.fingerprint()) {
+                return Ok(true);
             }
-            for spec in &mut jobs {
-                spec.history_searched = applied;
-            }
-            let command = WorkflowCommand::Run {
-                tenant: caller.tenant.clone(),
-                id,
-                name: name.clone(),
-                jobs: jobs.clone(),
-            };
-            match self.propose(command.into(), caller.deadline).await? {
-                Reply::WorkflowRun { existed: false } => {
-                    count_accepted(jobs.len() as u64);
-                    return Ok(answer(false));
-                }
-                Reply::WorkflowRun { existed: true } => {
-                    // A proposal that was repeated met its own first try.
-                    let own = self.linearize(caller.deadline).await.is_ok()
-                        && self.is_own(owner.id, first.0, first.1, caller.deadline).await;
-                    return Ok(answer(!own));
-                }
-                Reply::EnqueuedMany(items) => match refused(items) {
-                    Some((_, Refusal::SearchHistoryAgain { .. })) => self.linearize(caller.deadline).await?,
-                    Some((position, refusal)) => {
-                        let at = given.get(position).copied().unwrap_or_default();
-                        return Err(Error::from(refusal).within(&format!("jobs[{at}].job")));
-                    }
-                    None => return Err(Error::Internal("a workflow refused for nothing".to_owned())),
-                },
-                other => return Err(unexpected(&other)),
-            }
+            return Err(Refusal::WorkflowConflict(id).into());
         }
-        Err(Error::NotDone("the history moved while it was searched".to_owned()))
+        let searched = |spec: &JobSpec| JobSpec {
+            history_searched: applied,
+            ..spec.clone()
+        };
+        let command = WorkflowCommand::Run {
+            tenant: caller.tenant.clone(),
+            id,
+            name: name.clone(),
+            jobs: graph.jobs.iter().map(searched).collect(),
+        };
+        match self.propose(command.into(), deadline).await? {
+            Reply::WorkflowRun { existed: false } => {
+                count_accepted(graph.jobs.len() as u64);
+                Ok(false)
+            }
+            // A proposal that was resent may have met its own first copy.
+            Reply::WorkflowRun { existed: true } => {
+                Ok(self.linearize(deadline).await.is_err()
+                    || !self.is_own(tenant, first.id, first.seed, deadline).await)
+            }
+            Reply::EnqueuedMany(items) => {
+                let (position, error) = refused(items);
+                let at = graph.given.get(position).copied().unwrap_or_default();
+                Err(error.within(&format!("jobs[{at}].job")))
+            }
+            other => Err(unexpected(&other)),
+        }
     }
 
     /// A job with one of these ids that the history alone remembers. None of a workflow that is listed.
@@ -166,22 +176,12 @@ impl Api {
                 members[position as usize] = Some(job);
             }
         }
-        let (id, tenant, retries) = (row.id, row.tenant, row.retries);
+        let row = row.clone();
         let look = move |store: &StateStore| {
             for (position, member) in (0..).zip(&mut members) {
-                if member.is_some() {
-                    continue;
-                }
-                let mut job = id.member(position);
-                for _ in 0..=retries {
-                    match store.history_job(job)? {
-                        Some(found) if found.tenant == tenant => *member = Some(found),
-                        // A later run has left the history before this one.
-                        _ if member.as_ref().is_some_and(|found| found.redriven_as == Some(job)) => *member = None,
-                        _ if member.is_some() => break,
-                        _ => {}
-                    }
-                    job = job.retried();
+                if member.is_none() {
+                    let job = store.history_job(last_run(store, &row, position)?)?;
+                    *member = job.filter(|job| job.tenant == row.tenant);
                 }
             }
             Ok(members)
@@ -255,13 +255,39 @@ impl Api {
     }
 }
 
-/// The first item that was refused by itself, and why.
-fn refused(items: Vec<Result<muster_core::Enqueued, Refusal>>) -> Option<(usize, Refusal)> {
-    let own = |refusal: &Refusal| !matches!(refusal, Refusal::OtherItemRefused { .. });
-    let refusals = items.into_iter().enumerate();
-    refusals
-        .filter_map(|(at, item)| Some((at, item.err()?)))
-        .find(|(_, refusal)| own(refusal))
+/// The id of the latest run of a step.
+fn last_run(store: &StateStore, row: &WorkflowRow, position: u32) -> muster_store::Result<JobId> {
+    let mut last = row.step(position);
+    if row.tracks_runs() {
+        return Ok(last);
+    }
+    // Release 0.2 did not record which steps it ran again. The history knows their ids for at least a day, even after a deletion.
+    let mut run = last;
+    for _ in 0..row.retries {
+        let is_redriven = store
+            .history_job(run)?
+            .is_some_and(|job| job.redriven_as == Some(run.retried()));
+        run = run.retried();
+        if is_redriven || store.known_job(run)?.is_some() {
+            last = run;
+        }
+    }
+    Ok(last)
+}
+
+/// The position and error of the first item that was rejected for a reason of its own.
+fn refused(items: Vec<Result<muster_core::Enqueued, Refusal>>) -> (usize, Error) {
+    let mut refusals = items
+        .into_iter()
+        .enumerate()
+        .filter_map(|(at, item)| Some((at, item.err()?)));
+    match refusals.find(|(_, refusal)| !matches!(refusal, Refusal::OtherItemRefused { .. })) {
+        Some((at, refusal)) => (at, refusal.into()),
+        None => (
+            0,
+            Error::Internal("a workflow was rejected without a reason".to_owned()),
+        ),
+    }
 }
 
 /// A job as the graph shows it. `members`: all of the workflow.
@@ -273,7 +299,13 @@ fn member(job: &JobRow, members: &[Option<Arc<JobRow>>]) -> v1::WorkflowMember {
         name.unwrap_or_default()
     };
     let parents = job.spec.member().map_or(&[][..], |member| &member.parents);
+    let (when, parents) = match job.spec.member().and_then(WorkflowJob::condition) {
+        None => (v1::WorkflowCondition::Unspecified, parents),
+        Some(Need::Finally) => (v1::WorkflowCondition::Finally, &[][..]),
+        Some(_) => (v1::WorkflowCondition::AnyFailed, &[][..]),
+    };
     v1::WorkflowMember {
+        when: when.into(),
         name: shown.workflow_job,
         state: shown.state,
         job_id: shown.id,
@@ -294,7 +326,7 @@ fn member(job: &JobRow, members: &[Option<Arc<JobRow>>]) -> v1::WorkflowMember {
 fn need(need: Need) -> v1::ParentNeed {
     match need {
         Need::Succeeded => v1::ParentNeed::Succeeded,
-        Need::Ended => v1::ParentNeed::Ended,
+        Need::Ended | Need::AnyFailed | Need::Finally => v1::ParentNeed::Ended,
         Need::Failed => v1::ParentNeed::Failed,
     }
 }

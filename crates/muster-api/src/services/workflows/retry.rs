@@ -1,12 +1,19 @@
 //! Running a workflow again from where it failed.
 
+use std::cmp::Reverse;
+use std::collections::HashSet;
 use std::sync::Arc;
 
-use muster_core::{EndCounts, JobRow, JobState, ParentEnd, ParentRow, Refusal, Reply, WorkflowCommand, WorkflowRetry};
+use muster_core::{
+    Command, Core, EndCounts, JobId, JobRow, JobSpec, JobState, LogIndex, Millis, Name, Need, NewEvent, ParentEnd,
+    ParentRow, Refusal, Reply, THIRD_RELEASE, WorkflowCommand, WorkflowRetry, WorkflowRow,
+};
 use muster_proto::v1;
+use tokio::time::Instant;
 
 use super::refused;
 use crate::admission::pending::count_accepted;
+use crate::admission::search::unless_stale;
 use crate::api::{Api, unexpected};
 use crate::caller::Caller;
 use crate::errors::reason::Reason;
@@ -18,6 +25,10 @@ use crate::validate;
 const RETRIES_MAX: u32 = 100;
 /// Bytes of results that go into the log again. The others stay in the history.
 const RESULTS_MAX: usize = 8 << 20;
+/// The size limit of a command, less room for its audit record.
+const COMMAND_BYTES_MAX: usize = (20 << 20) - (64 << 10);
+/// How long a staged event is stored if its retry never arrives.
+const STAGED_FOR: Millis = 600_000;
 
 impl Api {
     pub(crate) async fn retry_workflow(
@@ -27,9 +38,19 @@ impl Api {
     ) -> Result<v1::RetryWorkflowResponse, Error> {
         let id = validate::job_id("id", &request.id)?;
         self.linearize(caller.deadline).await?;
-        let tenant = self.tenant_of_read(&caller.tenant)?;
-        let row = self.workflow(tenant, id)?;
-        if row.ended_at == 0 {
+        let caller = &caller;
+        let attempt = |(), applied| async move { unless_stale(self.retry_workflow_once(caller, id, applied).await) };
+        let jobs = self.search_and_propose(caller.deadline, (), attempt).await?;
+        count_accepted(jobs.into());
+        Ok(v1::RetryWorkflowResponse { jobs })
+    }
+
+    /// Returns the number of steps that run again.
+    async fn retry_workflow_once(&self, caller: &Caller, id: JobId, applied: LogIndex) -> Result<u32, Error> {
+        let owner = self.tenant(&caller.tenant, caller.deadline).await?;
+        let (row, level) = (self.workflow(owner.id, id)?, self.raft().read(Core::level));
+        let members = self.members(&row, caller.deadline).await?;
+        if row.ended_at == 0 && (level < THIRD_RELEASE || !self.is_stalled(&row, &members)) {
             return Err(Refusal::WorkflowGoesOn(id).into());
         }
         if row.retries >= RETRIES_MAX {
@@ -46,12 +67,9 @@ impl Api {
         if row.ended.dead + row.ended.expired + row.ended.cancelled == 0 {
             return Err(nothing_failed());
         }
-        let applied = self.raft().read(|core| core.meta().applied);
-        let members = self.members(&row, caller.deadline).await?;
         let missing = members.iter().zip(0..).find(|(job, _)| job.is_none());
         if let Some((_, position)) = missing {
-            let left = id.member(position);
-            return Err(Error::JobNotFound(left));
+            return Err(Error::JobNotFound(row.step(position)));
         }
         let members: Vec<Arc<JobRow>> = members.into_iter().flatten().collect();
         let again = runs_again(&members);
@@ -62,8 +80,9 @@ impl Api {
             tenant: caller.tenant.clone(),
             id,
             retries: row.retries,
-            ..described(&members, &again, applied)
+            ..described(&members, &again, applied, level)
         };
+        self.check_room(&owner, &retry.jobs)?;
         for spec in &mut retry.jobs {
             if let Some(before) = spec.blob().map(|blob| blob.job)
                 && !self.copy_payload(spec, caller.deadline).await?
@@ -71,19 +90,91 @@ impl Api {
                 return Err(Error::PayloadLost(before));
             }
         }
+        self.fit_into_command(&mut retry, caller.deadline).await?;
         let command = WorkflowCommand::Retry(Box::new(retry));
         match self.propose(command.into(), caller.deadline).await? {
-            Reply::WorkflowRetried { jobs } => {
-                count_accepted(jobs.into());
-                Ok(v1::RetryWorkflowResponse { jobs })
-            }
-            Reply::EnqueuedMany(items) => match refused(items) {
-                Some((_, refusal)) => Err(refusal.into()),
-                None => Err(Error::Internal("a retry refused for nothing".to_owned())),
-            },
+            Reply::WorkflowRetried { jobs } => Ok(jobs),
+            Reply::EnqueuedMany(items) => Err(refused(items).1),
             other => Err(unexpected(&other)),
         }
     }
+
+    /// Whether a dead step of an unfinished workflow holds a strict ordering key, and none of the live steps has started. Steps behind that
+    /// key run only after a retry, so the retry cannot wait for the workflow to finish.
+    fn is_stalled(&self, row: &WorkflowRow, members: &[Option<Arc<JobRow>>]) -> bool {
+        let holders: HashSet<JobId> = self
+            .raft()
+            .read(|core| core.order_holders(row.tenant))
+            .into_iter()
+            .collect();
+        let steps = || members.iter().flatten();
+        steps().any(|job| holders.contains(&job.spec.id))
+            && steps().all(|job| job.state.is_terminal() || job.started_at == 0)
+    }
+
+    /// Makes a retry small enough for one command. The events that its steps received are sent ahead, largest first. If that is not enough, the
+    /// results of other steps are left in the history.
+    async fn fit_into_command(&self, retry: &mut WorkflowRetry, deadline: Instant) -> Result<(), Error> {
+        let size =
+            |retry: &WorkflowRetry| Command::from(WorkflowCommand::Retry(Box::new(retry.clone()))).encoded_bytes();
+        let mut excess = size(retry).saturating_sub(COMMAND_BYTES_MAX);
+        let event_bytes = |spec: &JobSpec| Some(spec.wait()?.event.as_ref()?.bytes());
+        let mut largest: Vec<_> = (retry.jobs.iter().enumerate())
+            .filter_map(|(index, spec)| Some((Reverse(event_bytes(spec)?), index)))
+            .collect();
+        largest.sort_unstable();
+        let mut sent = HashSet::new();
+        for (Reverse(bytes), index) in largest {
+            let Some(event) = (excess > 0)
+                .then(|| take_event(retry.id, &mut retry.jobs[index]))
+                .flatten()
+            else {
+                break;
+            };
+            retry.staged.push((index as u32, event.key.clone()));
+            excess = (excess + event.key.len() + 8).saturating_sub(bytes);
+            if sent.insert(event.key.clone()) {
+                self.require_upgrade("a retry of more than 20 MiB", deadline).await?;
+                // The audit log records the retry, not its preparation.
+                let stage = WorkflowCommand::Stage(Box::new(event));
+                if let Reply::Refused(refusal) = self.raft().propose(stage.into(), deadline).await? {
+                    return Err(refusal.into());
+                }
+            }
+        }
+        if excess == 0 {
+            return Ok(());
+        }
+        for parent in &mut retry.parents {
+            parent.end.fit(&mut 0);
+        }
+        match size(retry) {
+            bytes if bytes > COMMAND_BYTES_MAX => {
+                let given =
+                    format!("a workflow whose steps to run again have {bytes} bytes of payloads and saved steps");
+                let allowed = format!("at most {COMMAND_BYTES_MAX} bytes; run it as a new workflow");
+                Err(Violation::new(Reason::RequestTooLarge, "id", given, allowed).into())
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Takes the received event out of a step, in the form in which it is staged. Equal events of one workflow get the same key.
+fn take_event(workflow: JobId, spec: &mut JobSpec) -> Option<NewEvent> {
+    let event = spec.extras.as_mut()?.wait.as_mut()?.event.take()?;
+    let call = JobSpec {
+        payload: event.payload.clone(),
+        extras: None,
+        ..spec.clone()
+    };
+    let content = JobSpec {
+        kind: event.id.clone(),
+        schema_version: 0,
+        ..call.clone()
+    };
+    let key = Name::from(format!("{workflow}/{:016x}", content.fingerprint()));
+    Some(NewEvent::new(event.id.clone(), key, STAGED_FOR, call))
 }
 
 /// Whether each job is to run again: it did not succeed, or a parent runs again. One that a parent rules out stays skipped.
@@ -97,13 +188,15 @@ fn runs_again(members: &[Arc<JobRow>]) -> Vec<bool> {
             follows |= again[position];
             ruled_out |= !again[position] && !parent.need.is_met_by(members[position].state);
         }
+        // Failed steps always run again, so if no dependency does, none has failed.
+        ruled_out |= !follows && parents.first().is_some_and(|parent| parent.need == Need::AnyFailed);
         again.push(!ruled_out && (follows || job.state != JobState::Succeeded));
     }
     again
 }
 
 /// The jobs that run again, and what they need of the others. Tenant, id and retries are left open.
-fn described(members: &[Arc<JobRow>], again: &[bool], applied: u64) -> WorkflowRetry {
+fn described(members: &[Arc<JobRow>], again: &[bool], applied: LogIndex, level: u32) -> WorkflowRetry {
     let mut mint = Mint::new();
     let mut retry = WorkflowRetry {
         tenant: "".into(),
@@ -113,22 +206,29 @@ fn described(members: &[Arc<JobRow>], again: &[bool], applied: u64) -> WorkflowR
         revives: Vec::new(),
         ended: EndCounts::default(),
         parents: Vec::new(),
+        reruns: Vec::new(),
+        replaces: members.iter().filter(|job| !job.state.is_terminal()).count() as u32,
+        staged: Vec::new(),
     };
+    if level >= THIRD_RELEASE {
+        let all = members.iter().zip(again);
+        retry.reruns = all.map(|(job, again)| reruns(job) + u8::from(*again)).collect();
+    }
     let mut needed = vec![false; members.len()];
     for (job, _) in members.iter().zip(again).filter(|(_, again)| **again) {
         let Some(member) = job.spec.member() else { continue };
-        let mut spec = job.revived(job.spec.id.retried(), mint.seed(), applied);
+        let mut spec = job.revived(job.spec.id.retried(), mint.seed(), applied, level);
         spec.extras.get_or_insert_default().member = Some(Box::new(member.clone()));
         for parent in &member.parents {
             needed[parent.position as usize] = true;
         }
         if member.parents.iter().any(|parent| again[parent.position as usize]) {
             // It did not wait for its time yet.
-            spec.start = job.spec.start;
+            (spec.start, spec.available_at) = (job.spec.start, 0);
         }
         retry.jobs.push(spec);
         let id = job.spec.id;
-        retry.revives.push(job.state.is_revivable().then_some(id));
+        retry.revives.push((job.state != JobState::Succeeded).then_some(id));
     }
     let mut room = RESULTS_MAX;
     for (position, job) in members.iter().enumerate().filter(|(position, _)| !again[*position]) {
@@ -153,4 +253,11 @@ fn described(members: &[Arc<JobRow>], again: &[bool], applied: u64) -> WorkflowR
         });
     }
     retry
+}
+
+/// How often a step was run again before this run.
+fn reruns(job: &JobRow) -> u8 {
+    let first = job.spec.member().map(|member| member.workflow.member(member.position));
+    let mut runs = std::iter::successors(first, |id| Some(id.retried())).take(RETRIES_MAX as usize + 1);
+    runs.position(|id| id == job.spec.id).unwrap_or_default() as u8
 }

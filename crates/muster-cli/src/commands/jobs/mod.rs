@@ -33,9 +33,7 @@ use crate::views::jobs::explain;
 use crate::views::kinds;
 
 /// Jobs asked for in one call.
-pub(super) const PAGE_MAX: u32 = 1_000;
-/// Jobs redriven at the same time: each waits for a majority.
-pub(super) const AT_ONCE: usize = 64;
+const PAGE_MAX: u32 = 1_000;
 
 /// What to do with jobs.
 #[derive(Debug, Subcommand)]
@@ -214,7 +212,7 @@ pub struct Dead {
     /// All with this correlation id
     #[arg(long, value_name = "ID")]
     pub(super) correlation_id: Option<String>,
-    /// Retry only this many, the newest first, to see whether they succeed
+    /// Redrive at most this many: the newest jobs without an ordering key, then the earliest with one
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     pub(super) limit: Option<u64>,
 }

@@ -2,13 +2,12 @@
 
 use std::fmt::Write as _;
 
-use futures::future::join_all;
-use indicatif::{ProgressBar, ProgressStyle};
-use muster_client::{Error, JobId, JobSearch, JobState, ListJobs};
+use muster_client::{JobId, JobSearch, JobState, ListJobs, NewRedrive};
 use serde_json::json;
 
-use crate::commands::jobs::{AT_ONCE, Dead, PAGE_MAX};
-use crate::commands::{Run, names};
+use crate::commands::jobs::Dead;
+use crate::commands::{Run, dead, names};
+use crate::exit;
 use crate::failure::Failure;
 use crate::output::human;
 use crate::views::jobs;
@@ -36,99 +35,54 @@ async fn one(run: &Run, id: JobId, new_id: Option<JobId>) -> Result<(), Failure>
     Ok(())
 }
 
-/// What came of redriving by filter.
-#[derive(Debug, Default)]
-struct Redriven {
-    /// New jobs.
-    new: u64,
-    /// Jobs that had been revived before.
-    before: u64,
-    /// Jobs that run again with their workflows only.
-    of_workflows: u64,
-}
-
-/// Redrives what the filter matches, and says how many also when it could not go on.
+/// Has the cluster redrive the jobs that match the filter, and waits for the result. Unlike `muster dead redrive`, it gives up if the
+/// redrive is blocked, for example by a quota, for the whole of `--timeout`.
 async fn many(run: &Run, which: Dead) -> Result<(), Failure> {
-    let mut done = Redriven::default();
-    // Draws on the error stream, and only on a terminal.
-    let bar = ProgressBar::no_length().with_message("reviving jobs");
-    if let Ok(style) = ProgressStyle::with_template("{msg} {spinner} {human_pos} looked at, {per_sec}") {
-        bar.set_style(style);
-    }
-    let limit = which.limit;
-    let mut filter = JobSearch::default();
-    (filter.queue, filter.kind, filter.states) = (which.queue, which.kind, which.state);
-    (filter.tag, filter.correlation_id, filter.page_size) = (which.tag, which.correlation_id, PAGE_MAX);
-    if filter.states.is_empty() {
-        filter.states = vec![JobState::Dead];
+    const ACTION: &str = "redrive jobs by filter";
+    let failed = |error| Failure::new(ACTION, error).if_unknown("repeating the command is safe");
+    let mut jobs = JobSearch::default();
+    (jobs.queue, jobs.kind, jobs.states) = (which.queue, which.kind, which.state);
+    (jobs.tag, jobs.correlation_id) = (which.tag, which.correlation_id);
+    if jobs.states.is_empty() {
+        jobs.states = vec![JobState::Dead];
     }
     let named = ListJobs {
-        queue: filter.queue.clone(),
-        kind: filter.kind.clone(),
+        queue: jobs.queue.clone(),
+        kind: jobs.kind.clone(),
         ..ListJobs::default()
     };
-    let result = pages(run, filter, limit, &mut done, &bar).await;
-    bar.finish_and_clear();
-    let mut text = format!("{} jobs are revived", human::count(done.new));
-    if done.before > 0 {
-        let _ = write!(text, "; {} had been before", human::count(done.before));
+    let client = &run.client;
+    let mut remaining = jobs.clone();
+    remaining.not_redriven = true;
+    let (all, left) =
+        futures::try_join!(client.count_history(&jobs), client.count_history(&remaining)).map_err(failed)?;
+    let before = all.saturating_sub(left);
+    let redrive = NewRedrive {
+        jobs,
+        limit: which.limit.unwrap_or_default(),
+        ..NewRedrive::default()
+    };
+    let id = client.start_redrive(&redrive).await.map_err(failed)?;
+    let mut done = dead::follow(run, &id, run.global.deadline()).await?;
+    let blocked = done.ended_at.is_none().then(|| done.waits.clone());
+    if blocked.is_some() {
+        client.stop_redrive(&id).await.map_err(failed)?;
+        done = dead::find(run, &id).await?;
     }
-    if done.of_workflows > 0 {
-        let left = human::count(done.of_workflows);
-        run.output
-            .remark(&format!("{left} jobs of workflows are left to `muster workflow retry`"));
+    let mut text = format!("{} jobs are revived", human::count(done.revived));
+    if before > 0 {
+        let _ = write!(text, "; {} had been before", human::count(before));
     }
-    let value = json!({ "redriven": done.new, "redriven_before": done.before });
+    let value = json!({
+        "redriven": done.revived,
+        "redriven_before": before,
+        "not_redriven": done.not_revived,
+        "skipped": done.skipped(),
+    });
     run.output.text(value, &text);
-    if result.is_ok() && done.new + done.before + done.of_workflows == 0 {
+    dead::report_skipped(run, &done);
+    if all == 0 {
         names::tell_similar(run, &named).await;
     }
-    result.map_err(|error| Failure::new("redrive jobs by filter", error).if_unknown("repeating the command is safe"))
-}
-
-/// Page by page, newest first, until the first failure or until as many are revived as are wanted.
-async fn pages(
-    run: &Run,
-    mut filter: JobSearch,
-    limit: Option<u64>,
-    done: &mut Redriven,
-    bar: &ProgressBar,
-) -> Result<(), Error> {
-    let client = &run.client;
-    let wanted = limit.unwrap_or(u64::MAX);
-    loop {
-        let page = client.search(&filter).await?;
-        let (alone, of_workflows): (Vec<_>, Vec<_>) = page.jobs.iter().partition(|job| job.workflow.is_none());
-        done.of_workflows += of_workflows.iter().filter(|job| job.redriven_as.is_none()).count() as u64;
-        let mut dead = &alone[..];
-        while !dead.is_empty() {
-            let left = usize::try_from(wanted - done.new).unwrap_or(usize::MAX);
-            if left == 0 {
-                return Ok(());
-            }
-            let (jobs, rest) = dead.split_at(dead.len().min(AT_ONCE).min(left));
-            dead = rest;
-            let calls = jobs
-                .iter()
-                .map(|job| async move { client.redrive(job.id.parse()?).await });
-            let mut failed = None;
-            for answer in join_all(calls).await {
-                match answer {
-                    Ok(job) if job.existed => done.before += 1,
-                    Ok(_) => done.new += 1,
-                    // What is unknown outweighs what was not done.
-                    Err(_) if failed.as_ref().is_some_and(Error::is_unknown) => {}
-                    Err(error) => failed = Some(error),
-                }
-            }
-            bar.inc(jobs.len() as u64);
-            if let Some(error) = failed {
-                return Err(error);
-            }
-        }
-        if page.next.is_none() {
-            return Ok(());
-        }
-        filter.page = page.next;
-    }
+    blocked.map_or(Ok(()), |why| Err(Failure::local(ACTION, why, exit::FAILED)))
 }

@@ -82,6 +82,11 @@ pub enum Verb {
         #[arg(long)]
         dry_run: bool,
     },
+    /// Drop the backfill runs that have not been enqueued yet; jobs that were enqueued continue
+    StopBackfill {
+        /// The schedule
+        name: String,
+    },
     /// Make the schedules as a TOML file has them, and say what changes
     ///
     /// [schedule.NAME] has the options of `muster schedule create` as keys, and the name of the handler as `kind`. [calendar] has lists of days.
@@ -307,16 +312,39 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             );
             run.output.text(json!({ "name": name, "runs": runs }), &text);
         }
+        Verb::StopBackfill { name } => {
+            let runs = client.stop_backfill(&name).await.map_err(|error| {
+                Failure::new(format!("stop the backfill of schedule {name:?}"), error).if_unknown(safe)
+            })?;
+            let text = format!(
+                "{} backfill runs of schedule {name} were dropped",
+                human::count(runs.into())
+            );
+            run.output.text(json!({ "name": name, "runs": runs }), &text);
+        }
         Verb::Apply { file, dry_run, prune } => file::apply(run, &file, dry_run, prune).await?,
         Verb::Delete { name } => {
+            let found = client.schedule(&name).await.err();
+            let missing =
+                found.is_some_and(|error| error.reason().is_some_and(|why| why.reason == "SCHEDULE_NOT_FOUND"));
             let deleted = client.delete_schedule(&name).await;
             deleted.map_err(|error| Failure::new(format!("delete schedule {name:?}"), error).if_unknown(safe))?;
-            run.output
-                .text(json!({ "name": name }), &format!("schedule {name} is deleted"));
+            report_deleted(run, "schedule", &name, missing);
         }
         Verb::Calendar(verb) => calendar(run, verb).await?,
     }
     Ok(())
+}
+
+/// Deleting something that does not exist succeeds, so that the command can be repeated, but is not reported as a deletion.
+fn report_deleted(run: &Run, what: &str, name: &str, missing: bool) {
+    let outcome = if missing {
+        "does not exist; nothing was deleted"
+    } else {
+        "is deleted"
+    };
+    run.output
+        .text(json!({ "name": name }), &format!("{what} {name} {outcome}"));
 }
 
 fn preview(run: &Run, instants: &[PreviewedInstant]) {
@@ -352,12 +380,12 @@ async fn calendar(run: &Run, verb: Calendar) -> Result<(), Failure> {
                 .rows(value.collect::<Value>(), &["CALENDAR", "DAYS", "LAST"], rows.collect());
         }
         Calendar::Delete { name } => {
+            let missing = (client.calendars().await).is_ok_and(|all| all.iter().all(|(other, _)| *other != name));
             let deleted = client.delete_calendar(&name).await;
             deleted.map_err(|error| {
                 Failure::new(format!("delete calendar {name:?}"), error).if_unknown("repeating the command is safe")
             })?;
-            run.output
-                .text(json!({ "name": name }), &format!("calendar {name} is deleted"));
+            report_deleted(run, "calendar", &name, missing);
         }
     }
     Ok(())

@@ -53,6 +53,7 @@ impl Run {
                 key: "one".into(),
                 until,
                 on_conflict,
+                max_wait: 0,
             }),
             heartbeat_timeout: shape.heartbeat_timeout.unwrap_or(0),
             deadline: shape.deadline.map_or(0, |span| span + shape.delay.unwrap_or(0)),
@@ -193,7 +194,7 @@ impl Run {
                 let old = self.revivable.swap_remove(pick(0..self.revivable.len(), *number)?);
                 Command::Redrive {
                     from: old.spec.id,
-                    spec: Box::new(old.revived(old.spec.id.revived(), 1, u64::MAX)),
+                    spec: Box::new(old.revived(old.spec.id.revived(), 1, u64::MAX, self.core.level())),
                     by: 0,
                 }
             }

@@ -410,6 +410,7 @@ pub fn accepted(job: Id, due: u64) -> Effect {
         kind: "send".into(),
         claims: Claims::default(),
         redrives: None,
+        returns: false,
         state: JobState::Available,
         due,
         max_attempts: 3,
@@ -488,6 +489,7 @@ pub fn unique(job: Id, until: Until, on_conflict: OnConflict) -> Effect {
             key,
             until,
             on_conflict,
+            max_wait: 0,
         });
     })
 }

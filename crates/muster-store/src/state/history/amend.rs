@@ -1,16 +1,17 @@
-//! Rows that change after their jobs ended: nobody waits for a dead job any more, or another job revives it.
+//! Rows that change after their jobs ended: nobody waits for a dead job any more, another job revives it, or its workflow finishes
+//! or is retried.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use muster_core::{JobId, JobRow, LogIndex, Release, Removal, Removed};
+use muster_core::{JobId, JobRow, LogIndex, Removal, Removed};
 use rocksdb::WriteBatch;
 
 use super::super::generation::Generation;
 use super::groups::Counts;
 use super::known::{self, KnownJob};
 use super::place::{known_key, row_key};
-use super::postings::Postings;
+use super::postings::{self, Postings};
 use super::removals::Removals;
 use crate::Result;
 use crate::codec::{encode_job, encode_known};
@@ -26,7 +27,8 @@ pub(in crate::state) struct Amendments<'a> {
 #[derive(Default)]
 struct Amendment<'a> {
     index: LogIndex,
-    released: Option<&'a Release>,
+    /// Changes of the row's retention, in log order.
+    retention: Vec<&'a Removal>,
     revived_by: Option<JobId>,
 }
 
@@ -45,8 +47,13 @@ impl Amendment<'_> {
             Some(by) => revived(row, by),
             None => row.clone(),
         };
-        if let Some(release) = self.released.filter(|_| row.leaves_at == 0) {
-            row.leaves_at = release.leaves_at(&row);
+        for removal in &self.retention {
+            row.leaves_at = match &removal.jobs {
+                _ if removal.index < row.changed_index => continue,
+                Removed::Released(release) if row.leaves_at == 0 => release.leaves_at(&row),
+                Removed::Retained(retained) => retained.leaves_at(&row),
+                _ => continue,
+            };
         }
         row
     }
@@ -56,11 +63,14 @@ impl<'a> Amendments<'a> {
     pub fn of(new: &'a [Arc<Removal>], removals: Removals) -> Self {
         let mut jobs: BTreeMap<JobId, Amendment<'a>> = BTreeMap::new();
         for removal in new {
+            let mut retain = |id: JobId| {
+                let job = jobs.entry(id).or_default();
+                job.index = removal.index;
+                job.retention.push(removal);
+            };
             match &removal.jobs {
-                Removed::Released(release) => {
-                    let job = jobs.entry(release.job).or_default();
-                    (job.index, job.released) = (removal.index, Some(&**release));
-                }
+                Removed::Released(release) => retain(release.job),
+                Removed::Retained(retained) => retained.jobs.iter().copied().for_each(retain),
                 Removed::Revived(revived) => {
                     for revived in revived {
                         let job = jobs.entry(revived.job).or_default();
@@ -109,6 +119,7 @@ impl<'a> Amendments<'a> {
                 state.add_buckets([place.bucket(), place.own_bucket()]);
                 batch.delete_cf(history, row_key(known.bucket(), known.place()));
                 batch.delete_cf(history, known_key(known.own_bucket(), *id));
+                postings::remove(state, batch, known.bucket(), &row)?;
                 batch.put_cf(history, known_key(place.own_bucket(), *id), encode_known(&place)?);
                 postings.add(place.bucket(), &next);
             }

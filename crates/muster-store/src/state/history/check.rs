@@ -179,7 +179,7 @@ fn found_by_terms(state: &Generation, row: &JobRow) -> Result<()> {
     let place = Place::of(row);
     for term in postings::terms(row) {
         let found = postings::Found::open(state, term)?.go_to(place)?;
-        if found.is_none_or(|(found, _)| found != place) {
+        if found != Some(place) {
             return Err(missing(BY_TERM, row.spec.id));
         }
     }

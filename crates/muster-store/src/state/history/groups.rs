@@ -304,7 +304,12 @@ fn take_purged(
     let of_groups = JobFilter {
         group: filter.group,
         states: filter.states.clone(),
+        as_of: filter.as_of,
         ..JobFilter::default()
+    };
+    let spared_from = match filter.as_of {
+        0 => removal.index,
+        as_of => removal.index.min(as_of.saturating_add(1)),
     };
     let of_dead = filter.states.is_empty() || filter.states.contains(&JobState::Dead);
     if purge.tenant != tenant || *filter != of_groups || !of_dead || !purge.only.is_empty() {
@@ -321,7 +326,7 @@ fn take_purged(
             .iter()
             .filter_map(|job| super::job(state, *job, gone.time).transpose());
         let mut left = left.collect::<Result<Vec<_>>>()?;
-        left.extend(since(state, tenant, group, removal.index)?);
+        left.extend(since(state, tenant, group, spared_from)?);
         for row in left.into_iter().filter_map(|row| gone.show(Arc::new(row))) {
             if row.group == group {
                 merge(groups, group, DeadGroup::of(&row));
@@ -336,10 +341,10 @@ fn since(state: &Generation, tenant: TenantId, group: GroupId, index: LogIndex) 
     let mut list = Found::open(state, By::Group(group).term(tenant))?;
     let (mut rows, mut from) = (Vec::new(), Place::FIRST);
     while rows.len() < REVIVED_MAX
-        && let Some((place, bucket)) = list.go_to(from)?
+        && let Some(place) = list.go_to(from)?
         && place.ended_index() >= index
     {
-        rows.extend(super::row(state, bucket, place)?);
+        rows.extend(list.row(state, place)?);
         from = place.next();
     }
     Ok(rows)

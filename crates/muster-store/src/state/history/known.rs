@@ -1,6 +1,6 @@
 //! What is known of ended jobs by their ids, also when their rows have left: so a repeat of an enqueue is recognised.
 
-use muster_core::{JobId, JobRow, JobState, KEPT_IDS, LogIndex, TenantId, Timestamp};
+use muster_core::{HELD, JobId, JobRow, JobState, KEPT_IDS, LogIndex, TenantId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::super::generation::Generation;
@@ -34,7 +34,7 @@ pub struct KnownJob {
     pub removed: bool,
     /// The dead job that it revives.
     pub redriven_from: Option<JobId>,
-    /// Others waited for it, and do no longer.
+    /// The row is stored in a late bucket, because its retention has changed or will change.
     pub released: bool,
     /// It never was a job: this one stands for the call that brought it.
     pub merged_into: Option<JobId>,
@@ -67,7 +67,7 @@ impl KnownJob {
             known_until: if known_until == Timestamp::MAX { 0 } else { known_until },
             removed: row.merged_into.is_some(),
             redriven_from: row.redriven_from,
-            released: false,
+            released: row.leaves_at >= HELD,
             merged_into: row.merged_into,
         }
     }

@@ -164,6 +164,14 @@ impl Postings {
     }
 }
 
+/// Removes a job from the lists of a late bucket, where each list has a single job. In other buckets its entries stay until the bucket is swept.
+pub(super) fn remove(state: &Generation, batch: &mut WriteBatch, bucket: Bucket, row: &JobRow) -> Result<()> {
+    for term in terms(row).filter(|_| bucket.is_late()) {
+        batch.delete_cf(state.history()?, posting_key(bucket, term, Place::of(row)));
+    }
+    Ok(())
+}
+
 /// The jobs with a term, those that ended last first, over all buckets.
 pub(super) struct Found<'a> {
     buckets: Vec<InBucket<'a>>,
@@ -204,21 +212,24 @@ impl<'a> Found<'a> {
         Ok(Self { buckets })
     }
 
-    /// Goes on to this place, or to the first job after it: where that lies.
-    pub fn go_to(&mut self, to: Place) -> Result<Option<(Place, Bucket)>> {
+    /// Advances to this place or to the first job after it, and returns that job's place.
+    pub fn go_to(&mut self, to: Place) -> Result<Option<Place>> {
         for part in &mut self.buckets {
             part.go_to(to)?;
         }
-        let places = self
-            .buckets
-            .iter()
-            .filter_map(|part| Some((part.place()?, part.bucket)));
-        Ok(places.min())
+        Ok(self.buckets.iter().filter_map(InBucket::place).min())
+    }
+
+    /// The row at the current place. A job whose retention changed may also be listed in the bucket that it was moved from.
+    pub fn row(&self, state: &Generation, place: Place) -> Result<Option<JobRow>> {
+        let listing = self.buckets.iter().filter(|part| part.place() == Some(place));
+        let mut rows = listing.filter_map(|part| super::row(state, part.bucket, place).transpose());
+        rows.next().transpose()
     }
 
     /// The first place at which a job that ended before `time` may stand.
     pub fn ended_before(&mut self, time: Timestamp) -> Result<Place> {
-        let Some((first, _)) = self.go_to(Place::FIRST)? else {
+        let Some(first) = self.go_to(Place::FIRST)? else {
             return Ok(Place::FIRST);
         };
         // All that ended at the log index `late` or after it are too late.

@@ -9,7 +9,7 @@ use super::groups::Counts;
 use super::known::{self, KnownJob, has_left};
 use super::place::{Place, known_key, row_key};
 use super::removals::{Gone, purge_key};
-use super::{Page, legacy};
+use super::{Page, legacy, postings};
 use crate::codec::encode_known;
 use crate::{Error, Result};
 
@@ -76,6 +76,7 @@ fn remove(
             batch.delete_cf(history, known_key(known.own_bucket(), id));
             batch.delete_cf(history, row_key(known.bucket(), place));
             counts.take(known.bucket(), row);
+            postings::remove(state, batch, known.bucket(), row)?;
             known
         }
         _ => {

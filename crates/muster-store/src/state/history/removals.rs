@@ -28,7 +28,10 @@ pub(in crate::state) struct Removals(Vec<Arc<Removal>>);
 
 impl Removals {
     pub fn add(&mut self, removal: Arc<Removal>) {
-        self.0.push(removal);
+        // There is one of these for every finished workflow, and every read walks the list. They take effect with the next checkpoint.
+        if !matches!(removal.jobs, Removed::Retained(_)) {
+            self.0.push(removal);
+        }
     }
 
     /// A checkpoint has carried these out, but for purges, or written them down.
@@ -109,7 +112,7 @@ fn takes(removal: &Removal, row: &JobRow) -> bool {
         && match &removal.jobs {
             Removed::Next { until } => Bucket::of(row.leaves_at, row.ended_at).is_over(*until),
             Removed::Matching(purge) => purge.takes(row),
-            Removed::Released(_) | Removed::Revived(_) => false,
+            Removed::Released(_) | Removed::Revived(_) | Removed::Retained(_) => false,
         }
 }
 
@@ -129,7 +132,7 @@ pub(in crate::state) fn next_purge(removals: &Removals, durable: LogIndex) -> Op
 pub(in crate::state) fn remove(state: &Generation, batch: &mut WriteBatch, removal: &Removal) -> Result<()> {
     match &removal.jobs {
         // Their rows stay, changed.
-        Removed::Released(_) | Removed::Revived(_) => {}
+        Removed::Released(_) | Removed::Revived(_) | Removed::Retained(_) => {}
         // Job by job, while others wait for nothing.
         Removed::Matching(_) => batch.put(purge_key(removal)?, encode_removal(removal)?),
         Removed::Next { until } => {

@@ -9,7 +9,6 @@ use muster_core::{JobFilter, JobRow, TenantId};
 
 use super::super::generation::Generation;
 use super::super::types::HistoryCursor;
-use super::bucket::Bucket;
 use super::legacy;
 use super::place::Place;
 use super::postings::{By, Found};
@@ -31,7 +30,7 @@ pub(in crate::state) struct Page<'a> {
 
 /// What comes next.
 enum Step {
-    Job(Place, Bucket),
+    Job(Place),
     /// The budget is used up before this place.
     Paused(Place),
     Over,
@@ -60,10 +59,10 @@ impl Page<'_> {
             match self.next(&mut lists, from)? {
                 Step::Over => break,
                 Step::Paused(place) => return Ok(Some(place.cursor())),
-                Step::Job(place, _) if self.is_full() => return Ok(Some(place.cursor())),
-                Step::Job(place, bucket) => {
+                Step::Job(place) if self.is_full() => return Ok(Some(place.cursor())),
+                Step::Job(place) => {
                     from = place.next();
-                    match super::row(state, bucket, place)? {
+                    match lists[0].row(state, place)? {
                         Some(row) if row.ended_at < self.filter.ended_from => return Ok(None),
                         Some(row) => self.look_at(Arc::new(row)),
                         // It was removed before its time, which the lists do not tell.
@@ -122,13 +121,13 @@ impl Page<'_> {
         let (all, mut agreed) = (lists.len(), 0);
         loop {
             for list in &mut *lists {
-                let Some((place, bucket)) = list.go_to(to)? else {
+                let Some(place) = list.go_to(to)? else {
                     return Ok(Step::Over);
                 };
                 agreed = if place == to { agreed + 1 } else { 1 };
                 to = place;
                 if agreed == all {
-                    return Ok(Step::Job(place, bucket));
+                    return Ok(Step::Job(place));
                 }
             }
             if self.budget == 0 {

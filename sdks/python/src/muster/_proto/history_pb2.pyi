@@ -68,7 +68,7 @@ class SetHistoryResponse(_message.Message):
     def __init__(self, history: _Optional[_Union[History, _Mapping]] = ...) -> None: ...
 
 class EndedJobs(_message.Message):
-    __slots__ = ("queue", "kind", "states", "ended_from", "ended_before", "tag", "correlation_id", "group", "not_redriven", "batch", "parent", "origin")
+    __slots__ = ("queue", "kind", "states", "ended_from", "ended_before", "tag", "correlation_id", "group", "not_redriven", "as_of", "batch", "parent", "origin")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
     STATES_FIELD_NUMBER: _ClassVar[int]
@@ -78,6 +78,7 @@ class EndedJobs(_message.Message):
     CORRELATION_ID_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     NOT_REDRIVEN_FIELD_NUMBER: _ClassVar[int]
+    AS_OF_FIELD_NUMBER: _ClassVar[int]
     BATCH_FIELD_NUMBER: _ClassVar[int]
     PARENT_FIELD_NUMBER: _ClassVar[int]
     ORIGIN_FIELD_NUMBER: _ClassVar[int]
@@ -90,10 +91,11 @@ class EndedJobs(_message.Message):
     correlation_id: str
     group: str
     not_redriven: bool
+    as_of: int
     batch: str
     parent: str
     origin: _jobs_pb2.JobOrigin
-    def __init__(self, queue: _Optional[str] = ..., kind: _Optional[str] = ..., states: _Optional[_Iterable[_Union[_jobs_pb2.JobState, str]]] = ..., ended_from: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_before: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., tag: _Optional[str] = ..., correlation_id: _Optional[str] = ..., group: _Optional[str] = ..., not_redriven: bool = ..., batch: _Optional[str] = ..., parent: _Optional[str] = ..., origin: _Optional[_Union[_jobs_pb2.JobOrigin, str]] = ...) -> None: ...
+    def __init__(self, queue: _Optional[str] = ..., kind: _Optional[str] = ..., states: _Optional[_Iterable[_Union[_jobs_pb2.JobState, str]]] = ..., ended_from: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_before: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., tag: _Optional[str] = ..., correlation_id: _Optional[str] = ..., group: _Optional[str] = ..., not_redriven: bool = ..., as_of: _Optional[int] = ..., batch: _Optional[str] = ..., parent: _Optional[str] = ..., origin: _Optional[_Union[_jobs_pb2.JobOrigin, str]] = ...) -> None: ...
 
 class PurgeHistoryRequest(_message.Message):
     __slots__ = ("jobs",)
@@ -116,9 +118,11 @@ class CountHistoryRequest(_message.Message):
     def __init__(self, jobs: _Optional[_Union[EndedJobs, _Mapping]] = ..., page_token: _Optional[str] = ..., purgeable: bool = ...) -> None: ...
 
 class CountHistoryResponse(_message.Message):
-    __slots__ = ("jobs", "next_page_token")
+    __slots__ = ("jobs", "next_page_token", "as_of")
     JOBS_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    AS_OF_FIELD_NUMBER: _ClassVar[int]
     jobs: int
     next_page_token: str
-    def __init__(self, jobs: _Optional[int] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+    as_of: int
+    def __init__(self, jobs: _Optional[int] = ..., next_page_token: _Optional[str] = ..., as_of: _Optional[int] = ...) -> None: ...

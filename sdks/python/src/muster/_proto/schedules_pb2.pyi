@@ -249,6 +249,18 @@ class BackfillScheduleResponse(_message.Message):
     runs: int
     def __init__(self, runs: _Optional[int] = ...) -> None: ...
 
+class StopBackfillRequest(_message.Message):
+    __slots__ = ("name",)
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    def __init__(self, name: _Optional[str] = ...) -> None: ...
+
+class StopBackfillResponse(_message.Message):
+    __slots__ = ("runs",)
+    RUNS_FIELD_NUMBER: _ClassVar[int]
+    runs: int
+    def __init__(self, runs: _Optional[int] = ...) -> None: ...
+
 class PreviewScheduleRequest(_message.Message):
     __slots__ = ("name", "schedule", "after", "count")
     NAME_FIELD_NUMBER: _ClassVar[int]

@@ -18,6 +18,12 @@ class ParentNeed(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     PARENT_NEED_ENDED: _ClassVar[ParentNeed]
     PARENT_NEED_FAILED: _ClassVar[ParentNeed]
 
+class WorkflowCondition(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    WORKFLOW_CONDITION_UNSPECIFIED: _ClassVar[WorkflowCondition]
+    WORKFLOW_CONDITION_ANY_FAILED: _ClassVar[WorkflowCondition]
+    WORKFLOW_CONDITION_FINALLY: _ClassVar[WorkflowCondition]
+
 class WorkflowState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     WORKFLOW_STATE_UNSPECIFIED: _ClassVar[WorkflowState]
@@ -29,6 +35,9 @@ PARENT_NEED_UNSPECIFIED: ParentNeed
 PARENT_NEED_SUCCEEDED: ParentNeed
 PARENT_NEED_ENDED: ParentNeed
 PARENT_NEED_FAILED: ParentNeed
+WORKFLOW_CONDITION_UNSPECIFIED: WorkflowCondition
+WORKFLOW_CONDITION_ANY_FAILED: WorkflowCondition
+WORKFLOW_CONDITION_FINALLY: WorkflowCondition
 WORKFLOW_STATE_UNSPECIFIED: WorkflowState
 WORKFLOW_STATE_RUNNING: WorkflowState
 WORKFLOW_STATE_SUCCEEDED: WorkflowState
@@ -44,14 +53,16 @@ class WorkflowParent(_message.Message):
     def __init__(self, name: _Optional[str] = ..., need: _Optional[_Union[ParentNeed, str]] = ...) -> None: ...
 
 class WorkflowJob(_message.Message):
-    __slots__ = ("name", "job", "after")
+    __slots__ = ("name", "job", "after", "when")
     NAME_FIELD_NUMBER: _ClassVar[int]
     JOB_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
+    WHEN_FIELD_NUMBER: _ClassVar[int]
     name: str
     job: _jobs_pb2.JobSpec
     after: _containers.RepeatedCompositeFieldContainer[WorkflowParent]
-    def __init__(self, name: _Optional[str] = ..., job: _Optional[_Union[_jobs_pb2.JobSpec, _Mapping]] = ..., after: _Optional[_Iterable[_Union[WorkflowParent, _Mapping]]] = ...) -> None: ...
+    when: WorkflowCondition
+    def __init__(self, name: _Optional[str] = ..., job: _Optional[_Union[_jobs_pb2.JobSpec, _Mapping]] = ..., after: _Optional[_Iterable[_Union[WorkflowParent, _Mapping]]] = ..., when: _Optional[_Union[WorkflowCondition, str]] = ...) -> None: ...
 
 class RunWorkflowRequest(_message.Message):
     __slots__ = ("id", "name", "jobs")
@@ -158,7 +169,7 @@ class Workflow(_message.Message):
     def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., state: _Optional[_Union[WorkflowState, str]] = ..., created_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., jobs: _Optional[int] = ..., succeeded: _Optional[int] = ..., dead: _Optional[int] = ..., cancelled: _Optional[int] = ..., expired: _Optional[int] = ..., skipped: _Optional[int] = ..., retries: _Optional[int] = ..., members: _Optional[_Iterable[_Union[WorkflowMember, _Mapping]]] = ...) -> None: ...
 
 class WorkflowMember(_message.Message):
-    __slots__ = ("name", "state", "job_id", "kind", "after", "error", "started_at", "ended_at")
+    __slots__ = ("name", "state", "job_id", "kind", "after", "error", "started_at", "ended_at", "when")
     NAME_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
@@ -167,6 +178,7 @@ class WorkflowMember(_message.Message):
     ERROR_FIELD_NUMBER: _ClassVar[int]
     STARTED_AT_FIELD_NUMBER: _ClassVar[int]
     ENDED_AT_FIELD_NUMBER: _ClassVar[int]
+    WHEN_FIELD_NUMBER: _ClassVar[int]
     name: str
     state: _jobs_pb2.JobState
     job_id: str
@@ -175,7 +187,8 @@ class WorkflowMember(_message.Message):
     error: _jobs_pb2.JobError
     started_at: _timestamp_pb2.Timestamp
     ended_at: _timestamp_pb2.Timestamp
-    def __init__(self, name: _Optional[str] = ..., state: _Optional[_Union[_jobs_pb2.JobState, str]] = ..., job_id: _Optional[str] = ..., kind: _Optional[str] = ..., after: _Optional[_Iterable[_Union[WorkflowParent, _Mapping]]] = ..., error: _Optional[_Union[_jobs_pb2.JobError, _Mapping]] = ..., started_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
+    when: WorkflowCondition
+    def __init__(self, name: _Optional[str] = ..., state: _Optional[_Union[_jobs_pb2.JobState, str]] = ..., job_id: _Optional[str] = ..., kind: _Optional[str] = ..., after: _Optional[_Iterable[_Union[WorkflowParent, _Mapping]]] = ..., error: _Optional[_Union[_jobs_pb2.JobError, _Mapping]] = ..., started_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., when: _Optional[_Union[WorkflowCondition, str]] = ...) -> None: ...
 
 class ParentResult(_message.Message):
     __slots__ = ("name", "job_id", "kind", "state", "result", "left_out", "error", "result_json")

@@ -19,7 +19,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file muster/v1/dead.proto.
  */
 export const file_muster_v1_dead: GenFile = /*@__PURE__*/
-  fileDesc("ChRtdXN0ZXIvdjEvZGVhZC5wcm90bxIJbXVzdGVyLnYxIt8BCglEZWFkR3JvdXASCgoCaWQYASABKAkSDAoEam9icxgCIAEoBBIsCghmaXJzdF9hdBgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASKwoHbGFzdF9hdBgEIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDAoEa2luZBgFIAEoCRIiCgVlcnJvchgGIAEoCzITLm11c3Rlci52MS5Kb2JFcnJvchITCgtsYXN0X2pvYl9pZBgHIAEoCRIWCg5jb21tb25fbWVzc2FnZRgIIAEoCSJEChVMaXN0RGVhZEdyb3Vwc1JlcXVlc3QSKwoLY29uc2lzdGVuY3kYASABKA4yFi5tdXN0ZXIudjEuQ29uc2lzdGVuY3kiowEKFkxpc3REZWFkR3JvdXBzUmVzcG9uc2USJAoGZ3JvdXBzGAEgAygLMhQubXVzdGVyLnYxLkRlYWRHcm91cBITCgttb3JlX2dyb3VwcxgCIAEoBBIRCgltb3JlX2pvYnMYAyABKAQSEgoKaW5jb21wbGV0ZRgEIAEoCBInCglmcmVzaG5lc3MYBSABKAsyFC5tdXN0ZXIudjEuRnJlc2huZXNzIqUBChNTdGFydFJlZHJpdmVSZXF1ZXN0EiIKBGpvYnMYASABKAsyFC5tdXN0ZXIudjEuRW5kZWRKb2JzEiIKBHJhdGUYAiABKAsyFC5tdXN0ZXIudjEuUmF0ZUxpbWl0Eg0KBWxpbWl0GAMgASgEEiMKB3BheWxvYWQYBCABKAsyEi5tdXN0ZXIudjEuUGF5bG9hZBISCgptZXJnZV9qc29uGAUgASgJIiIKFFN0YXJ0UmVkcml2ZVJlc3BvbnNlEgoKAmlkGAEgASgJIo4CCgdSZWRyaXZlEgoKAmlkGAEgASgJEiIKBGpvYnMYAiABKAsyFC5tdXN0ZXIudjEuRW5kZWRKb2JzEiIKBHJhdGUYAyABKAsyFC5tdXN0ZXIudjEuUmF0ZUxpbWl0Eg0KBWxpbWl0GAQgASgEEg8KB3Jldml2ZWQYBSABKAQSEwoLbm90X3Jldml2ZWQYBiABKAQSDQoFd2FpdHMYByABKAkSLAoIYmVndW5fYXQYCCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEiwKCGVuZGVkX2F0GAkgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIPCgdzdG9wcGVkGAogASgIIhUKE0xpc3RSZWRyaXZlc1JlcXVlc3QiPAoUTGlzdFJlZHJpdmVzUmVzcG9uc2USJAoIcmVkcml2ZXMYASADKAsyEi5tdXN0ZXIudjEuUmVkcml2ZSIgChJTdG9wUmVkcml2ZVJlcXVlc3QSCgoCaWQYASABKAkiFQoTU3RvcFJlZHJpdmVSZXNwb25zZTLvAgoORGVhZEpvYlNlcnZpY2USWwoOTGlzdERlYWRHcm91cHMSIC5tdXN0ZXIudjEuTGlzdERlYWRHcm91cHNSZXF1ZXN0GiEubXVzdGVyLnYxLkxpc3REZWFkR3JvdXBzUmVzcG9uc2UiBOiBJgISVQoMU3RhcnRSZWRyaXZlEh4ubXVzdGVyLnYxLlN0YXJ0UmVkcml2ZVJlcXVlc3QaHy5tdXN0ZXIudjEuU3RhcnRSZWRyaXZlUmVzcG9uc2UiBOiBJgYSVQoMTGlzdFJlZHJpdmVzEh4ubXVzdGVyLnYxLkxpc3RSZWRyaXZlc1JlcXVlc3QaHy5tdXN0ZXIudjEuTGlzdFJlZHJpdmVzUmVzcG9uc2UiBOiBJgISUgoLU3RvcFJlZHJpdmUSHS5tdXN0ZXIudjEuU3RvcFJlZHJpdmVSZXF1ZXN0Gh4ubXVzdGVyLnYxLlN0b3BSZWRyaXZlUmVzcG9uc2UiBOiBJgZiBnByb3RvMw", [file_google_protobuf_timestamp, file_muster_v1_history, file_muster_v1_jobs, file_muster_v1_limits, file_muster_v1_rights]);
+  fileDesc("ChRtdXN0ZXIvdjEvZGVhZC5wcm90bxIJbXVzdGVyLnYxIt8BCglEZWFkR3JvdXASCgoCaWQYASABKAkSDAoEam9icxgCIAEoBBIsCghmaXJzdF9hdBgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASKwoHbGFzdF9hdBgEIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDAoEa2luZBgFIAEoCRIiCgVlcnJvchgGIAEoCzITLm11c3Rlci52MS5Kb2JFcnJvchITCgtsYXN0X2pvYl9pZBgHIAEoCRIWCg5jb21tb25fbWVzc2FnZRgIIAEoCSJEChVMaXN0RGVhZEdyb3Vwc1JlcXVlc3QSKwoLY29uc2lzdGVuY3kYASABKA4yFi5tdXN0ZXIudjEuQ29uc2lzdGVuY3kiowEKFkxpc3REZWFkR3JvdXBzUmVzcG9uc2USJAoGZ3JvdXBzGAEgAygLMhQubXVzdGVyLnYxLkRlYWRHcm91cBITCgttb3JlX2dyb3VwcxgCIAEoBBIRCgltb3JlX2pvYnMYAyABKAQSEgoKaW5jb21wbGV0ZRgEIAEoCBInCglmcmVzaG5lc3MYBSABKAsyFC5tdXN0ZXIudjEuRnJlc2huZXNzIqUBChNTdGFydFJlZHJpdmVSZXF1ZXN0EiIKBGpvYnMYASABKAsyFC5tdXN0ZXIudjEuRW5kZWRKb2JzEiIKBHJhdGUYAiABKAsyFC5tdXN0ZXIudjEuUmF0ZUxpbWl0Eg0KBWxpbWl0GAMgASgEEiMKB3BheWxvYWQYBCABKAsyEi5tdXN0ZXIudjEuUGF5bG9hZBISCgptZXJnZV9qc29uGAUgASgJIiIKFFN0YXJ0UmVkcml2ZVJlc3BvbnNlEgoKAmlkGAEgASgJIrcCCgdSZWRyaXZlEgoKAmlkGAEgASgJEiIKBGpvYnMYAiABKAsyFC5tdXN0ZXIudjEuRW5kZWRKb2JzEiIKBHJhdGUYAyABKAsyFC5tdXN0ZXIudjEuUmF0ZUxpbWl0Eg0KBWxpbWl0GAQgASgEEg8KB3Jldml2ZWQYBSABKAQSEwoLbm90X3Jldml2ZWQYBiABKAQSDQoFd2FpdHMYByABKAkSLAoIYmVndW5fYXQYCCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEiwKCGVuZGVkX2F0GAkgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIPCgdzdG9wcGVkGAogASgIEicKB3NraXBwZWQYCyADKAsyFi5tdXN0ZXIudjEuU2tpcHBlZEpvYnMiTAoLU2tpcHBlZEpvYnMSDgoGcmVhc29uGAEgASgJEgwKBGpvYnMYAiABKAQSDgoGam9iX2lkGAMgASgJEg8KB21lc3NhZ2UYBCABKAkiFQoTTGlzdFJlZHJpdmVzUmVxdWVzdCI8ChRMaXN0UmVkcml2ZXNSZXNwb25zZRIkCghyZWRyaXZlcxgBIAMoCzISLm11c3Rlci52MS5SZWRyaXZlIiAKElN0b3BSZWRyaXZlUmVxdWVzdBIKCgJpZBgBIAEoCSIVChNTdG9wUmVkcml2ZVJlc3BvbnNlMu8CCg5EZWFkSm9iU2VydmljZRJbCg5MaXN0RGVhZEdyb3VwcxIgLm11c3Rlci52MS5MaXN0RGVhZEdyb3Vwc1JlcXVlc3QaIS5tdXN0ZXIudjEuTGlzdERlYWRHcm91cHNSZXNwb25zZSIE6IEmAhJVCgxTdGFydFJlZHJpdmUSHi5tdXN0ZXIudjEuU3RhcnRSZWRyaXZlUmVxdWVzdBofLm11c3Rlci52MS5TdGFydFJlZHJpdmVSZXNwb25zZSIE6IEmBhJVCgxMaXN0UmVkcml2ZXMSHi5tdXN0ZXIudjEuTGlzdFJlZHJpdmVzUmVxdWVzdBofLm11c3Rlci52MS5MaXN0UmVkcml2ZXNSZXNwb25zZSIE6IEmAhJSCgtTdG9wUmVkcml2ZRIdLm11c3Rlci52MS5TdG9wUmVkcml2ZVJlcXVlc3QaHi5tdXN0ZXIudjEuU3RvcFJlZHJpdmVSZXNwb25zZSIE6IEmBmIGcHJvdG8z", [file_google_protobuf_timestamp, file_muster_v1_history, file_muster_v1_jobs, file_muster_v1_limits, file_muster_v1_rights]);
 
 /**
  * @generated from message muster.v1.DeadGroup
@@ -359,6 +359,11 @@ export type Redrive = Message<"muster.v1.Redrive"> & {
    * @generated from field: bool stopped = 10;
    */
   stopped: boolean;
+
+  /**
+   * @generated from field: repeated muster.v1.SkippedJobs skipped = 11;
+   */
+  skipped: SkippedJobs[];
 };
 
 /**
@@ -414,6 +419,11 @@ export type RedriveJson = {
    * @generated from field: bool stopped = 10;
    */
   stopped?: boolean;
+
+  /**
+   * @generated from field: repeated muster.v1.SkippedJobs skipped = 11;
+   */
+  skipped?: SkippedJobsJson[];
 };
 
 /**
@@ -422,6 +432,63 @@ export type RedriveJson = {
  */
 export const RedriveSchema: GenMessage<Redrive, {jsonType: RedriveJson}> = /*@__PURE__*/
   messageDesc(file_muster_v1_dead, 5);
+
+/**
+ * @generated from message muster.v1.SkippedJobs
+ */
+export type SkippedJobs = Message<"muster.v1.SkippedJobs"> & {
+  /**
+   * @generated from field: string reason = 1;
+   */
+  reason: string;
+
+  /**
+   * @generated from field: uint64 jobs = 2;
+   */
+  jobs: bigint;
+
+  /**
+   * @generated from field: string job_id = 3;
+   */
+  jobId: string;
+
+  /**
+   * @generated from field: string message = 4;
+   */
+  message: string;
+};
+
+/**
+ * @generated from message muster.v1.SkippedJobs
+ */
+export type SkippedJobsJson = {
+  /**
+   * @generated from field: string reason = 1;
+   */
+  reason?: string;
+
+  /**
+   * @generated from field: uint64 jobs = 2;
+   */
+  jobs?: string;
+
+  /**
+   * @generated from field: string job_id = 3;
+   */
+  jobId?: string;
+
+  /**
+   * @generated from field: string message = 4;
+   */
+  message?: string;
+};
+
+/**
+ * Describes the message muster.v1.SkippedJobs.
+ * Use `create(SkippedJobsSchema)` to create a new message.
+ */
+export const SkippedJobsSchema: GenMessage<SkippedJobs, {jsonType: SkippedJobsJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_dead, 6);
 
 /**
  * @generated from message muster.v1.ListRedrivesRequest
@@ -440,7 +507,7 @@ export type ListRedrivesRequestJson = {
  * Use `create(ListRedrivesRequestSchema)` to create a new message.
  */
 export const ListRedrivesRequestSchema: GenMessage<ListRedrivesRequest, {jsonType: ListRedrivesRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_dead, 6);
+  messageDesc(file_muster_v1_dead, 7);
 
 /**
  * @generated from message muster.v1.ListRedrivesResponse
@@ -467,7 +534,7 @@ export type ListRedrivesResponseJson = {
  * Use `create(ListRedrivesResponseSchema)` to create a new message.
  */
 export const ListRedrivesResponseSchema: GenMessage<ListRedrivesResponse, {jsonType: ListRedrivesResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_dead, 7);
+  messageDesc(file_muster_v1_dead, 8);
 
 /**
  * @generated from message muster.v1.StopRedriveRequest
@@ -494,7 +561,7 @@ export type StopRedriveRequestJson = {
  * Use `create(StopRedriveRequestSchema)` to create a new message.
  */
 export const StopRedriveRequestSchema: GenMessage<StopRedriveRequest, {jsonType: StopRedriveRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_dead, 8);
+  messageDesc(file_muster_v1_dead, 9);
 
 /**
  * @generated from message muster.v1.StopRedriveResponse
@@ -513,7 +580,7 @@ export type StopRedriveResponseJson = {
  * Use `create(StopRedriveResponseSchema)` to create a new message.
  */
 export const StopRedriveResponseSchema: GenMessage<StopRedriveResponse, {jsonType: StopRedriveResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_dead, 9);
+  messageDesc(file_muster_v1_dead, 10);
 
 /**
  * @generated from service muster.v1.DeadJobService

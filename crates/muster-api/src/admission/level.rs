@@ -1,0 +1,38 @@
+//! Requests that need the feature level of release 0.3.
+
+use muster_core::{Core, JobSpec, THIRD_RELEASE, WorkflowJob};
+use tokio::time::Instant;
+
+use crate::api::Api;
+use crate::errors::reason::Reason;
+use crate::errors::{Error, Violation};
+
+impl Api {
+    /// Rejects the use of `field` unless the cluster has been upgraded, because release 0.2 could not read the command.
+    pub(crate) async fn require_upgrade(&self, field: &str, deadline: Instant) -> Result<(), Error> {
+        // A new cluster goes straight to its highest level.
+        self.await_second_release(deadline).await;
+        if self.raft().read(Core::level) < THIRD_RELEASE {
+            self.linearize(deadline).await?;
+        }
+        if self.raft().read(Core::level) < THIRD_RELEASE {
+            let allowed = "absent until `muster cluster upgrade` has been run";
+            return Err(Violation::new(Reason::OutOfRange, field, "given", allowed).into());
+        }
+        Ok(())
+    }
+
+    /// The same for the options of jobs.
+    pub(crate) async fn require_upgrade_for(&self, jobs: &[JobSpec], deadline: Instant) -> Result<(), Error> {
+        match jobs.iter().find_map(new_option) {
+            Some(field) => self.require_upgrade(field, deadline).await,
+            None => Ok(()),
+        }
+    }
+}
+
+fn new_option(spec: &JobSpec) -> Option<&'static str> {
+    let max_wait = spec.unique().filter(|unique| unique.max_wait != 0);
+    let condition = spec.member().and_then(WorkflowJob::condition);
+    max_wait.map(|_| "unique.max_wait").or(condition.map(|_| "when"))
+}

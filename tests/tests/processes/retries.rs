@@ -1,0 +1,346 @@
+//! Redrives and workflow retries keep the guarantees of the original enqueue.
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use muster_client::{Client, Context, JobError, JobId, JobSearch, JobState, RawPayload, Worker, WorkflowState};
+use muster_tests::{Cluster, Working, eventually};
+use serde_json::{Value, json};
+
+const LONG: Duration = Duration::from_mins(1);
+
+/// A cluster with a worker for the kind `work`. Each job's payload is its name.
+struct Bench {
+    cluster: Cluster,
+    client: Client,
+    log: Arc<Mutex<Log>>,
+    _worker: Working,
+}
+
+#[derive(Default)]
+struct Log {
+    /// Jobs with these names die.
+    failing: BTreeSet<String>,
+    ran: Vec<String>,
+}
+
+impl Bench {
+    async fn start() -> Self {
+        let cluster = Cluster::start().await;
+        let (client, log) = (cluster.client().await, Arc::<Mutex<Log>>::default());
+        eventually("the cluster has its feature level", LONG, || async {
+            client.upgrade(None).await.ok()
+        })
+        .await;
+        let shared = Arc::clone(&log);
+        let handler = move |payload: RawPayload, _: Context| {
+            let name = String::from_utf8_lossy(&payload.data).trim_matches('"').to_owned();
+            let mut log = shared.lock().unwrap();
+            let result = (!log.failing.contains(&name)).then(Bytes::new);
+            log.ran.push(name);
+            async move { result.ok_or_else(|| JobError::permanent("down")) }
+        };
+        let worker = Worker::builder(&client).concurrency(8).raw_handler("work", handler);
+        Self {
+            cluster,
+            client,
+            log,
+            _worker: Working::run(worker.build().unwrap()),
+        }
+    }
+
+    fn fail(&self, names: &str) {
+        self.log.lock().unwrap().failing = names.split_whitespace().map(str::to_owned).collect();
+    }
+
+    /// Runs a command and returns its JSON output.
+    async fn json(&self, line: &str) -> Value {
+        self.cluster
+            .muster(&format!("{line} --timeout 1m -o json"))
+            .await
+            .json()
+    }
+
+    async fn id(&self, line: &str) -> JobId {
+        self.json(line).await["id"].as_str().unwrap().parse().unwrap()
+    }
+
+    /// Waits until no job can run, and returns the names of those that ran since the last call.
+    async fn ran(&self) -> String {
+        let mut busy = JobSearch::default();
+        busy.states = vec![JobState::Available, JobState::Running];
+        eventually("no job can run", LONG, || async {
+            self.client.search(&busy).await.ok()?.jobs.is_empty().then_some(())
+        })
+        .await;
+        std::mem::take(&mut self.log.lock().unwrap().ran).join(" ")
+    }
+
+    /// Runs a workflow with these steps: a name, and further lines of TOML.
+    async fn workflow(&self, steps: &[(&str, &str)]) -> JobId {
+        let step =
+            |(name, more): &(&str, &str)| format!("[job.{name}]\nkind = 'work'\npayload = '\"{name}\"'\n{more}\n");
+        let file = self.cluster.path().join("workflow.toml");
+        std::fs::write(&file, steps.iter().map(step).collect::<String>()).unwrap();
+        self.id(&format!("workflow run {}", file.display())).await
+    }
+
+    async fn step(&self, workflow: JobId, position: usize) -> JobId {
+        let members = self.client.workflow(workflow).await.unwrap().members;
+        members[position].job.parse().unwrap()
+    }
+
+    async fn until_gone(&self, job: JobId) {
+        eventually("the job has left the history", LONG, || async {
+            self.client.get(job).await.err().map(drop)
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_bulk_retry_keeps_the_order_of_an_ordering_key() {
+    let bench = Bench::start().await;
+    let batch = bench.id("batch open import").await;
+    bench.fail("1 2 3 4 5");
+    for name in 1..=5 {
+        bench
+            .id(&format!(
+                "job enqueue work -p {name} --ordering-key acct --batch {batch}"
+            ))
+            .await;
+    }
+    assert_eq!(bench.ran().await, "1 2 3 4 5");
+    let group = bench.client.dead_groups().await.unwrap().groups[0].id.clone();
+    // After a limited redrive the earliest jobs are the ones that died last.
+    for (command, order) in [
+        (format!("dead redrive --group {group}"), "1 2 3 4 5"),
+        (format!("dead redrive --group {group} --limit 2"), "1 2"),
+        ("job redrive --kind work".to_owned(), "1 2 3 4 5"),
+        ("job redrive --kind work --limit 1".to_owned(), "1"),
+    ] {
+        bench.json(&command).await;
+        assert_eq!(bench.ran().await, order, "{command}");
+    }
+    bench.fail("");
+    bench.json(&format!("batch seal {batch}")).await;
+    bench.json(&format!("batch retry {batch}")).await;
+    bench.json(&format!("batch wait {batch}")).await;
+    assert_eq!(bench.ran().await, "1 2 3 4 5");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_redrive_by_filter_skips_conflicts_and_jobs_that_were_redriven() {
+    let bench = Bench::start().await;
+    bench.fail("1 2 3");
+    bench.id("job enqueue work -p 1").await;
+    let copied = bench.id("job enqueue work -p 2").await;
+    let conflicting = bench.id("job enqueue work -p 3 --unique k").await;
+    bench.ran().await;
+    bench.fail("");
+    bench.id("job enqueue work -p 4 --unique k --delay 1h").await;
+    let copy = bench
+        .id(&format!("job redrive {copied} --new-id {}", JobId::new()))
+        .await;
+    assert_eq!(bench.ran().await, "2");
+
+    let done = bench.json("job redrive --kind work").await;
+    assert_eq!((&done["redriven"], &done["redriven_before"]), (&json!(1), &json!(1)));
+    let skipped = &done["skipped"][0];
+    assert_eq!(
+        json!([skipped["reason"], skipped["jobs"], skipped["job_id"]]),
+        json!(["UNIQUE_CONFLICT", 1, conflicting])
+    );
+    assert_eq!(bench.id(&format!("job redrive {copied}")).await, copy);
+    assert_eq!(bench.ran().await, "1");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn steps_are_retained_until_their_workflow_has_succeeded() {
+    let bench = Bench::start().await;
+    bench.json("history set --keep succeeded=1s,cancelled=1s,dead=1h").await;
+    bench.fail("b");
+    let failed = bench
+        .workflow(&[("a", ""), ("b", "after = ['a']"), ("c", "after = ['b']")])
+        .await;
+    assert_eq!(bench.ran().await, "a b");
+    // The steps of a later, successful workflow leave on time.
+    let file = [("x", "delay = '2s'")];
+    let succeeded = bench.workflow(&file).await;
+    bench.until_gone(bench.step(succeeded, 0).await).await;
+    assert_eq!(bench.ran().await, "x");
+    let listed = bench.json("job list --state succeeded").await;
+    assert_eq!(listed.as_array().unwrap().len(), 1, "{listed}");
+
+    bench.fail("");
+    bench.json(&format!("workflow retry {failed}")).await;
+    assert_eq!(bench.ran().await, "b c");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_earlier_run_of_a_step_never_stands_in_for_a_deleted_one() {
+    let bench = Bench::start().await;
+    bench.fail("a x");
+    let id = bench
+        .workflow(&[("a", ""), ("pub", "after = ['a:ended']"), ("x", "")])
+        .await;
+    bench.ran().await;
+    bench.fail("pub x");
+    bench.json(&format!("workflow retry {id}")).await;
+    bench.ran().await;
+    let deleted = bench.step(id, 1).await;
+    assert_eq!(
+        bench.json(&format!("job delete {deleted} {deleted}")).await["changed"],
+        1
+    );
+    assert_eq!(bench.client.workflow(id).await.unwrap().members[1].state, None);
+    let retry = bench.cluster.muster(&format!("workflow retry {id}")).await;
+    retry.bad(&[&deleted.to_string()]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn steps_of_a_strict_key_run_in_file_order_and_can_be_retried() {
+    const STRICT: &str = "ordering_key = 'k'\nordering = 'strict'";
+    let bench = Bench::start().await;
+    bench.fail("second");
+    let id = bench
+        .workflow(&[("zeroth", STRICT), ("second", STRICT), ("last", STRICT)])
+        .await;
+    bench.id("job enqueue work -p 1 --ordering-key k").await;
+    assert_eq!(bench.ran().await, "zeroth second");
+    bench.fail("");
+    bench.json(&format!("workflow retry {id}")).await;
+    assert_eq!(bench.ran().await, "second last 1");
+    assert_eq!(bench.client.workflow(id).await.unwrap().state, WorkflowState::Succeeded);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_retry_keeps_the_start_time_of_a_cancelled_step() {
+    let bench = Bench::start().await;
+    let id = bench.workflow(&[("later", "delay = '7d'")]).await;
+    bench.json(&format!("workflow cancel {id}")).await;
+    bench.json(&format!("workflow retry {id}")).await;
+    let step = bench.client.get(bench.step(id, 0).await).await.unwrap();
+    assert_eq!(step.state, JobState::Scheduled);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn conditional_steps_run_after_any_failure_and_finally() {
+    let bench = Bench::start().await;
+    bench.fail("fetch clean");
+    let (alert, clean) = (("alert", "when = 'any-failed'"), ("clean", "when = 'finally'"));
+    let id = bench
+        .workflow(&[alert, clean, ("fetch", ""), ("load", "after = ['fetch']")])
+        .await;
+    assert_eq!(bench.ran().await, "fetch alert clean");
+    for (failing, order) in [("clean", "fetch load clean"), ("", "clean")] {
+        bench.fail(failing);
+        bench.json(&format!("workflow retry {id}")).await;
+        assert_eq!(bench.ran().await, order);
+    }
+    assert_eq!(bench.client.workflow(id).await.unwrap().state, WorkflowState::Succeeded);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_workflow_whose_steps_received_large_events_can_be_retried() {
+    const STEPS: usize = 26;
+    let bench = Bench::start().await;
+    let waits: Vec<_> = (0..STEPS)
+        .map(|step| (format!("s{step:02}"), format!("wait_for = 'ready:{step}'")))
+        .collect();
+    let steps: Vec<_> = waits
+        .iter()
+        .map(|(name, wait)| (name.as_str(), wait.as_str()))
+        .collect();
+    bench.fail(&steps.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(" "));
+    let id = bench.workflow(&steps).await;
+    let file = bench.cluster.path().join("event.json");
+    std::fs::write(&file, format!("\"{}\"", "x".repeat(900_000))).unwrap();
+    for step in 0..STEPS {
+        let publish = format!(
+            "event publish ready --key {step} --id e{step} --payload @{}",
+            file.display()
+        );
+        bench.json(&publish).await;
+    }
+    bench.ran().await;
+    bench.fail("");
+    assert_eq!(bench.json(&format!("workflow retry {id}")).await["jobs"], STEPS);
+    assert_eq!(bench.ran().await.split(' ').count(), STEPS);
+    let first = bench.client.get(bench.step(id, 0).await).await.unwrap();
+    let event = first.event.unwrap();
+    assert_eq!((event.id.as_str(), event.payload.len()), ("e0", 900_002));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn features_of_this_release_name_the_upgrade_command() {
+    let mut cluster = Cluster::prepare("");
+    for node in cluster.ids() {
+        cluster.set_arguments(node, &["--level-max", "3"]);
+    }
+    cluster.start_all();
+    cluster.leader().await;
+    let client = cluster.client().await;
+    eventually("the cluster has level 3", LONG, || async {
+        client.upgrade(Some(3)).await.ok()
+    })
+    .await;
+    cluster.muster("schedule create s --every 1h work").await.good();
+    let file = cluster.path().join("workflow.toml");
+    std::fs::write(
+        &file,
+        "[job.a]\nkind = 'work'\n[job.b]\nkind = 'work'\nwhen = 'finally'",
+    )
+    .unwrap();
+    for command in [
+        "job enqueue work --unique k --on-conflict debounce --debounce-max-wait 1m",
+        "schedule create t --every 1h work --unique k --on-conflict debounce --debounce-max-wait 1m",
+        "schedule stop-backfill s",
+        "event rule set r --on paid work --unique {key}",
+        &format!("workflow run {}", file.display()),
+    ] {
+        cluster.muster(command).await.bad(&["muster cluster upgrade"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_purge_deletes_only_the_jobs_that_were_counted() {
+    let bench = Bench::start().await;
+    let call = async |name: &str, body: Value| {
+        let url = format!("{}/muster.v1.HistoryService/{name}", bench.cluster.address(1));
+        let mut curl = tokio::process::Command::new("curl");
+        curl.args([
+            "-sS",
+            "--fail-with-body",
+            "-H",
+            "content-type: application/json",
+            "-d",
+            &body.to_string(),
+            &url,
+        ]);
+        let output = curl.output().await.unwrap();
+        assert!(output.status.success(), "{output:?}");
+        serde_json::from_slice::<Value>(&output.stdout).unwrap()
+    };
+    bench.id("job enqueue work -p 1").await;
+    bench.ran().await;
+    let count = call("CountHistory", json!({})).await;
+    let later = bench.id("job enqueue work -p 2").await;
+    bench.ran().await;
+    call("PurgeHistory", json!({ "jobs": { "asOf": count["asOf"] } })).await;
+    let left = bench.json("job list").await;
+    assert_eq!(
+        json!([count["jobs"], left[0]["id"], left[1]]),
+        json!(["1", later, null])
+    );
+    assert_eq!(bench.json("history purge --all").await["jobs"], 1);
+    let missing = bench.cluster.muster("schedule delete typo").await.good();
+    assert_eq!(
+        missing.stdout.trim(),
+        "schedule typo does not exist; nothing was deleted"
+    );
+}
