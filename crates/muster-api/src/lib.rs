@@ -21,8 +21,7 @@ mod validate;
 
 pub use crate::caller::options::{IdentityOptions, ProviderOptions, RoleOf};
 pub use crate::caller::tenant::TENANT_KEY;
-pub use crate::errors::reason::{DOMAIN, Reason};
-pub use crate::errors::{Error, Violation};
+pub use crate::errors::{DOMAIN, Reason};
 pub use crate::options::ApiOptions;
 pub use crate::server::health::is_serving;
 pub use crate::server::rpc_table::CALLS;

@@ -106,7 +106,7 @@ impl Permits {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::errors::reason::Reason;
+    use crate::errors::Reason;
 
     const SOON: Duration = Duration::from_millis(100);
 

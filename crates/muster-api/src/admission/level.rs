@@ -4,7 +4,7 @@ use muster_core::{Core, JobSpec, THIRD_RELEASE, WorkflowJob};
 use tokio::time::Instant;
 
 use crate::api::Api;
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 
 impl Api {

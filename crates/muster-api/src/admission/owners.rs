@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use crate::admission::quota::refused_for_load;
 use crate::api::Api;
 use crate::caller::access::Access;
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::permits::Permit;
 use crate::validate;

@@ -5,7 +5,7 @@ use muster_proto::v1;
 
 use crate::admission::duplicates::Wanted;
 use crate::bounds::{JOBS_BYTES_MAX, JOBS_MAX};
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 
 /// What became of one job of a call.

@@ -20,7 +20,7 @@ use tonic::{Code, Status};
 use crate::caller::access::Access;
 use crate::caller::audit_context::{Asked, TEXT_MAX};
 use crate::errors::Error;
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 
 /// How often notes are written.
 const PERIOD: Duration = Duration::from_secs(1);

@@ -23,7 +23,7 @@ use crate::caller::options::IdentityOptions;
 use crate::caller::peer::Peer;
 use crate::caller::providers::{Standing, Vouched};
 use crate::caller::tenant;
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 
 /// Where callers show their keys.

@@ -3,7 +3,7 @@
 use muster_core::RequestId;
 use tonic::metadata::MetadataMap;
 
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 
 /// Metadata key that carries it.

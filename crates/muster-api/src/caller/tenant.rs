@@ -22,7 +22,7 @@ pub(crate) fn of_headers(headers: &HeaderMap) -> Result<Option<Name>, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::errors::reason::Reason;
+    use crate::errors::Reason;
 
     fn check(value: Option<&str>, expected: Result<Option<&str>, Reason>) {
         let mut headers = HeaderMap::new();

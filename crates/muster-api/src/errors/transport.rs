@@ -3,7 +3,7 @@
 use tonic::{Code, Status};
 
 use crate::bounds::MESSAGE_BYTES_MAX;
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 
 /// The status with a reason, if it is one that the gRPC library gives for a request.

@@ -16,7 +16,7 @@ use tonic::Status;
 use tonic::codegen::http::Request;
 use tower::util::MapRequestLayer;
 
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 
 /// Maximum estimated size of a decoded request, not counting the contents of strings and payloads.

@@ -11,7 +11,7 @@ use crate::api::{Api, unexpected};
 use crate::bounds::{PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX, TITLE_BYTES_MAX};
 use crate::caller::Caller;
 use crate::convert::{self, TimeOfDay};
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::ids::Mint;
 use crate::services::jobs::cancel::grace;

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use crate::api::Api;
 use crate::convert::{self, TimeOfDay};
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 
 /// A read that may look at this node's state now.

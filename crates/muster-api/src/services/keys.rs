@@ -13,7 +13,7 @@ use crate::bounds::{PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX, WORKER_NAME_BYTES_MAX};
 use crate::caller::Caller;
 use crate::caller::audit_context::Asked;
 use crate::caller::key::{Key, id as key_id, id_text};
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::validate;
 

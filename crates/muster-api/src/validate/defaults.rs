@@ -5,8 +5,8 @@ use muster_proto::v1;
 
 use super::{field, job, unique};
 use crate::bounds::{FAR_MAX, SPAN_MAX};
+use crate::errors::Reason;
 use crate::errors::Violation;
-use crate::errors::reason::Reason;
 
 /// Defaults of a queue or kind.
 pub(crate) fn defaults(given: v1::JobDefaults) -> Result<JobDefaults, Violation> {

@@ -6,8 +6,8 @@ use muster_core::{JobId, Millis, Name, NodeId, Timestamp, is_name};
 use muster_text::address::Address;
 
 use crate::bounds::{LABEL_BYTES_MAX, LABELS_MAX};
+use crate::errors::Reason;
 use crate::errors::Violation;
-use crate::errors::reason::Reason;
 
 /// What names are made of, for people.
 const NAME_RULE: &str = "1 to 128 of A-Z a-z 0-9 . _ -";

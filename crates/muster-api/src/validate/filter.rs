@@ -6,8 +6,8 @@ use muster_proto::v1;
 use crate::bounds::METADATA_BYTES_MAX;
 use crate::convert::groups::{OTHER, group_name};
 use crate::errors::Error;
+use crate::errors::Reason;
 use crate::errors::Violation;
-use crate::errors::reason::Reason;
 use crate::validate;
 use muster_core::{GroupId, Name, OTHER_GROUP};
 

@@ -13,8 +13,8 @@ use crate::bounds::{
     CONTENT_TYPE_BYTES_MAX, EVENT_KEY_BYTES_MAX, FAR_MAX, IDEMPOTENCY_KEY_BYTES_MAX, METADATA_BYTES_MAX,
     METADATA_PAIRS_MAX, ORDERING_KEY_BYTES_MAX, SPAN_MAX,
 };
+use crate::errors::Reason;
 use crate::errors::Violation;
-use crate::errors::reason::Reason;
 use crate::ids::Mint;
 use crate::validate::large_payload::Large;
 

@@ -6,8 +6,8 @@ use muster_proto::v1;
 
 use super::field;
 use crate::bounds::{LIMIT_KEY_BYTES_MAX, NOTE_BYTES_MAX, RATE_PERIOD_DEFAULT};
+use crate::errors::Reason;
 use crate::errors::Violation;
-use crate::errors::reason::Reason;
 
 /// What limit keys are made of, for people.
 const KEY_RULE: &str = "1 to 128 visible ASCII characters other than *";

@@ -45,7 +45,7 @@ fn new_line(line: &v1::LogLine, now: Timestamp) -> Result<LogLine, Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::errors::reason::Reason;
+    use crate::errors::Reason;
 
     fn line(text: String) -> v1::LogLine {
         v1::LogLine { at: None, text }

@@ -6,8 +6,8 @@ use muster_proto::v1;
 use super::field;
 use super::limit::rate_limit;
 use crate::bounds::SPAN_MAX;
+use crate::errors::Reason;
 use crate::errors::Violation;
-use crate::errors::reason::Reason;
 use crate::validate::retention::keeps;
 
 /// A new tenant.

@@ -5,8 +5,8 @@ use muster_core::{OnConflict, Start, Timestamp, Unique, Until};
 use muster_proto::v1;
 
 use super::field;
+use crate::errors::Reason;
 use crate::errors::Violation;
-use crate::errors::reason::Reason;
 
 /// How a job is to be unique, if it is.
 pub(super) fn unique(unique: Option<v1::Unique>) -> Result<Option<Unique>, Violation> {

@@ -17,8 +17,8 @@ use crate::bounds::{
     SESSION_TTL_DEFAULT, SESSION_TTL_MAX, SESSION_TTL_MIN, SPAN_MAX, WORKER_KINDS_MAX, WORKER_MESSAGE_BYTES_DEFAULT,
     WORKER_MESSAGE_BYTES_MIN, WORKER_NAME_BYTES_MAX, WORKER_NAMES_MAX,
 };
+use crate::errors::Reason;
 use crate::errors::Violation;
-use crate::errors::reason::Reason;
 
 /// The first frame. `tenant` is that of the call.
 pub(crate) fn hello(hello: v1::WorkerHello, tenant: &Name) -> Result<SessionHello, Violation> {

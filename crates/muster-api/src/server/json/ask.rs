@@ -15,7 +15,7 @@ use super::Door;
 use super::calls::Call;
 use crate::bounds::MESSAGE_BYTES_MAX;
 use crate::caller::access::Access;
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::permits::Permit;
 

@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use tonic::codegen::http::{Request, Version, header};
 
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 
 /// Checks the name by which the node was called. Only HTTP/1.1 needs it: browsers speak nothing else without TLS.

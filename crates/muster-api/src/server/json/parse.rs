@@ -4,7 +4,7 @@ use prost_reflect::{DynamicMessage, Kind, MessageDescriptor};
 use serde_json::Value;
 use serde_path_to_error::{Path, Segment, Track};
 
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::validate::shown;
 

@@ -12,7 +12,7 @@ use crate::bounds::{PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX};
 use crate::caller::Caller;
 use crate::caller::key::id_text;
 use crate::convert::{self, TimeOfDay};
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::services::audit::search::{Of, Search};
 use crate::validate;

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::merge::merged;
 use super::order::{Page, Sorting};
 use crate::api::{Api, WeakApi};
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::ids::Mint;
 

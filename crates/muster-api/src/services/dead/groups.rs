@@ -66,7 +66,7 @@ mod tests {
     use muster_core::OTHER_GROUP;
 
     use super::*;
-    use crate::errors::reason::Reason;
+    use crate::errors::Reason;
     use crate::validate::filter::group_id;
 
     #[test]

@@ -9,7 +9,7 @@ use crate::api::Api;
 use crate::caller::Caller;
 use crate::convert::groups::group_name;
 use crate::convert::{self, TimeOfDay};
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::validate::{self, Context};
 

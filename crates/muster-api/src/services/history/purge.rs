@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::api::Api;
 use crate::caller::Caller;
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::services::jobs::list::HISTORY_BUDGET;
 use crate::services::jobs::list::token::{self, BEGIN, Place};

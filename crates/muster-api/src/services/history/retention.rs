@@ -64,7 +64,7 @@ mod tests {
     use muster_core::JobState;
 
     use super::*;
-    use crate::errors::reason::Reason;
+    use crate::errors::Reason;
 
     fn rule(kind: &str, state: v1::JobState, seconds: i64) -> v1::RetentionRule {
         v1::RetentionRule {

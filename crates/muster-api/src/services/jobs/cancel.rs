@@ -8,7 +8,7 @@ use muster_proto::v1;
 
 use crate::api::{Api, unexpected};
 use crate::caller::Caller;
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::services::jobs::selection::Chosen;
 use crate::{convert, validate};

@@ -15,7 +15,7 @@ use crate::api::{Api, unexpected};
 use crate::caller::Caller;
 use crate::caller::access::Access;
 use crate::convert;
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::validate::{self, Context};
 

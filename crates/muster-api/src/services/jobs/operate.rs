@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::api::{Api, unexpected};
 use crate::caller::Caller;
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::services::jobs::selection::{CHOSEN_MAX, Chosen};
 use crate::validate;

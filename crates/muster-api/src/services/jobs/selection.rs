@@ -4,7 +4,7 @@ use muster_core::{Acceptance, JobFilter, JobId, JobRow, TenantId};
 use muster_proto::v1;
 
 use crate::api::Api;
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::services::jobs::list::token::{self, Place};
 use crate::validate;

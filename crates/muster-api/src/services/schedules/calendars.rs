@@ -6,7 +6,7 @@ use muster_proto::v1;
 
 use crate::api::Api;
 use crate::caller::Caller;
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::validate::{self, required};
 

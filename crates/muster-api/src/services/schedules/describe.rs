@@ -4,8 +4,8 @@ use muster_core::ranges::{CATCH_UP_WITHIN, EVERY, EXCEPT_MAX, JITTER};
 use muster_core::{CatchUp, JobId, JobSpec, Name, Overlap, Payload, ScheduleSpec, Timing};
 use muster_proto::v1;
 
+use crate::errors::Reason;
 use crate::errors::Violation;
-use crate::errors::reason::Reason;
 use crate::validate::{self, Context, required};
 
 /// Bytes of a cron pattern.

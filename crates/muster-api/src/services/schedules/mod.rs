@@ -20,7 +20,7 @@ use crate::api::{Api, unexpected};
 use crate::bounds::{NOTE_BYTES_MAX, PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX};
 use crate::caller::Caller;
 use crate::convert;
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::validate::{self, Context, required};
 

@@ -8,7 +8,7 @@ use muster_proto::v1::{self, TenantOrder};
 use crate::api::Api;
 use crate::bounds::{PAGE_SIZE_MAX, ROWS_PER_LOCK};
 use crate::caller::Caller;
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::{convert, validate};
 

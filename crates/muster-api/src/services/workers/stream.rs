@@ -18,7 +18,7 @@ use crate::api::{Api, WeakApi};
 use crate::bounds::MESSAGE_BYTES_MAX;
 use crate::caller::access::Access;
 use crate::caller::{Answers, Caller};
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::transport::reasoned;
 use crate::errors::{Error, Violation};
 use crate::services::workers::children;

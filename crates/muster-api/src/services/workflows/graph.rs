@@ -8,8 +8,8 @@ use muster_core::{JobId, JobSpec, Need, Parent, WorkflowJob};
 use muster_proto::v1;
 
 use crate::bounds::JOBS_BYTES_MAX;
+use crate::errors::Reason;
 use crate::errors::Violation;
-use crate::errors::reason::Reason;
 use crate::validate::{self, Context, required, shown};
 
 /// Names of a circle that an error shows.

@@ -16,7 +16,7 @@ use crate::admission::pending::count_accepted;
 use crate::admission::search::unless_stale;
 use crate::api::{Api, unexpected};
 use crate::caller::Caller;
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::ids::Mint;
 use crate::validate;

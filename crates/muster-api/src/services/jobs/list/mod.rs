@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::api::Api;
 use crate::bounds::{PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX};
 use crate::caller::Caller;
-use crate::errors::reason::Reason;
+use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::validate::filter;
 use crate::validate::filter::group_id;

@@ -9,8 +9,8 @@ use muster_core::{Acceptance, JobFilter, TenantId};
 use muster_store::HistoryCursor;
 
 use super::looks::{Look, Looks};
+use crate::errors::Reason;
 use crate::errors::Violation;
-use crate::errors::reason::Reason;
 
 const VERSION: u8 = 2;
 /// Digits before the looks, and of each look.
