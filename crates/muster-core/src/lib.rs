@@ -60,6 +60,7 @@ mod session;
 mod shared;
 mod slab;
 mod step;
+mod stored_text;
 mod table;
 mod tenancy;
 mod tenant;

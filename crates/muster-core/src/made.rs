@@ -24,7 +24,11 @@ impl JobSpec {
             ("payload.stored_bytes", self.blob().is_some()),
         ];
         match given.into_iter().find(|(_, given)| *given) {
-            Some((field, _)) => Err(OutOfRange::new(field, "given", "absent: the job is made later")),
+            Some((field, _)) => Err(OutOfRange::new(
+                field,
+                "given",
+                "no value, because the job is created later",
+            )),
             None => Ok(()),
         }
     }

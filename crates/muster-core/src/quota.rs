@@ -88,19 +88,19 @@ impl fmt::Display for Excess {
         match bound {
             QuotaBound::Jobs => write!(
                 f,
-                "its quota {what} is {limit} live jobs, and this would be number {value}"
+                "its {what} quota is {limit} live jobs, and this job would make {value}"
             ),
             QuotaBound::Bytes => write!(
                 f,
-                "its quota {what} is {limit}, and its live jobs would have {value} bytes"
+                "its {what} quota is {limit} bytes, and its live jobs would use {value} bytes"
             ),
             QuotaBound::EnqueueRate => write!(
                 f,
-                "its quota {what} admits no more jobs yet: {value} would be in use of {limit} at once"
+                "its {what} quota is temporarily exhausted: this would use {value} of a burst of {limit}"
             ),
             QuotaBound::Schedules => write!(
                 f,
-                "its quota {what} is {limit} schedules, and this would be number {value}"
+                "its {what} quota is {limit} schedules, and this schedule would make {value}"
             ),
         }
     }

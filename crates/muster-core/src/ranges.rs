@@ -218,10 +218,12 @@ fn check_retention(rules: &[Keep]) -> Result<(), OutOfRange> {
         let path = format!("retention.rules[{position}]");
         if let Some(state) = rule.state.filter(|state| !state.is_terminal()) {
             let given = format!("{state:?}").to_lowercase();
-            return Err(OutOfRange::new("state", given, "a state in which jobs end").within(&path));
+            return Err(OutOfRange::new("state", given, "a final state").within(&path));
         }
         if rule.time != 0 && !KEPT.contains(&rule.time) {
-            return Err(OutOfRange::new("time", rule.time, "1 ms to 3650 days, or none for ever").within(&path));
+            return Err(
+                OutOfRange::new("time", rule.time, "1 ms to 3650 days, or no value to keep jobs forever").within(&path),
+            );
         }
         let same = |other: &Keep| (&other.queue, &other.kind, other.state) == (&rule.queue, &rule.kind, rule.state);
         if rules[..position].iter().any(same) {
@@ -250,7 +252,7 @@ impl LimitRule {
         for (field, given) in [("tenants", &selector.tenants), ("names", &selector.names)] {
             let stem = given.strip_suffix('*').unwrap_or(given);
             if stem.contains('*') || given.is_empty() {
-                let allowed = "a name, or the beginning of names and a * at its end";
+                let allowed = "a name, or a prefix followed by *";
                 return Err(OutOfRange::new(field, given, allowed));
             }
         }
@@ -305,21 +307,21 @@ impl ScheduleSpec {
             ));
         }
         if self.ends_at != 0 && self.ends_at <= self.starts_at {
-            return Err(OutOfRange::new("ends_at", self.ends_at, "an instant after starts_at"));
+            return Err(OutOfRange::new("ends_at", self.ends_at, "a time after starts_at"));
         }
         // Each tick has an id and a time of its own, and is known by them.
         if self.job.idempotency_key.is_some() {
             return Err(OutOfRange::new(
                 "job.idempotency_key",
                 "given",
-                "none: each tick makes one job anyway",
+                "no value, because each tick already creates exactly one job",
             ));
         }
         if matches!(self.job.start, Start::At(_)) {
             return Err(OutOfRange::new(
                 "job.run_at",
                 "given",
-                "none, or a delay after each tick",
+                "no value; use a delay to start the job after its tick",
             ));
         }
         self.job.check_template().map_err(|fault| fault.within("job"))

@@ -148,7 +148,9 @@ pub enum Refusal {
     #[error("job {0} does not exist")]
     UnknownJob(JobId),
     /// The id or idempotency key belongs to a job with another kind, schema version or payload.
-    #[error("job {first} was enqueued before under the same {what} with another kind, schema version or payload")]
+    #[error(
+        "job {first} was already enqueued with the same {what}, but with a different kind, schema version or payload"
+    )]
     Conflict {
         /// The job accepted first.
         first: JobId,
@@ -156,7 +158,7 @@ pub enum Refusal {
         what: Name,
     },
     /// The search of the history is too old to be relied on; search again and repeat.
-    #[error("the search of ended jobs reaches to log index {searched}, but must reach to {needed}; search again")]
+    #[error("the history search covered log index {searched}, but must cover {needed}; retry the call")]
     SearchHistoryAgain {
         /// How far it reached.
         searched: LogIndex,
@@ -181,7 +183,7 @@ pub enum Refusal {
         actual: u128,
     },
     /// A value out of range reached the core (the API refuses these first).
-    #[error("{field} is {value}, allowed is {allowed}")]
+    #[error("{field} is {value}; expected {allowed}")]
     OutOfRange {
         /// Field name as in the proto.
         field: Name,
@@ -214,7 +216,7 @@ pub enum Refusal {
         asked: u32,
     },
     /// The tenant would have more than its quota allows.
-    #[error("not accepted for tenant {tenant:?}: {excess}")]
+    #[error("rejected for tenant {tenant:?}: {excess}")]
     QuotaExceeded {
         /// The tenant.
         tenant: Name,
@@ -273,16 +275,16 @@ pub enum Refusal {
     #[error("workflow {0} has not ended; wait for its end, or cancel it first")]
     WorkflowGoesOn(JobId),
     /// No such batch in this tenant, or it ended long ago.
-    #[error("batch {0} does not exist, or ended long ago")]
+    #[error("batch {0} does not exist, or is no longer retained")]
     UnknownBatch(JobId),
     /// The id belongs to another batch.
     #[error("batch {0} was opened before with another name, parent or callback; give each batch an id of its own")]
     BatchConflict(JobId),
     /// Nothing comes in from outside.
-    #[error("batch {0} is sealed: only its own jobs can add to it")]
+    #[error("batch {0} is sealed; only its own jobs can add jobs to it")]
     BatchSealed(JobId),
     /// Nothing comes in at all.
-    #[error("batch {0} was cancelled and takes no more jobs")]
+    #[error("batch {0} was cancelled and accepts no more jobs")]
     BatchCancelled(JobId),
     /// The id belongs to another event.
     #[error("event {0:?} was published before with another name or payload; give each event an id of its own")]

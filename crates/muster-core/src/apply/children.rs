@@ -23,7 +23,11 @@ impl Core {
     ) -> JobState {
         children.retain_mut(|child| self.adopt(number, child));
         if let Some((at, refusal)) = self.first_refusal(&children, Some(number)) {
-            return self.end_attempt(number, refused(at, &refusal), Some(reported));
+            return self.end_attempt(
+                number,
+                refused(at, &refusal, &self.refusal_text(&refusal)),
+                Some(reported),
+            );
         }
         // First, since the children may need its place in the quota, or its unique key.
         let state = self.end_attempt(number, Ending::Succeeded(result), Some(reported));
@@ -54,10 +58,10 @@ impl Core {
     }
 }
 
-fn refused(at: usize, refusal: &Refusal) -> Ending {
+fn refused(at: usize, refusal: &Refusal, text: &str) -> Ending {
     let error = JobError {
         class: CHILD_REFUSED.into(),
-        message: format!("children[{at}]: {refusal}").into(),
+        message: format!("children[{at}]: {text}").into(),
         details: "".into(),
     };
     let retryable = match refusal {

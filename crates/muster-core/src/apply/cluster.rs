@@ -6,6 +6,7 @@ use crate::cluster::{
     NodeState, TokenHash,
 };
 use crate::ids::{LogIndex, Millis, Name, NodeId};
+use crate::stored_text::worded;
 
 /// Tokens outstanding at most.
 const TOKENS_MAX: usize = 64;
@@ -72,7 +73,7 @@ impl Core {
 
     fn create_token(&mut self, token: JoinTokenRow) -> Result<Reply, Refusal> {
         if token.node == 0 {
-            return Err(out_of_range("node_id", 0, "from 1"));
+            return Err(out_of_range("node_id", 0, &worded!(self, "from 1", "1 or greater")));
         }
         let ttl = token.expires_at.saturating_sub(token.created_at);
         if !(TTL_MIN..=TTL_MAX).contains(&ttl) {
@@ -259,7 +260,15 @@ impl Core {
                 self.free_addresses(*node, 0, peer, api)?;
             }
             MembershipChange::Add { .. } | MembershipChange::Replace { .. } => {
-                return Err(out_of_range("change", change, "one that does not begin with a join"));
+                return Err(out_of_range(
+                    "change",
+                    change,
+                    &worded!(
+                        self,
+                        "one that does not begin with a join",
+                        "a change that does not require a node to join"
+                    ),
+                ));
             }
         }
         self.no_change_under_way()?;

@@ -16,6 +16,7 @@ use crate::order::NO_ORDER;
 use crate::prefetch::{GROUP, WORTH};
 use crate::reply::{Enqueued, Refusal, Reply};
 use crate::step::Step;
+use crate::stored_text::worded;
 use crate::unique::{Meeting, OnConflict, Unique};
 use crate::workflow;
 
@@ -258,8 +259,10 @@ impl Core {
             let rule = self.dispatch.book().of(level, tenant, name).next();
             match rule.and_then(|rule| rule.rate) {
                 Some(rate) if cost > rate.burst => {
-                    let allowed = format!(
+                    let allowed = worded!(
+                        self,
                         "at most {}, the burst of the limit of its {}",
+                        "at most {}, the burst size of its {} limit",
                         rate.burst,
                         level.as_str()
                     );

@@ -8,6 +8,7 @@ use crate::core::Core;
 use crate::ids::{Millis, Name, Timestamp};
 use crate::job::{JobError, JobState};
 use crate::level::SECOND_RELEASE;
+use crate::stored_text::worded;
 
 /// Shortest wait of a job that its handler puts off.
 const WAIT_MIN: Millis = 1_000;
@@ -22,7 +23,18 @@ impl Core {
         if self.level() < SECOND_RELEASE {
             return self.handed_back(number, 0);
         }
-        let times = self.came_back(number, error("preempted", "its worker handed it back".into()));
+        let times = self.came_back(
+            number,
+            error(
+                "preempted",
+                worded!(
+                    self,
+                    "its worker handed it back",
+                    "the worker returned the job without finishing it"
+                )
+                .into(),
+            ),
+        );
         let job = &self.jobs[number];
         let mut available_at = job.available_at;
         if times > AT_ONCE {

@@ -5,6 +5,7 @@ use crate::core::Core;
 use crate::hash::{Effect, text};
 use crate::ids::Name;
 use crate::reply::{Refusal, Reply};
+use crate::stored_text::worded;
 use crate::tenant::PAUSED_KINDS_MAX;
 
 impl Core {
@@ -15,7 +16,11 @@ impl Core {
             return Err(out_of_range(
                 "kind",
                 kind,
-                &format!("at most {PAUSED_KINDS_MAX} paused kinds of a tenant; resume one first"),
+                &worded!(
+                    self,
+                    "at most {PAUSED_KINDS_MAX} paused kinds of a tenant; resume one first",
+                    "at most {PAUSED_KINDS_MAX} paused kinds per tenant; resume one first"
+                ),
             ));
         }
         if paused {

@@ -5,6 +5,7 @@ use crate::core::Core;
 use crate::hash::Effect;
 use crate::level::{ANSWERS_IN_HASH, LEVEL_MAX, LEVEL_MIN, SECOND_RELEASE};
 use crate::reply::{Refusal, Reply, ReportReply};
+use crate::stored_text::worded;
 
 impl Command {
     /// The level that this command brings into force, if it does.
@@ -29,7 +30,11 @@ impl Core {
             return Err(super::out_of_range(
                 "level",
                 self.level(),
-                &format!("from {level}; see muster cluster upgrade"),
+                &worded!(
+                    self,
+                    "from {level}; see muster cluster upgrade",
+                    "{level} or higher; run `muster cluster upgrade`"
+                ),
             ));
         }
         Ok(())

@@ -6,6 +6,7 @@ use crate::hash::{Effect, text};
 use crate::ids::Name;
 use crate::ranges::check_queue_weight;
 use crate::reply::{Refusal, Reply};
+use crate::stored_text::worded;
 use crate::tenant::{PAUSED_QUEUES_MAX, WEIGHTED_QUEUES_MAX};
 
 impl Core {
@@ -23,7 +24,11 @@ impl Core {
             return Err(out_of_range(
                 "queue",
                 queue,
-                &format!("at most {PAUSED_QUEUES_MAX} paused queues of a tenant; resume one first"),
+                &worded!(
+                    self,
+                    "at most {PAUSED_QUEUES_MAX} paused queues of a tenant; resume one first",
+                    "at most {PAUSED_QUEUES_MAX} paused queues per tenant; resume one first"
+                ),
             ));
         }
         let number = self.queue_number(tenant, &queue);
@@ -46,7 +51,11 @@ impl Core {
             return Err(out_of_range(
                 "queue",
                 queue,
-                &format!("at most {WEIGHTED_QUEUES_MAX} queues of a tenant with weights; take one away first"),
+                &worded!(
+                    self,
+                    "at most {WEIGHTED_QUEUES_MAX} queues of a tenant with weights; take one away first",
+                    "at most {WEIGHTED_QUEUES_MAX} weighted queues per tenant; remove a weight first"
+                ),
             ));
         }
         let number = self.queue_number(tenant, &queue);

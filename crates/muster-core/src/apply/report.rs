@@ -245,7 +245,7 @@ impl Core {
         self.tenants[tenant as usize].row.totals.crashes += 1;
         self.chart(tenant, |counts| counts.failed += 1);
         self.mark_tenant(tenant);
-        let error = failed_node.map_or_else(|| crashed(crashes), node_lost);
+        let error = failed_node.map_or_else(|| crashed(self, crashes), node_lost);
         self.set_error(number, error.clone());
         if self.level() < SECOND_RELEASE {
             return self.after_failure(number, spent, wait);

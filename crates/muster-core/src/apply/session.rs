@@ -7,6 +7,7 @@ use crate::ids::{LeaseId, LogIndex, NodeId, SessionId};
 use crate::job::{JobError, JobState};
 use crate::reply::{Event, Refusal, Reply};
 use crate::row::{ClosedSession, SessionRow};
+use crate::stored_text::worded;
 
 use super::report::Ending;
 
@@ -166,10 +167,15 @@ impl Core {
 }
 
 /// What is kept with a job whose worker vanished too often.
-pub(super) fn crashed(crashes: u32) -> JobError {
+pub(super) fn crashed(core: &Core, crashes: u32) -> JobError {
     JobError {
         class: "crashed".into(),
-        message: format!("the worker vanished during {crashes} attempts").into(),
+        message: worded!(
+            core,
+            "the worker vanished during {crashes} attempts",
+            "the worker was lost during {crashes} attempts"
+        )
+        .into(),
         details: "".into(),
     }
 }

@@ -6,6 +6,7 @@ use super::report::Ending;
 use crate::core::Core;
 use crate::job::{JobError, JobState};
 use crate::reply::{Event, Reply};
+use crate::stored_text::worded;
 use crate::timer::{Timer, What};
 
 /// Most timers fired by one `Tick`. More that are due make the next one due at once.
@@ -80,7 +81,12 @@ impl Core {
             self.end_attempt(number, Ending::Crashed, None);
             return;
         }
-        let message = format!("no result after {} ms", job.spec.options.attempt_timeout);
+        let message = worded!(
+            self,
+            "no result after {} ms",
+            "the attempt timed out after {} ms",
+            job.spec.options.attempt_timeout
+        );
         let error = JobError {
             class: "timeout".into(),
             message: message.into(),

@@ -13,6 +13,7 @@ use crate::memory::Demand;
 use crate::query::Acceptance;
 use crate::ranges::{BATCH_DEPTH_MAX, BATCHES_MAX, CANCELS_MAX, check_cancel_grace};
 use crate::reply::{Event, Refusal, Reply};
+use crate::stored_text::worded;
 
 /// Live jobs that one step of a cancel looks at.
 const LOOKS_MAX: usize = 10_000;
@@ -91,7 +92,11 @@ impl Core {
         let row = self.named_batch(&new.tenant, parent)?;
         row.check_open()?;
         if row.within.len() + 1 >= BATCH_DEPTH_MAX {
-            let allowed = format!("one that leaves batches at most {BATCH_DEPTH_MAX} deep");
+            let allowed = worded!(
+                self,
+                "one that leaves batches at most {BATCH_DEPTH_MAX} deep",
+                "a parent that keeps batches nested at most {BATCH_DEPTH_MAX} levels deep"
+            );
             return Err(out_of_range("parent", parent, &allowed));
         }
         Ok([&[parent], &row.within[..]].concat())
@@ -104,7 +109,11 @@ impl Core {
             return Ok(());
         };
         let Some((_, oldest)) = owned.ended.first() else {
-            let allowed = format!("at most {BATCHES_MAX} of a tenant that have not ended; seal or cancel others");
+            let allowed = worded!(
+                self,
+                "at most {BATCHES_MAX} of a tenant that have not ended; seal or cancel others",
+                "at most {BATCHES_MAX} unfinished batches per tenant; seal or cancel other batches"
+            );
             return Err(out_of_range("batches", BATCHES_MAX + 1, &allowed));
         };
         self.batches.remove((tenant, *oldest));

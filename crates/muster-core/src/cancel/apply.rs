@@ -13,6 +13,7 @@ use crate::level::SECOND_RELEASE;
 use crate::limit::LimitLevel;
 use crate::ranges::{CANCELS_MAX, GRACES_MAX, check_cancel_grace};
 use crate::reply::{Event, Refusal, Reply};
+use crate::stored_text::worded;
 
 impl Core {
     pub(crate) fn cancel(&mut self, tenant: &Name, id: JobId, grace: Option<Millis>) -> Result<JobState, Refusal> {
@@ -126,8 +127,12 @@ impl Core {
         if grace.is_some() && !self.graces.contains(&key) && self.cancel_graces(tenant).count() >= GRACES_MAX {
             return Err(out_of_range(
                 "grace",
-                "one more",
-                "at most 1,000 queues and kinds with one",
+                &worded!(self, "one more", "over the limit"),
+                &worded!(
+                    self,
+                    "at most 1,000 queues and kinds with one",
+                    "at most 1,000 queues and kinds with a grace period"
+                ),
             ));
         }
         self.effects

@@ -11,6 +11,7 @@ use crate::ids::{JobId, Name, TenantId};
 use crate::job::JobSpec;
 use crate::level::SECOND_RELEASE;
 use crate::reply::{Refusal, Reply};
+use crate::stored_text::worded;
 
 /// Redrives of a tenant that are under way.
 const OWN_MAX: usize = 16;
@@ -59,7 +60,15 @@ impl Core {
             return if known.what == what {
                 Ok(())
             } else {
-                Err(out_of_range("id", what.id, "one that no other redrive has"))
+                Err(out_of_range(
+                    "id",
+                    what.id,
+                    &worded!(
+                        self,
+                        "one that no other redrive has",
+                        "an id that no other redrive uses"
+                    ),
+                ))
             };
         }
         if what.id == 0 {
@@ -71,7 +80,11 @@ impl Core {
         let (ended, under_way): (Vec<_>, Vec<_>) = self.redrives().partition(|row| row.ended_at != 0);
         let own = under_way.iter().filter(|row| row.tenant == tenant).count();
         if own >= OWN_MAX || under_way.len() >= ALL_MAX {
-            let allowed = format!("{OWN_MAX} of a tenant and {ALL_MAX} in all; stop one, or wait for its end");
+            let allowed = worded!(
+                self,
+                "{OWN_MAX} of a tenant and {ALL_MAX} in all; stop one, or wait for its end",
+                "at most {OWN_MAX} per tenant and {ALL_MAX} per cluster; stop a redrive or wait for one to finish"
+            );
             return Err(out_of_range("redrives", own + 1, &allowed));
         }
         if ended.len() >= ALL_MAX
@@ -104,7 +117,11 @@ impl Core {
     /// Changes one that is under way.
     fn change_redrive(&mut self, id: RedriveId, change: impl FnOnce(&mut RedriveRow)) -> Result<(), Refusal> {
         if self.dead.redrives.get(&id).is_none_or(|row| row.ended_at != 0) {
-            return Err(out_of_range("redrive", format!("{id:016x}"), "one that is under way"));
+            return Err(out_of_range(
+                "redrive",
+                format!("{id:016x}"),
+                &worded!(self, "one that is under way", "a redrive that is in progress"),
+            ));
         }
         self.dead.redrives.change(&id, change);
         Ok(())
@@ -115,7 +132,11 @@ impl Core {
         let owner = self.tenants[number as usize].row.id;
         let known = self.dead.redrives.get(&id).filter(|row| row.tenant == owner);
         let Some(row) = known else {
-            return Err(out_of_range("redrive", format!("{id:016x}"), "one of this tenant"));
+            return Err(out_of_range(
+                "redrive",
+                format!("{id:016x}"),
+                &worded!(self, "one of this tenant", "a redrive of this tenant"),
+            ));
         };
         if row.ended_at != 0 {
             return Ok(());
@@ -131,7 +152,7 @@ impl Core {
             return Err(out_of_range(
                 "from",
                 advance.from.ended_index,
-                "where the redrive stands",
+                &worded!(self, "where the redrive stands", "the current position of the redrive"),
             ));
         }
         self.effects.note(Effect::Redriven, advance.id, digest(advance));
@@ -159,7 +180,11 @@ impl Core {
         }
         let under_way = |row: &&RedriveRow| row.tenant == tenant && row.ended_at == 0;
         let Some(row) = self.dead.redrives.get(&by).filter(under_way) else {
-            return Err(out_of_range("redrive", format!("{by:016x}"), "one that is under way"));
+            return Err(out_of_range(
+                "redrive",
+                format!("{by:016x}"),
+                &worded!(self, "one that is under way", "a redrive that is in progress"),
+            ));
         };
         let place = spec.batch().filter(|_| row.what.jobs.batch.is_some());
         let mut batches = place.into_iter().flat_map(BatchJob::batches);

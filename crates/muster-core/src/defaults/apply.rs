@@ -9,6 +9,7 @@ use crate::level::SECOND_RELEASE;
 use crate::limit::LimitLevel;
 use crate::ranges::DEFAULTS_MAX;
 use crate::reply::{Refusal, Reply};
+use crate::stored_text::worded;
 
 impl Core {
     pub(crate) fn set_defaults(&mut self, command: SetDefaults) -> Result<Reply, Refusal> {
@@ -30,8 +31,11 @@ impl Core {
         let after = before.cloned().unwrap_or_default().changed(clear, &set);
         let is_one_more = before.is_none() && after != JobDefaults::default();
         if is_one_more && self.names_with_defaults(tenant, level, "").count() >= DEFAULTS_MAX {
-            let allowed =
-                format!("at most {DEFAULTS_MAX} of a tenant with defaults; take those of another one away first");
+            let allowed = worded!(
+                self,
+                "at most {DEFAULTS_MAX} of a tenant with defaults; take those of another one away first",
+                "at most {DEFAULTS_MAX} with defaults per tenant; remove other defaults first"
+            );
             return Err(out_of_range(level.as_str(), name, &allowed));
         }
         let what = digest(&(tenant, level, &name));

@@ -16,6 +16,7 @@ use crate::level::THIRD_RELEASE;
 use crate::ranges::{EVENT_RULES_MAX, RULES_OF_EVENT_MAX, UNIQUE_KEY_BYTES};
 use crate::reply::{Refusal, Reply};
 use crate::rows::Rows;
+use crate::stored_text::worded;
 use crate::unique::Unique;
 
 /// Memory of a rule, about. It has no payload.
@@ -181,7 +182,11 @@ impl Core {
         rule.job.unique().map_or(Ok(()), Unique::check)?;
         let rules = &mut self.event_rules;
         if rules.count_of(tenant) >= EVENT_RULES_MAX && !rules.rows.contains(&(tenant, rule.name.clone())) {
-            let allowed = format!("at most {EVENT_RULES_MAX} rules of a tenant");
+            let allowed = worded!(
+                self,
+                "at most {EVENT_RULES_MAX} rules of a tenant",
+                "at most {EVENT_RULES_MAX} rules per tenant"
+            );
             return Err(out_of_range("rule.name", &rule.name, &allowed));
         }
         if rules
@@ -190,7 +195,11 @@ impl Core {
             .count()
             >= RULES_OF_EVENT_MAX
         {
-            let allowed = format!("at most {RULES_OF_EVENT_MAX} rules for one event");
+            let allowed = worded!(
+                self,
+                "at most {RULES_OF_EVENT_MAX} rules for one event",
+                "at most {RULES_OF_EVENT_MAX} rules per event"
+            );
             return Err(out_of_range("rule.event", &rule.event, &allowed));
         }
         self.effects.note(Effect::EventRuleSet, tenant.0, digest(&rule));

@@ -15,6 +15,7 @@ use crate::live::Job;
 use crate::ranges::WAITERS_MAX;
 use crate::reply::Refusal;
 use crate::rows::{Rows, Stored};
+use crate::stored_text::worded;
 
 /// Memory of a kept event besides its own bytes.
 const KEPT_MEMORY: usize = 512;
@@ -241,7 +242,14 @@ impl Core {
         }
         let error = JobError {
             class: "event".into(),
-            message: format!("no event {} within {} ms", wait.name, wait.timeout).into(),
+            message: worded!(
+                self,
+                "no event {} within {} ms",
+                "event {} was not published within {} ms",
+                wait.name,
+                wait.timeout
+            )
+            .into(),
             details: "".into(),
         };
         self.set_error(number, error);

@@ -8,6 +8,7 @@ use crate::core::Core;
 use crate::hash::Effect;
 use crate::ids::{Name, TenantId, Timestamp};
 use crate::reply::{Refusal, Reply};
+use crate::stored_text::worded;
 
 /// Keys in all, and keys that name one tenant.
 const KEYS_MAX: usize = 200_000;
@@ -57,7 +58,15 @@ impl Core {
             self.forget_expired(|_| true, now);
         }
         if self.identity.keys.len() >= KEYS_MAX {
-            return Err(out_of_range("keys", KEYS_MAX + 1, "200000 keys in all; revoke some"));
+            return Err(out_of_range(
+                "keys",
+                KEYS_MAX + 1,
+                &worded!(
+                    self,
+                    "200000 keys in all; revoke some",
+                    "at most 200000 keys per cluster; revoke unused keys"
+                ),
+            ));
         }
         self.add_key(row);
         Ok(())
@@ -69,13 +78,25 @@ impl Core {
         tenants.dedup();
         let apart = tenants.len() == grants.len() && (grants.len() == 1 || !tenants.contains(&None));
         if !(1..=GRANTS_MAX).contains(&grants.len()) || !apart {
-            let allowed = "1 to 64, each tenant once, and one for all tenants alone";
+            let allowed = &worded!(
+                self,
+                "1 to 64, each tenant once, and one for all tenants alone",
+                "1 to 64 roles with at most one per tenant, or a single role for all tenants"
+            );
             return Err(out_of_range("grants", grants.len(), allowed));
         }
         for grant in grants {
             let Some(tenant) = grant.tenant else { continue };
             if grant.role == Role::ClusterAdmin {
-                return Err(out_of_range("role", grant.role.as_str(), "for all tenants only"));
+                return Err(out_of_range(
+                    "role",
+                    grant.role.as_str(),
+                    &worded!(
+                        self,
+                        "for all tenants only",
+                        "a role other than cluster-admin, which can only be granted for all tenants"
+                    ),
+                ));
             }
             let name: Name = match self.tenant_name(tenant) {
                 Some(name) => name.clone(),
@@ -91,7 +112,11 @@ impl Core {
                 self.forget_expired(|row| super::tenants(row).any(|named| named == tenant), self.meta.now);
             }
             if full(self) {
-                let allowed = format!("1000 keys for tenant {name:?}; revoke some");
+                let allowed = worded!(
+                    self,
+                    "1000 keys for tenant {name:?}; revoke some",
+                    "at most 1000 keys for tenant {name:?}; revoke unused keys"
+                );
                 return Err(out_of_range("keys", TENANT_KEYS_MAX + 1, &allowed));
             }
         }

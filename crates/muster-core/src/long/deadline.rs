@@ -10,6 +10,7 @@ use crate::ids::{JobId, Millis, Timestamp};
 use crate::job::{JobError, JobSpec, JobState};
 use crate::live::Job;
 use crate::reply::Refusal;
+use crate::stored_text::worded;
 
 /// How long a running job has after its deadline, and one that was cancelled before, unless its kind or queue gives another grace.
 const GRACE: Millis = 10_000;
@@ -30,7 +31,11 @@ impl Core {
         if deadline == 0 || deadline > wait {
             return Ok(());
         }
-        let allowed = format!("more than the {wait} ms for which the job waits first");
+        let allowed = worded!(
+            self,
+            "more than the {wait} ms for which the job waits first",
+            "more than the job's initial delay of {wait} ms"
+        );
         Err(out_of_range("deadline", format!("{deadline} ms"), &allowed))
     }
 
@@ -60,7 +65,7 @@ impl Core {
         let job = &self.jobs[number];
         let (id, tenant) = (job.spec.id, self.dispatch.lanes()[job.lane].tenant);
         if job.state != JobState::Running {
-            let error = too_late(job.spec.deadline());
+            let error = too_late(self, job.spec.deadline());
             self.set_error(number, error);
             self.end_job(number, JobState::Expired, Bytes::new(), None);
             return true;
@@ -92,16 +97,21 @@ impl Core {
         if !self.is_overdue(spec.id) {
             return JobState::Cancelled;
         }
-        let error = too_late(spec.deadline());
+        let error = too_late(self, spec.deadline());
         self.set_error(number, error);
         JobState::Expired
     }
 }
 
-fn too_late(deadline: Millis) -> JobError {
+fn too_late(core: &Core, deadline: Millis) -> JobError {
     JobError {
         class: "deadline".into(),
-        message: format!("not done within {deadline} ms of its acceptance").into(),
+        message: worded!(
+            core,
+            "not done within {deadline} ms of its acceptance",
+            "the job did not finish within {deadline} ms of being enqueued"
+        )
+        .into(),
         details: "".into(),
     }
 }

@@ -11,6 +11,7 @@ use crate::job::{JobError, JobState};
 use crate::level::SECOND_RELEASE;
 use crate::ranges::{DETACHED_MAX, LEASE_FOR};
 use crate::reply::{Event, Refusal, Reply};
+use crate::stored_text::worded;
 
 /// How long a lease holds that would hold for ever otherwise, with nobody to end it.
 const HOLDS: Millis = 600_000;
@@ -167,7 +168,7 @@ impl Core {
         if self.jobs[number].spec.unique().is_some() {
             let why = JobError {
                 class: "preempted".into(),
-                message: "no worker received it".into(),
+                message: worded!(self, "no worker received it", "the job was not delivered to a worker").into(),
                 details: "".into(),
             };
             self.came_back(number, why);

@@ -15,6 +15,7 @@ use crate::memory::Demand;
 use crate::quota::{Excess, QuotaBound};
 use crate::ranges::{BACKFILL_MAX, CALENDAR_DAYS_MAX, CALENDARS_MAX, SCHEDULES_DEFAULT};
 use crate::reply::{Refusal, Reply};
+use crate::stored_text::worded;
 
 /// A clock that is set back by more than this was wrong, as for cron. By less, schedules rest until it has caught up, so that no tick runs twice.
 const SET_BACK_MAX: Millis = 3 * 3_600_000;
@@ -227,7 +228,11 @@ impl Core {
     fn trigger_schedule(&mut self, id: ScheduleId) -> Result<Reply, Refusal> {
         let lives = self.schedules.ticks.get(&id).map_or(0, |ticks| ticks.live.len());
         if lives >= BACKFILL_MAX {
-            let allowed = format!("at most {BACKFILL_MAX} runs of a schedule at a time");
+            let allowed = worded!(
+                self,
+                "at most {BACKFILL_MAX} runs of a schedule at a time",
+                "at most {BACKFILL_MAX} concurrent runs per schedule"
+            );
             return Err(out_of_range("name", lives, &allowed));
         }
         let instant = self.time_of_day();
@@ -250,11 +255,19 @@ impl Core {
         let now = self.time_of_day();
         let waiting = self.schedules.ticks.get(&id).map_or(0, |ticks| ticks.waiting.len());
         if instants.len() + waiting > BACKFILL_MAX {
-            let allowed = format!("at most {BACKFILL_MAX} that wait at a time; {waiting} do already");
+            let allowed = worded!(
+                self,
+                "at most {BACKFILL_MAX} that wait at a time; {waiting} do already",
+                "at most {BACKFILL_MAX} pending runs; {waiting} are already pending"
+            );
             return Err(out_of_range("instants", instants.len(), &allowed));
         }
         if let Some(wrong) = instants.iter().find(|instant| **instant > now) {
-            return Err(out_of_range("instants", wrong, "instants that have passed"));
+            return Err(out_of_range(
+                "instants",
+                wrong,
+                &worded!(self, "instants that have passed", "times in the past"),
+            ));
         }
         self.effects.note(Effect::ScheduleFilled, id, digest(&instants));
         let nth = self.occasion();
@@ -284,11 +297,19 @@ impl Core {
     fn set_calendar(&mut self, tenant: &Name, name: Name, days: Arc<[Day]>) -> Result<Reply, Refusal> {
         let tenant = self.owner(tenant)?;
         if days.len() > CALENDAR_DAYS_MAX || !days.is_sorted_by(|a, b| a < b) {
-            let allowed = format!("at most {CALENDAR_DAYS_MAX} days, each once and in order");
+            let allowed = worded!(
+                self,
+                "at most {CALENDAR_DAYS_MAX} days, each once and in order",
+                "at most {CALENDAR_DAYS_MAX} dates, in order and without duplicates"
+            );
             return Err(out_of_range("days", days.len(), &allowed));
         }
         if !self.has_calendar(tenant, &name) && self.calendars(tenant).len() >= CALENDARS_MAX {
-            let allowed = format!("at most {CALENDARS_MAX} calendars of a tenant");
+            let allowed = worded!(
+                self,
+                "at most {CALENDARS_MAX} calendars of a tenant",
+                "at most {CALENDARS_MAX} calendars per tenant"
+            );
             return Err(out_of_range("name", name, &allowed));
         }
         self.effects.note(Effect::CalendarSet, text(&name), digest(&days));
@@ -312,7 +333,11 @@ impl Core {
                 .map(|row| row.name.clone())
         };
         if let Some(user) = user {
-            let allowed = format!("a calendar that no schedule names; {user:?} does");
+            let allowed = worded!(
+                self,
+                "a calendar that no schedule names; {user:?} does",
+                "a calendar that is not in use, but schedule {user:?} uses it"
+            );
             return Err(out_of_range("name", name, &allowed));
         }
         self.effects.note(Effect::CalendarSet, text(&name), 0);

@@ -105,7 +105,7 @@ impl Core {
         };
         let owner = self.tenant_number(&row.spec.job.tenant);
         if let Err(refusal) = owner.and_then(|owner| self.check_not_suspended(owner)) {
-            let why = TickOutcome::Refused(refusal.to_string().into());
+            let why = TickOutcome::Refused(self.refusal_text(&refusal).into());
             return self.record_tick(id, record((instant, instant), 1, now, Cause::Tick, why));
         }
         // Runs of the past that somebody asked for keep no tick from running.
@@ -211,7 +211,7 @@ impl Core {
                     return;
                 }
                 Err(refusal) => {
-                    let why = TickOutcome::Refused(refusal.to_string().into());
+                    let why = TickOutcome::Refused(self.refusal_text(&refusal).into());
                     self.record_tick(id, record((run.instant, run.instant), 1, now, run.cause, why));
                 }
                 Ok(_) => {}

@@ -14,6 +14,7 @@ use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
 use crate::limit::{LimitLevel, LimitSelector};
 use crate::query::JobFilter;
 use crate::reply::{Event, Refusal, Reply};
+use crate::stored_text::worded;
 
 /// Jobs and ordering keys of one command: bounds the pause that it makes.
 const STEP: usize = 1_000;
@@ -55,7 +56,11 @@ impl Core {
             return Err(out_of_range(
                 "name",
                 name,
-                "a tenant of yours: the cluster works through this one",
+                &worded!(
+                    self,
+                    "a tenant of yours: the cluster works through this one",
+                    "a tenant other than the system tenant"
+                ),
             ));
         }
         let digest = note.as_ref().map_or(0, |note| text(note) | 1);
@@ -73,7 +78,11 @@ impl Core {
             return Err(out_of_range(
                 "name",
                 name,
-                "a tenant that the cluster does not need itself",
+                &worded!(
+                    self,
+                    "a tenant that the cluster does not need itself",
+                    "a tenant other than the built-in tenants"
+                ),
             ));
         }
         let tenant = self.tenant_number(name)?;

@@ -15,6 +15,7 @@ use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
 use crate::order::{NO_ORDER, place};
 use crate::ranges::{WORKFLOW_EDGES_MAX, WORKFLOW_JOBS_MAX, check_cancel_grace};
 use crate::reply::{Refusal, Reply};
+use crate::stored_text::worded;
 
 impl Core {
     pub(crate) fn workflow_command(&mut self, command: WorkflowCommand) -> Result<Reply, Refusal> {
@@ -245,7 +246,13 @@ impl Core {
             }
             "no step failed".to_owned()
         } else {
-            format!("{} ended as {}", parent.name, format!("{state:?}").to_lowercase())
+            worded!(
+                self,
+                "{} ended as {}",
+                "parent job {} finished in state {}",
+                parent.name,
+                format!("{state:?}").to_lowercase()
+            )
         };
         let why = JobError {
             class: "parent".into(),
