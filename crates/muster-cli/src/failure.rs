@@ -1,4 +1,4 @@
-//! What went wrong, to what, and what to do next.
+//! Formats command errors: the action that failed, the cause, and a hint about what to do next.
 
 use muster_client::{Code, Error, JobId, JobState};
 use serde_json::{Value, json};
@@ -37,7 +37,7 @@ enum Cause {
 }
 
 /// Of nodes whose authority is not known.
-const UNTRUSTED: &str = "--ca FILE names the cluster's ca.pem, and muster context set NAME --ca FILE keeps it";
+const UNTRUSTED: &str = "pass the cluster's ca.pem with --ca FILE, or save it with muster context set NAME --ca FILE";
 
 impl Failure {
     pub(crate) fn new(action: impl Into<String>, error: Error) -> Self {
@@ -176,7 +176,7 @@ impl Failure {
         match &self.cause {
             Cause::Call(error) => match &**error {
                 Error::NotDone(reason) => reason.to_string(),
-                Error::StillLive { state, .. } => format!("it was still {state} when the time was over"),
+                Error::StillLive { state, .. } => format!("timed out while the job was still {state}"),
                 error => error.to_string(),
             },
             Cause::Usage(message) | Cause::Local { message, .. } | Cause::Undone(message) => message.clone(),
@@ -189,7 +189,8 @@ impl Failure {
         }
         if let (exit::NOT_ENDED, Some(id)) = (self.exit_code(), self.job) {
             return Some(format!(
-                "the job is accepted and continues; to wait for it: muster job wait {id}; to see why it does not run: muster job explain {id}"
+                "the job remains enqueued; to keep waiting: muster job wait {id}; to see why it is not running: \
+                 muster job explain {id}"
             ));
         }
         self.advice().map(str::to_owned)
@@ -199,21 +200,23 @@ impl Failure {
     fn advice(&self) -> Option<&'static str> {
         let error = self.call()?;
         if error.is_unknown() {
-            return Some("it may have been done: look before you repeat it");
+            return Some("the operation may have succeeded; check before you retry");
         }
         if error.reason().is_some_and(|reason| reason.reason == "QUOTA_EXCEEDED") {
             return Some(
-                "see muster tenant show; more fits when jobs have ended, or with a larger quota (muster tenant set)",
+                "check usage with muster tenant show; wait for jobs to finish, or raise the quota with muster tenant set",
             );
         }
         if error.reason().is_some_and(|reason| reason.reason == "MEMORY_FULL") {
-            return Some("see muster cluster status and muster tenant list; more fits when jobs have ended");
+            return Some(
+                "check memory usage with muster cluster status and muster tenant list; memory is freed as jobs finish",
+            );
         }
         if let Some(reason) = error.reason().filter(|reason| reason.reason == "KEY_REQUIRED") {
             return Some(if reason.facts.contains_key("issuer") {
-                "muster login --oidc logs you in; muster login takes a key"
+                "log in with muster login --oidc, or enter an API key with muster login"
             } else {
-                "muster login keeps your key; muster admin init makes the first one, on the machine of a node"
+                "enter your API key with muster login; to create the first key, run muster admin init on a node's machine"
             });
         }
         if error
@@ -226,15 +229,16 @@ impl Failure {
             return Some("see muster cluster status");
         }
         if error.reason().is_some_and(|reason| reason.reason == "TENANT_NOT_FOUND") {
-            return Some("see muster tenant list; make it with muster tenant create");
+            return Some("see muster tenant list, or create the tenant with muster tenant create");
         }
         Some(match error.code()? {
             Code::Unavailable => {
-                "check --address or the context (muster context list), and that a majority of the nodes run (muster cluster status)"
+                "check --address or the context (muster context list), and that a majority of the nodes are running \
+                 (muster cluster status)"
             }
             Code::NotFound => "check the name or id, and --tenant",
             Code::ResourceExhausted => "try again later",
-            Code::Unimplemented => "is this the api address of a node, and not its peer address?",
+            Code::Unimplemented => "check that this is a node's api address rather than its peer address",
             _ => return None,
         })
     }
@@ -355,8 +359,8 @@ mod tests {
         let live = Failure::new("wait for job a", live).accepted(id);
         assert_eq!(
             live.render(Format::Table),
-            "error: cannot wait for job a: it was still running when the time was over (the job is accepted and continues; to wait for it: \
-             muster job wait 0190a5d2-0000-7000-8000-000000000001; to see why it does not run: \
+            "error: cannot wait for job a: timed out while the job was still running (the job remains enqueued; to keep waiting: \
+             muster job wait 0190a5d2-0000-7000-8000-000000000001; to see why it is not running: \
              muster job explain 0190a5d2-0000-7000-8000-000000000001)"
         );
         let told = &live.json()["error"];

@@ -1,8 +1,8 @@
-//! The commands of the `muster` binary: text over the public API, through the client library alone; and, for what is done
-//! without a cluster (backups, recovery), over `muster-backup` and `muster-server`.
+//! The client commands of the `muster` binary. They use the public API through the client library. Commands that work without a running
+//! cluster, such as restore and recovery, call `muster-backup` and `muster-server` directly.
 //!
-//! Tables for people, `-o json` for scripts. One line on standard error says what went wrong, to what, and what to do
-//! next; [`exit`] lists the exit codes.
+//! Results are printed as tables, or as JSON with `-o json`. An error is one line on standard error that gives the action, the cause and a
+//! hint; [`exit`] lists the exit codes.
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 

@@ -17,7 +17,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("MUSTER_COMMIT"), ")");
 
-/// Run background jobs on a small cluster of equal nodes
+/// Muster, a replicated cluster for background jobs
 #[derive(Parser)]
 #[command(name = "muster", version = VERSION, propagate_version = true)]
 struct Cli {
@@ -29,17 +29,17 @@ struct Cli {
 enum Command {
     /// Run one node of a cluster
     Server(muster_server::ServerArgs),
-    /// Run a cluster of three nodes in this process, to try Muster out
+    /// Run a three-node development cluster in this process
     Dev(muster_server::DevArgs),
     /// Repair a stopped node
     #[command(subcommand)]
     Node(NodeCommand),
-    /// Check the data directory of a stopped node for damage
+    /// Check the data directory of a stopped node for corruption
     Fsck(muster_server::FsckArgs),
     /// Show the replicated log of a stopped node
     #[command(subcommand)]
     Log(LogCommand),
-    /// Measure a cluster
+    /// Benchmark a cluster
     Bench(muster_bench::BenchArgs),
     #[command(flatten)]
     Client(muster_cli::Command),
@@ -47,7 +47,7 @@ enum Command {
 
 #[derive(Subcommand)]
 enum NodeCommand {
-    /// Discard the node's data; at its next start it copies everything from the other nodes
+    /// Discard the node's data, so that it copies everything from the other nodes when it next starts
     Rebuild(muster_server::RebuildArgs),
 }
 

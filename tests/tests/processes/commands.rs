@@ -63,7 +63,7 @@ async fn an_accepted_job_that_does_not_run_is_no_refusal() {
     assert_eq!(ran.code, Some(7), "{ran:?}");
     let id = ran.stdout.trim_end();
     id.parse::<JobId>().unwrap();
-    let why = format!("job {id} waits for a worker: none is connected");
+    let why = format!("job {id} is waiting for a worker: no workers are connected");
     assert!(ran.stderr.contains(&why), "{ran:?}");
     let ran = cluster.muster(&format!("job wait {id} --timeout 1s -o json")).await;
     assert_eq!(ran.code, Some(7), "{ran:?}");
@@ -91,7 +91,7 @@ async fn an_accepted_job_that_does_not_run_is_no_refusal() {
     let ran = cluster.muster("queue pause Default").await.good();
     assert!(
         ran.stderr
-            .contains("queue Default has no jobs now; similar names: default"),
+            .contains("queue Default currently has no jobs; similar names: default"),
         "{ran:?}"
     );
 }
@@ -148,7 +148,7 @@ async fn an_operator_is_told_what_is_so_while_node_after_node_goes() {
 
     cluster.kill(last);
     let status = cluster.begin_at(&cluster.address(last), "cluster status --timeout 3s");
-    status.end().await.bad(&["no answer yet", "start a node"]);
+    status.end().await.bad(&["no response yet", "start a node"]);
     let file = cluster.config_file(last).display().to_string();
     let inspect = [
         "cluster",
@@ -160,7 +160,7 @@ async fn an_operator_is_told_what_is_so_while_node_after_node_goes() {
         &last.to_string(),
     ];
     let ran = muster(&inspect, &[]).await.good();
-    assert!(ran.stderr.contains("compare the three numbers"), "{ran:?}");
+    assert!(ran.stderr.contains("comparing the three numbers"), "{ran:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -33,7 +33,7 @@ async fn a_waiting_job_is_explained_until_it_has_ended() {
     assert_eq!(reasons(&client, lost).await, [WaitReason::NoWorker]);
     let ran = cluster.muster(&format!("job explain {lost}")).await.good();
     assert!(
-        ran.stdout.contains("waits for     a worker: none is connected"),
+        ran.stdout.contains("waiting for   a worker: no workers are connected"),
         "{ran:?}"
     );
 
@@ -50,7 +50,8 @@ async fn a_waiting_job_is_explained_until_it_has_ended() {
     let second = enqueue(&client, "call", key()).await;
     let third = enqueue(&client, "call", Enqueue::new()).await;
     let ran = cluster.muster(&format!("job explain {lost}")).await.good();
-    let missing = "a worker with kind unknown: none has that, and 1 of 1 connected ones fit otherwise";
+    let missing =
+        "a worker that accepts kind unknown: none is connected (1 of 1 connected workers passed the preceding checks)";
     assert!(ran.stdout.contains(missing), "{ran:?}");
     assert_eq!(reasons(&client, third).await, [WaitReason::NoSlot]);
 
@@ -88,7 +89,7 @@ async fn a_waiting_job_is_explained_until_it_has_ended() {
         worker.credit(1).await;
     }
     let ran = cluster.muster(&format!("job explain {second}")).await.good();
-    assert!(ran.stdout.contains("nothing: it has ended"), "{ran:?}");
+    assert!(ran.stdout.contains("nothing: the job has finished"), "{ran:?}");
     cluster.start_node(leader);
     cluster.agree().await;
 }

@@ -141,6 +141,6 @@ async fn what_handlers_log_is_shown_while_they_run_and_after() {
     cluster
         .muster(&format!("job logs {id} --attempt 3"))
         .await
-        .bad(&["its last attempt is 2"]);
+        .bad(&["the job's latest attempt is 2"]);
     worker.abort();
 }

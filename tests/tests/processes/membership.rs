@@ -122,7 +122,10 @@ async fn a_node_is_added_and_a_member_is_removed() {
     cluster.start_joining(4, &token);
     let ran = adding.end().await.good();
     assert!(ran.stdout.contains("add node 4: done in"), "{ran:?}");
-    assert!(ran.stderr.contains("waiting for node 4 to show its token"), "{ran:?}");
+    assert!(
+        ran.stderr.contains("waiting for node 4 to join with its token"),
+        "{ran:?}"
+    );
     let seen = status(&cluster).await;
     assert_eq!((role(&seen, 4), seen.next_node_id), ("follower", 5));
     cluster.agree().await;
@@ -501,7 +504,7 @@ async fn a_change_is_given_up() {
         let adding = cluster.begin("cluster add 9 --api 127.0.0.1:1 --peer 127.0.0.1:2");
         token_of(&adding).await;
         cluster.muster(give_up).await.good();
-        adding.end().await.bad(&["its token was revoked"]);
+        adding.end().await.bad(&["the join token was revoked"]);
     }
     // Nor does it take another's place.
     let line = format!("cluster add 9 --api {} --peer 127.0.0.1:2", cluster.api(2));

@@ -64,7 +64,7 @@ async fn ended_jobs_leave_and_a_repeat_is_still_recognised() {
         assert_eq!((again.id, again.existed), (gone, true));
     }
     let waited = cluster.muster("job enqueue short --key order-1 --wait").await;
-    waited.bad(&["cancelled", "has left the history"]);
+    waited.bad(&["cancelled", "is no longer in the history"]);
     cluster.kill_all();
     cluster.start_all();
     let client = cluster.client().await;

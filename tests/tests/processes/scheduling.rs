@@ -63,7 +63,7 @@ async fn a_paused_kind_starts_when_it_is_resumed(cluster: &Cluster, client: &Cli
     );
     assert_eq!((kind.available, kind.running), (1, 0));
     let ran = cluster.muster(&format!("job explain {held}")).await.good();
-    let words = "kind send, which is paused (broken): muster kind resume send";
+    let words = "kind send, which is paused (broken); to resume it: muster kind resume send";
     assert!(ran.stdout.contains(words), "{ran:?}");
     let listed = cluster.muster("kind list -o json").await.json();
     assert_eq!(
@@ -189,10 +189,15 @@ async fn the_guaranteed_slot_comes_first(cluster: &Cluster, other: &str, sure: &
     let explain = format!("job explain {other} --tenant other");
     let explained = eventually("the worker is known", LONG, || async {
         let explained = cluster.muster(&explain).await.good().stdout;
-        explained.contains("1 of them since").then_some(explained)
+        explained
+            .contains("1 of them because of unmet slot guarantees")
+            .then_some(explained)
     })
     .await;
-    assert!(explained.contains("1 of 2 tenants are served before it"), "{explained}");
+    assert!(
+        explained.contains("1 of 2 tenants are ahead of this one"),
+        "{explained}"
+    );
     worker.credit(1).await;
     assert_eq!(worker.job(LONG).await.id, sure);
     let shown = cluster.muster("tenant show sure -o json").await.json();
@@ -316,7 +321,10 @@ async fn wide_jobs_run_beside_narrow_ones() {
         (5, 1, 0)
     );
     let ran = cluster.muster(&format!("job explain {too_wide}")).await.good();
-    assert!(ran.stdout.contains("a worker with 5 slots"), "{ran:?}");
+    assert!(
+        ran.stdout.contains("a worker that accepts jobs that use 5 slots"),
+        "{ran:?}"
+    );
     let workers = cluster.muster("worker list -o json").await.json();
     assert_eq!((&workers[0]["slots"], &workers[0]["credits"]), (&4.into(), &4.into()));
     let stats = worker.stop().await;

@@ -76,10 +76,10 @@ async fn a_job_tells_its_story_and_its_cancel_how_it_came_out() {
     let page = cluster.muster(&format!("job get {id}")).await.good().stdout;
     for part in [
         "attempt 1",
-        "at printer-1 on node",
+        "by worker printer-1 on node",
         "failed after",
         "Printer: no paper",
-        "did not stop for the cancel",
+        "ignored the cancellation",
     ] {
         assert!(page.contains(part), "{part:?} is missing in\n{page}");
     }

@@ -53,7 +53,7 @@ async fn a_workflow_goes_on_after_its_leader_and_from_where_it_failed() {
     let blocked = client.workflow(id).await.unwrap();
     let load = blocked.members.iter().find(|job| job.name == "load").unwrap();
     let explained = cluster.muster(&format!("job explain {}", load.job)).await.good();
-    assert!(explained.stdout.contains("2 jobs of its workflow"), "{explained:?}");
+    assert!(explained.stdout.contains("2 jobs in its workflow"), "{explained:?}");
 
     let leader = cluster.leader().await;
     cluster.kill(leader);
@@ -110,7 +110,7 @@ async fn a_workflow_goes_on_after_its_leader_and_from_where_it_failed() {
 
     mended.store(true, Ordering::SeqCst);
     let retried = cluster.muster(&format!("workflow retry {id}")).await.good();
-    assert_eq!(retried.stdout.trim(), "3 jobs run again");
+    assert_eq!(retried.stdout.trim(), "3 job(s) will run again");
     let good = ended().await;
     assert_eq!((good.state, good.retries), (WorkflowState::Succeeded, 1));
     let expected = [

@@ -16,37 +16,37 @@ use crate::input::payload;
 use crate::output::human;
 use crate::output::json;
 
-/// What to do with dead jobs.
+/// Subcommands for dead jobs.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// What jobs died of: groups of the same kind and error, the largest first
+    /// List dead jobs grouped by kind and error, largest group first
     Groups,
     /// List the jobs of a group, newest first
     List {
-        /// The group, as `muster dead groups` prints it
+        /// Group id, as shown by `muster dead groups`
         #[arg(long)]
         group: String,
-        /// Largest number of jobs to list
+        /// Maximum number of jobs to list
         #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
         limit: u32,
         #[command(flatten)]
         stale: Stale,
     },
-    /// Retry the jobs of a group: each gets one new job with all its attempts. The cluster goes on with it when this command is gone
+    /// Run the jobs of a group again, each as a new job with a fresh set of attempts. The redrive continues if this command exits
     Redrive(Redrive),
-    /// List such retries, under way or ended lately
+    /// List running and recently finished redrives
     Redrives,
-    /// End one before it is through; what it has revived goes on
+    /// Stop a redrive; jobs that it has already created are not affected
     Stop {
-        /// Its id, as `muster dead redrives` prints it
+        /// Redrive id, as shown by `muster dead redrives`
         id: String,
     },
-    /// Delete the jobs of a group, but for those that hold up their ordering keys; this cannot be undone
+    /// Delete the jobs of a group, except those that block an ordering key; this cannot be undone
     Discard {
-        /// The group, as `muster dead groups` prints it
+        /// Group id, as shown by `muster dead groups`
         #[arg(long)]
         group: String,
-        /// Only say how many there are
+        /// Only count the matching jobs
         #[arg(long)]
         dry_run: bool,
     },
@@ -55,25 +55,25 @@ pub enum Verb {
 /// Which dead jobs to retry, and how.
 #[derive(Args, Debug)]
 pub struct Redrive {
-    /// The group, as `muster dead groups` prints it
+    /// Group id, as shown by `muster dead groups`
     #[arg(long)]
     group: String,
-    /// How fast, e.g. 50/s or 600/m [default: as fast as it goes]
+    /// Maximum redrive rate, e.g. 50/s or 600/m [default: unlimited]
     #[arg(long, value_parser = parse::rate)]
     rate: Option<RateLimit>,
     /// Redrive at most this many: the newest jobs without an ordering key, then the earliest with one
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
-    /// Give them this payload instead of theirs: JSON text, @FILE for a file, or - for standard input
+    /// Replace the jobs' payloads: JSON text, @FILE for a file, or - for standard input
     #[arg(long, short = 'p', value_name = "JSON|@FILE|-", conflicts_with = "merge")]
     payload: Option<String>,
-    /// Change their payloads: fields of this JSON object take the place of theirs, null removes one (RFC 7396)
+    /// Apply this JSON merge patch (RFC 7396) to each payload: its fields replace existing ones, and null removes a field
     #[arg(long, value_name = "JSON", value_parser = object)]
     merge: Option<String>,
-    /// Only say how many there are
+    /// Only count the matching jobs
     #[arg(long)]
     dry_run: bool,
-    /// Return when it has begun
+    /// Return as soon as the redrive has started
     #[arg(long)]
     no_wait: bool,
 }
@@ -81,7 +81,15 @@ pub struct Redrive {
 /// Between two looks at a redrive.
 const LOOK: Duration = Duration::from_millis(150);
 
-const REDRIVES: [&str; 7] = ["ID", "GROUP", "BEGUN", "STATE", "REVIVED", "NOT REVIVED", "WAITS FOR"];
+const REDRIVES: [&str; 7] = [
+    "ID",
+    "GROUP",
+    "STARTED",
+    "STATE",
+    "REDRIVEN",
+    "NOT REDRIVEN",
+    "WAITING FOR",
+];
 const GROUPS: [&str; 6] = ["GROUP", "JOBS", "FIRST", "LAST", "KIND", "LAST ERROR"];
 /// Longest error text in the table.
 const ERROR_CHARS: usize = 80;
@@ -103,7 +111,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         Verb::Stop { id } => {
             let stopped = run.client.stop_redrive(&id).await;
             stopped.map_err(|error| {
-                Failure::new(format!("stop redrive {id}"), error).if_unknown("repeating the command is safe")
+                Failure::new(format!("stop redrive {id}"), error).if_unknown("it is safe to retry the command")
             })?;
             let redrive = find(run, &id).await?;
             run.output.text(redrive_json(&redrive), &said(&redrive));
@@ -117,7 +125,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
 fn object(text: &str) -> Result<String, String> {
     let read = serde_json::from_str::<serde_json::Map<String, Value>>(text);
     read.map(|_| text.to_owned())
-        .map_err(|error| format!("it is no JSON object: {error}"))
+        .map_err(|error| format!("expected a JSON object: {error}"))
 }
 
 fn of(group: String) -> JobSearch {
@@ -137,8 +145,10 @@ async fn redrive(run: &Run, which: Redrive) -> Result<(), Failure> {
         let count = count.map_err(|error| Failure::new("count the jobs to redrive", error))?;
         let count = which.limit.map_or(count, |limit| count.min(limit));
         let value = json!({ "jobs": count, "redriven": false });
-        run.output
-            .text(value, &format!("up to {} jobs would be revived", human::count(count)));
+        run.output.text(
+            value,
+            &format!("up to {} job(s) would be redriven", human::count(count)),
+        );
         return Ok(());
     }
     if payload.is_some() {
@@ -154,13 +164,14 @@ async fn redrive(run: &Run, which: Redrive) -> Result<(), Failure> {
     };
     let begun = run.client.start_redrive(&redrive).await;
     let id = begun.map_err(|error| {
-        Failure::new("redrive the group", error).if_unknown("see `muster dead redrives`; repeating it is safe")
+        Failure::new("redrive the group", error)
+            .if_unknown("check `muster dead redrives`; it is safe to retry the command")
     })?;
     let redrive = if which.no_wait {
         find(run, &id).await?
     } else {
         run.output.remark(&format!(
-            "redrive {id} has begun; it continues if you interrupt this command"
+            "redrive {id} started; it continues if you interrupt this command"
         ));
         follow(run, &id, Duration::MAX).await?
     };
@@ -223,9 +234,9 @@ async fn kind(run: &Run, group: Option<&str>) -> Result<Option<String>, Failure>
 
 pub(super) async fn find(run: &Run, id: &str) -> Result<RedriveInfo, Failure> {
     let redrives = run.client.redrives().await;
-    let redrives = redrives.map_err(|error| Failure::new(format!("look at redrive {id}"), error))?;
+    let redrives = redrives.map_err(|error| Failure::new(format!("get redrive {id}"), error))?;
     let found = redrives.into_iter().find(|redrive| redrive.id == id);
-    found.ok_or_else(|| Failure::usage("look at the redrive", format!("{id} is forgotten")))
+    found.ok_or_else(|| Failure::usage("get the redrive", format!("redrive {id} is no longer recorded")))
 }
 
 fn state(redrive: &RedriveInfo) -> &'static str {
@@ -238,7 +249,7 @@ fn state(redrive: &RedriveInfo) -> &'static str {
 
 fn said(redrive: &RedriveInfo) -> String {
     let mut text = format!(
-        "redrive {} is {}: {} jobs are revived",
+        "redrive {} is {}: {} job(s) redriven",
         redrive.id,
         state(redrive),
         human::count(redrive.revived)
@@ -284,11 +295,12 @@ async fn groups(run: &Run) -> Result<(), Failure> {
     run.output.rows(value, &GROUPS, rows);
     if found.more_groups > 0 {
         let (groups, jobs) = (human::count(found.more_groups), human::count(found.more_jobs));
-        run.output.remark(&format!("{groups} more groups have {jobs} jobs"));
+        run.output
+            .remark(&format!("not shown: {groups} more group(s) with {jobs} job(s)"));
     }
     if found.incomplete {
         run.output
-            .remark("there are too many groups to count; some are missing");
+            .remark("the list is incomplete because there are too many groups to count");
     }
     Ok(())
 }

@@ -12,46 +12,46 @@ use crate::input::parse;
 use crate::input::retention;
 use crate::output::human;
 
-/// What to do with the history of ended jobs.
+/// Subcommands for the history of ended jobs.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// How long ended jobs are kept, and how much room they take
+    /// Show the retention settings and disk usage of finished jobs
     Show,
-    /// Take ended jobs out of the history at once, but for dead ones that hold up their ordering keys
+    /// Delete finished jobs from the history immediately, except dead jobs that block an ordering key
     Purge {
         #[command(flatten)]
         which: Which,
-        /// Only say how many there are
+        /// Only count the matching jobs
         #[arg(long)]
         dry_run: bool,
     },
-    /// Say how long ended jobs are kept, for all tenants; it counts for jobs that end from now on, and what is not given stays
+    /// Set the retention of finished jobs for all tenants. It applies to jobs that finish from now on; omitted options are unchanged
     Set(Settings),
 }
 
-/// Ended jobs of the tenant.
+/// A filter for the tenant's finished jobs.
 #[derive(Args, Debug)]
 #[group(required = true, multiple = true)]
 pub struct Which {
-    /// All of this queue
+    /// Select jobs in this queue
     #[arg(long)]
     queue: Option<String>,
-    /// All of this kind
+    /// Select jobs of this kind
     #[arg(long)]
     kind: Option<String>,
-    /// All in one of these states, e.g. succeeded,dead
+    /// Select jobs in any of these states, e.g. succeeded,dead
     #[arg(long, value_delimiter = ',')]
     state: Vec<JobState>,
-    /// All with this tag
+    /// Select jobs with this tag
     #[arg(long)]
     tag: Option<String>,
-    /// All with this correlation id
+    /// Select jobs with this correlation id
     #[arg(long, value_name = "ID")]
     correlation_id: Option<String>,
-    /// All that ended before an instant like 2026-01-31T08:00:00Z, or so long ago, e.g. 7d
+    /// Select jobs that finished before this time: a timestamp such as 2026-01-31T08:00:00Z, or an age such as 7d
     #[arg(long, value_parser = parse::past)]
     ended_before: Option<SystemTime>,
-    /// All that have ended
+    /// Select all finished jobs
     #[arg(long, conflicts_with_all = ["queue", "kind", "state", "tag", "correlation_id", "ended_before"])]
     all: bool,
 }
@@ -72,11 +72,12 @@ pub(super) async fn purge(run: &Run, jobs: &JobSearch, dry_run: bool) -> Result<
         )
     } else {
         let purged = run.client.count_and_purge(jobs).await;
-        let failed = |error| Failure::new("purge ended jobs", error).if_unknown("repeating the command is safe");
-        (purged.map_err(failed)?, "are purged")
+        let failed = |error| Failure::new("purge finished jobs", error).if_unknown("it is safe to retry the command");
+        (purged.map_err(failed)?, "purged")
     };
     let value = json!({ "jobs": count, "purged": !dry_run });
-    run.output.text(value, &format!("{} jobs {said}", human::count(count)));
+    run.output
+        .text(value, &format!("{} job(s) {said}", human::count(count)));
     Ok(())
 }
 
@@ -84,13 +85,15 @@ pub(super) async fn purge(run: &Run, jobs: &JobSearch, dry_run: bool) -> Result<
 #[derive(Args, Debug)]
 #[group(required = true, multiple = true)]
 pub struct Settings {
-    /// How long, all rules at once: [QUEUE/][KIND:]STATE=TIME, e.g. succeeded=24h,dead=14d,mail:any=1h; any is however they end, `forever` a time
+    /// Replace all retention rules: [QUEUE/][KIND:]STATE=TIME, e.g. succeeded=24h,dead=14d,mail:any=1h. STATE can be `any`, and TIME can be
+    /// `forever`
     #[arg(long, value_delimiter = ',', value_parser = retention::rule, value_name = "RULES")]
     keep: Option<Vec<Retention>>,
-    /// Part of the smallest member's file system that ended jobs may take, up to 90, or none; what would leave first goes first
+    /// Maximum share of the smallest node's file system for finished jobs, up to 90, or none; the jobs closest to the end of their
+    /// retention are deleted first
     #[arg(long, allow_negative_numbers = true, value_parser = parse::percent_bound, value_name = "PERCENT")]
     disk_percent: Option<u32>,
-    /// The same in bytes on each node, e.g. 20GiB, or none
+    /// Maximum size of finished jobs on each node, e.g. 20GiB, or none
     #[arg(long, allow_negative_numbers = true, value_parser = parse::bytes_bound, value_name = "SIZE")]
     bytes_max: Option<u64>,
 }
@@ -100,7 +103,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         Verb::Purge { which, dry_run } => return purge(run, &search(which), dry_run).await,
         Verb::Show => {
             let found = run.client.history().await;
-            found.map_err(|error| Failure::new("show the history", error))?
+            found.map_err(|error| Failure::new("show the history settings", error))?
         }
         Verb::Set(settings) => {
             let change = HistoryChange {
@@ -109,7 +112,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 bytes_max: settings.bytes_max,
             };
             run.client.set_history(change).await.map_err(|error| {
-                Failure::new("change how long ended jobs are kept", error).if_unknown("repeating the command is safe")
+                Failure::new("set the retention of finished jobs", error).if_unknown("it is safe to retry the command")
             })?
         }
     };

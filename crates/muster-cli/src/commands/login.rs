@@ -1,4 +1,4 @@
-//! `muster login` and `muster logout`: who one is to a cluster, by a key or by an identity provider.
+//! `muster login` and `muster logout`: store and remove the credentials of a context, which are an API key or an identity provider's token.
 
 use std::io::{IsTerminal, Read};
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ use crate::output::Output;
 /// `muster login`
 #[derive(Args, Debug)]
 pub struct LoginArgs {
-    /// Log in at the cluster's identity provider, on any device with a browser; if the provider requires a client secret, set
+    /// Log in through the cluster's identity provider, on any device with a browser; if the provider requires a client secret, set
     /// MUSTER_OIDC_CLIENT_SECRET
     #[arg(long)]
     oidc: bool,
@@ -51,7 +51,7 @@ pub(super) async fn run(args: LoginArgs) -> Result<(), Failure> {
         .map(str::to_owned)
         .or_else(|| contexts.current.clone());
     let name = name.ok_or_else(|| {
-        let message = "there is no context in use; name one with --context, or make it: muster context set prod --address https://HOST:7001";
+        let message = "no current context; select one with --context, or create one: muster context set prod --address https://HOST:7001";
         Failure::usage(ACTION, message)
     })?;
     let context = contexts.get(&name).map_err(|error| Failure::usage(ACTION, error))?;
@@ -64,13 +64,13 @@ pub(super) async fn run(args: LoginArgs) -> Result<(), Failure> {
         (
             None,
             Some(file),
-            "you are logged in, and stay so as long as the identity provider lets you",
+            "logged in until the identity provider ends the session",
         )
     } else {
         let key = read_key(&name).map_err(|error| Failure::usage(ACTION, error))?;
         try_it(&access, &name, &key, &args.global).await?;
         let file = keep_key(&name, &key).map_err(failed)?;
-        (Some(file), None, "the cluster takes the key")
+        (Some(file), None, "the cluster accepted the key")
     };
     let file: PathBuf = key_file.iter().chain(&login).cloned().collect();
     contexts.named.insert(
@@ -82,12 +82,14 @@ pub(super) async fn run(args: LoginArgs) -> Result<(), Failure> {
         },
     );
     contexts.write().map_err(failed)?;
-    let text = format!("{text}; it is kept in {}", file.display());
+    let text = format!("{text}; credentials saved in {}", file.display());
     output.text(json!({ "context": name, "key_file": file }), &text);
     if std::env::var_os(KEY).is_some_and(|key| !key.is_empty()) {
-        output.remark(&format!("{KEY} is set and goes before what is kept: unset {KEY}"));
+        output.remark(&format!(
+            "{KEY} is set and overrides the saved credentials; to use them: unset {KEY}"
+        ));
     } else if contexts.current.as_ref() != Some(&name) {
-        output.remark(&format!("for all commands from now on: muster context use {name}"));
+        output.remark(&format!("to make this the current context: muster context use {name}"));
     }
     Ok(())
 }
@@ -102,7 +104,7 @@ pub(super) async fn end(args: LogoutArgs) -> Result<(), Failure> {
         .context()
         .map(str::to_owned)
         .or_else(|| contexts.current.clone());
-    let name = name.ok_or_else(|| Failure::usage(LOGOUT, "there is no context in use; name one with --context"))?;
+    let name = name.ok_or_else(|| Failure::usage(LOGOUT, "no current context; select one with --context"))?;
     let context = contexts.get(&name).map_err(|error| Failure::usage(LOGOUT, error))?;
     let had_proof = context.key_file.is_some() || context.login.is_some();
     let without = context.without_proof();
@@ -114,7 +116,7 @@ pub(super) async fn end(args: LogoutArgs) -> Result<(), Failure> {
         None => Ok(()),
     };
     let text = if had_proof || had_secret {
-        format!("you are logged out of {name}")
+        format!("logged out of {name}")
     } else {
         format!("you were not logged in to {name}")
     };
@@ -124,11 +126,14 @@ pub(super) async fn end(args: LogoutArgs) -> Result<(), Failure> {
     );
     if let Err(error) = told {
         output.remark(&format!(
-            "the identity provider may still count the login as open ({error}); whoever copied it can use it until it ends there"
+            "the session could not be revoked at the identity provider ({error}); any copy of its token remains valid \
+             until the session ends there"
         ));
     }
     if std::env::var_os(KEY).is_some_and(|key| !key.is_empty()) {
-        output.remark(&format!("{KEY} is set, and commands go on to use it: unset {KEY}"));
+        output.remark(&format!(
+            "{KEY} is set, so commands will continue to use that key; to stop this: unset {KEY}"
+        ));
     }
     Ok(())
 }
@@ -146,17 +151,17 @@ async fn at_provider(access: &Access, global: &Global, output: Output) -> Result
     if std::env::var_os(KEY).is_some_and(|key| !key.is_empty()) {
         return Err(Failure::usage(
             ACTION,
-            format!("{KEY} is set and goes before any login: unset {KEY}"),
+            format!("{KEY} is set and overrides any login; first run: unset {KEY}"),
         ));
     }
     let asked = access.client(global.deadline())?.cluster_status().await;
     let reason = match asked {
-        Ok(_) => return Err(Failure::usage(ACTION, "this cluster lets you in without a login")),
+        Ok(_) => return Err(Failure::usage(ACTION, "this cluster does not require a login")),
         Err(Error::NotDone(reason)) if reason.reason == "KEY_REQUIRED" => reason,
         Err(error) => return Err(Failure::new(ACTION, error)),
     };
     let Some((issuer, client_id)) = provider(&reason) else {
-        let message = "this cluster has no identity provider; ask for an API key, and give it to `muster login`";
+        let message = "this cluster has no identity provider; ask an administrator for an API key and enter it with `muster login`";
         return Err(Failure::usage(ACTION, message));
     };
     let client = OAuthClient {
@@ -187,19 +192,19 @@ fn provider(reason: &Reason) -> Option<(&str, &str)> {
 fn read_key(name: &str) -> Result<String, String> {
     let key = if std::io::stdin().is_terminal() {
         let asked = rpassword::prompt_password(format!("Key for {name}: "));
-        asked.map_err(|error| format!("the terminal cannot be read: {error}"))?
+        asked.map_err(|error| format!("cannot read from the terminal: {error}"))?
     } else {
         // Enough for the longest token, even in UTF-16.
         let mut bytes = Vec::new();
         let read = std::io::stdin().take(64 << 10).read_to_end(&mut bytes);
-        read.map_err(|error| format!("standard input cannot be read: {error}"))?;
+        read.map_err(|error| format!("cannot read standard input: {error}"))?;
         muster_text::file::decode(&bytes)
             .map_err(|error| format!("standard input: {error}"))?
             .into_owned()
     };
     let key = key.trim();
     if key.is_empty() {
-        return Err("no key was given: type it, or pipe it in".to_owned());
+        return Err("no key was entered; type it at the prompt or pipe it to standard input".to_owned());
     }
     Ok(key.to_owned())
 }

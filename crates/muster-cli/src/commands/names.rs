@@ -1,4 +1,4 @@
-//! Names that need not exist. Where one has no jobs, it may be a slip of the keyboard: `queue pause Mail` pauses no mail.
+//! Warns about queue and kind names that may be mistyped. Any name is valid, so `queue pause Mail` succeeds without pausing `mail`.
 
 use muster_client::{LimitLevel, ListJobs};
 
@@ -20,7 +20,8 @@ pub(super) async fn tell_if_unused(run: &Run, level: LimitLevel, name: &str) {
     let Ok(page) = run.client.list(&live).await else { return };
     if page.jobs.is_empty() && page.next.is_none() {
         let similar = similar(name, &known(run, level).await);
-        run.output.remark(&format!("{level} {name} has no jobs now{similar}"));
+        run.output
+            .remark(&format!("{level} {name} currently has no jobs{similar}"));
     }
 }
 
@@ -33,7 +34,8 @@ pub(super) async fn tell_similar(run: &Run, filter: &ListJobs) {
         let Some(name) = name else { continue };
         let similar = similar(name, &known(run, level).await);
         if !similar.is_empty() {
-            run.output.remark(&format!("{level} {name} has no such jobs{similar}"));
+            run.output
+                .remark(&format!("{level} {name} has no matching jobs{similar}"));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What the commands that work without a cluster share: the configuration file, whose signatures count, progress.
+//! Shared code for commands that work without a running cluster: the configuration file, trusted signing keys and progress bars.
 
 use std::io::IsTerminal;
 use std::path::PathBuf;
@@ -36,7 +36,7 @@ impl ConfigFile {
     }
 }
 
-/// Where the backups are, and whose are believed.
+/// The backup location and the signatures to trust.
 #[derive(Args, Clone, Debug)]
 pub struct Source {
     #[command(flatten)]
@@ -44,14 +44,15 @@ pub struct Source {
     /// Location of the backups: a directory, file://, s3://, gs://, az:// [default: `url` of [backup] in the configuration]
     #[arg(long, value_name = "URL")]
     pub url: Option<String>,
-    /// Id of the cluster, if several have backups there [default: the one that runs, else the one that replaced the others]
+    /// Cluster id, if the location contains backups of several clusters [default: the running cluster, otherwise the one that replaced the
+    /// others]
     #[arg(long, value_name = "ID", value_parser = cluster_id)]
     pub from_cluster: Option<u128>,
-    /// Accept only backups signed with this key: 64 hexadecimal digits, or a file with them; repeat it for several
-    /// [default: the key of `sign_key` in the configuration]
+    /// Accept only backups signed with this key, given as 64 hexadecimal digits or as a file; can be repeated [default: the public key of
+    /// `sign_key` in the configuration]
     #[arg(long, value_name = "KEY", conflicts_with_all = ["any_signer", "unsigned"])]
     pub verify_key: Vec<String>,
-    /// Accept every signature: detects damage, but not forgery
+    /// Accept a signature from any key; this detects corruption but not forgery
     #[arg(long, conflicts_with = "unsigned")]
     pub any_signer: bool,
     /// Accept backups without a signature
@@ -77,7 +78,7 @@ impl Source {
             Failure::usage(
                 action,
                 format!(
-                    "{} has no [backup] url; say where with --url",
+                    "{} has no [backup] url; specify the location with --url",
                     self.config.config.display()
                 ),
             )
@@ -109,17 +110,17 @@ impl Source {
             }
         }
         let (cluster, why) = if let Some(running) = self.running(run).await.filter(|id| found.contains(id)) {
-            (running, "it runs")
+            (running, "it is running")
         } else {
             let writers = location.writers().await?;
             let newest = writers.last().filter(|_| or_newest).copied();
             let Some(writer) = Writer::successor(&writers).or(newest) else {
                 return Err(location.which(&writers));
             };
-            (writer.cluster, "it made the newest backup")
+            (writer.cluster, "it created the latest backup")
         };
         run.output.remark(&format!(
-            "{location} has backups of {} clusters; this is about {cluster:032x}, since {why} (another: --from-cluster)",
+            "{location} contains backups of {} clusters; using {cluster:032x} because {why} (select another with --from-cluster)",
             found.len()
         ));
         Ok(cluster)
@@ -156,8 +157,7 @@ impl Source {
         }
         if keys.is_empty() {
             return Err(Error::Invalid(
-                "whose backups are to be believed? Give the key with --verify-key; without it --any-signer shows damage but \
-                 not forgery"
+                "no key to verify the backups with; pass --verify-key, or use --any-signer to detect corruption but not forgery"
                     .to_owned(),
             ));
         }

@@ -1,4 +1,4 @@
-//! `muster tls …`: certificates of a cluster's own authority. Works without a cluster.
+//! `muster tls …`: manages a cluster's private certificate authority. These commands do not need a running cluster.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -13,25 +13,24 @@ use crate::output::Output;
 use crate::output::human;
 use crate::output::json as show;
 
-/// What to do with certificates.
+/// Subcommands for certificates.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Make an authority for a cluster: ca.pem, which all may have, and ca.key, which signs certificates
+    /// Create a certificate authority (CA) for a cluster: the public ca.pem and the private signing key ca.key
     Init {
-        /// The folder; nodes look for it beside cluster.toml
+        /// Output directory; by default, nodes look for it next to cluster.toml
         #[arg(long, default_value = "tls", value_name = "DIR")]
         dir: PathBuf,
-        /// Domain of the certificates of nodes, which stands for the cluster; to renew an authority, give that of the old one
-        /// [default: a new one]
+        /// Domain that identifies the cluster in node certificates; when renewing a CA, pass its existing domain [default: generated]
         #[arg(long, value_name = "NAME")]
         domain: Option<String>,
     },
-    /// Make the certificate and the key of a node or a client, also to renew them
+    /// Issue or renew the certificate and private key of a node or client
     Issue {
-        /// Id of the node
+        /// Node id
         #[arg(required_unless_present = "client", conflicts_with = "client")]
         node: Option<u64>,
-        /// Where the node is reached: an IP address or a name; repeat it or separate with commas
+        /// IP address or host name of the node; can be repeated or comma-separated
         #[arg(
             long,
             value_delimiter = ',',
@@ -39,19 +38,19 @@ pub enum Verb {
             conflicts_with = "client"
         )]
         host: Vec<String>,
-        /// Name of the client; of letters, digits and . _ -
+        /// Client name, consisting of letters, digits and . _ -
         #[arg(long, value_name = "NAME", value_parser = crate::input::parse::file_name)]
         client: Option<String>,
-        /// Days that it is good
+        /// Validity period in days
         #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3_650))]
         days: u32,
-        /// Folder of the authority, and of what is made
+        /// Directory that contains the CA and receives the new files
         #[arg(long, default_value = "tls", value_name = "DIR")]
         dir: PathBuf,
     },
-    /// Say whose certificates a file has, and until when they are good
+    /// Show the subject, issuer and expiry date of certificates
     Show {
-        /// Files in PEM
+        /// PEM files to read
         #[arg(required = true, value_name = "FILE")]
         files: Vec<PathBuf>,
     },
@@ -91,16 +90,15 @@ fn authority(dir: &Path) -> (PathBuf, PathBuf) {
 
 fn init(output: Output, dir: &Path, domain: Option<&str>) -> Result<(), Failure> {
     let (certificate, key) = authority(dir);
-    let made = Authority::create(&certificate, &key, domain).map_err(failed("make an authority"))?;
+    let made = Authority::create(&certificate, &key, domain).map_err(failed("create a certificate authority"))?;
     let value = json!({
         "domain": made.domain(),
         "certificate": certificate.display().to_string(),
         "key": key.display().to_string(),
     });
     let text = format!(
-        "{} is the authority of a cluster with the domain {}\n\
-         {} signs its certificates: keep it private, and only where certificates are made\n\
-         next, for each node: muster tls issue 1 --host ADDRESS",
+        "{} is the CA certificate for the cluster domain {}\n{} is the CA's signing key: keep it private, and only on \
+         the machine where you issue certificates\nnext, for each node: muster tls issue 1 --host ADDRESS",
         certificate.display(),
         made.domain(),
         key.display()
@@ -112,11 +110,11 @@ fn init(output: Output, dir: &Path, domain: Option<&str>) -> Result<(), Failure>
 fn issue(output: Output, holder: &Subject, days: u32, dir: &Path) -> Result<(), Failure> {
     let (name, who) = match holder {
         Subject::Node { node, .. } => (format!("node-{node}"), format!("node {node}")),
-        Subject::Client(name) => (format!("client-{name}"), format!("the client {name}")),
+        Subject::Client(name) => (format!("client-{name}"), format!("client {name}")),
     };
-    let action = format!("make a certificate for {who}");
+    let action = format!("issue a certificate for {who}");
     if let Subject::Node { node: 0, .. } = holder {
-        return Err(Failure::usage(action, "ids of nodes begin at 1"));
+        return Err(Failure::usage(action, "node ids start at 1"));
     }
     let (certificate, key) = authority(dir);
     let authority = Authority::open(&certificate, &key);
@@ -125,13 +123,13 @@ fn issue(output: Output, holder: &Subject, days: u32, dir: &Path) -> Result<(), 
         if key.exists() {
             failure
         } else {
-            failure.advise("muster tls init makes an authority; --dir names its folder")
+            failure.advise("create a CA with muster tls init, or pass the directory of an existing CA with --dir")
         }
     })?;
     let (own, own_key) = (dir.join(format!("{name}.pem")), dir.join(format!("{name}.key")));
     let made = authority.issue(holder, days, &own, &own_key).map_err(failed(&action))?;
     let text = format!(
-        "{} is good until {}\ncopy it, {} and {} to the machine of {who}",
+        "{} is valid until {}\ncopy this file, {} and {} to the machine of {who}",
         own.display(),
         date(made.until),
         own_key.display(),
@@ -155,7 +153,7 @@ fn show_files(output: Output, files: &[PathBuf]) -> Result<(), Failure> {
             values.push(value(file, &certificate));
         }
     }
-    let headings = ["FILE", "OF", "REACHED AT", "SIGNED BY", "GOOD UNTIL", "LEFT"];
+    let headings = ["FILE", "SUBJECT", "HOSTS", "SIGNED BY", "EXPIRES", "REMAINING"];
     output.rows(Value::Array(values), &headings, rows);
     Ok(())
 }

@@ -17,7 +17,7 @@ use crate::input::parse;
 use crate::output::human;
 use crate::views::workflows;
 
-/// What to do with workflows.
+/// Subcommands for workflows.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// Enqueue a graph of jobs as a TOML file has it: all of them, or none
@@ -27,34 +27,34 @@ pub enum Verb {
     ///
     /// Instead of `after`, a job can have when = "any-failed" or when = "finally" to wait for the whole workflow.
     Run {
-        /// The file
+        /// Path to the TOML file
         file: PathBuf,
-        /// Id of the workflow, a UUID; to repeat a call safely, give the id of the first one [default: a new one]
+        /// Workflow id, a UUID; reuse the same id to retry the command safely [default: generated]
         #[arg(long)]
         id: Option<JobId>,
     },
-    /// List the tenant's workflows, the last ones first
+    /// List the tenant's workflows, newest first
     List {
-        /// Largest number of workflows to list
+        /// Maximum number of workflows to list
         #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=10_000))]
         limit: u32,
     },
-    /// Show a workflow: its graph, and where each job stands
+    /// Show a workflow's graph and the state of each job
     Get {
-        /// The workflow
+        /// Workflow id
         id: JobId,
     },
-    /// Cancel all jobs of a workflow that have not ended
+    /// Cancel all unfinished jobs of a workflow
     Cancel {
-        /// The workflow
+        /// Workflow id
         id: JobId,
-        /// Running jobs lose their leases after this time, e.g. 30s [default: as their kind or queue says]
+        /// Revoke the leases of running jobs after this grace period, e.g. 30s [default: the setting of their kind or queue]
         #[arg(long, value_parser = parse::duration)]
         grace: Option<Duration>,
     },
-    /// Run an ended workflow again from where it failed; what succeeded keeps its results
+    /// Retry a finished workflow from the point of failure; jobs that succeeded keep their results
     Retry {
-        /// The workflow
+        /// Workflow id
         id: JobId,
     },
 }
@@ -94,7 +94,9 @@ fn parent(text: &str) -> Result<(&str, Need), String> {
         None | Some((_, "succeeded")) => Ok((text.trim_end_matches(":succeeded"), Need::Succeeded)),
         Some((name, "ended")) => Ok((name, Need::Ended)),
         Some((name, "failed")) => Ok((name, Need::Failed)),
-        Some(_) => Err(format!("after is {text:?}, allowed is NAME, NAME:ended or NAME:failed")),
+        Some(_) => Err(format!(
+            "invalid dependency {text:?} in `after`; expected NAME, NAME:ended or NAME:failed"
+        )),
     }
 }
 
@@ -136,15 +138,15 @@ fn read(text: &str) -> Result<Workflow, String> {
 
 pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     let (client, now) = (&run.client, SystemTime::now());
-    let safe = "repeating the command is safe";
+    let safe = "it is safe to retry the command";
     match verb {
         Verb::Run { file, id } => {
             let text = muster_text::file::read(&file).map_err(|error| unreadable(&file, error))?;
             let id = id.unwrap_or_default();
             let workflow = read(&text).map_err(|why| unreadable(&file, why))?.id(id);
             let begun = client.run_workflow(workflow).await.map_err(|error| {
-                let advice = format!("repeat the command with --id {id}: that runs it once");
-                Failure::new(format!("run the workflow of {}", file.display()), error).if_unknown(advice)
+                let advice = format!("to retry safely, add --id {id}");
+                Failure::new(format!("run the workflow in {}", file.display()), error).if_unknown(advice)
             })?;
             run.output.text(
                 json!({ "id": begun.id.to_string(), "existed": begun.existed }),
@@ -167,7 +169,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             let (cancelled, running) =
                 done.map_err(|error| Failure::new(format!("cancel workflow {id}"), error).if_unknown(safe))?;
             let text = format!(
-                "{} jobs are cancelled, {} running ones are told to stop",
+                "{} job(s) cancelled; {} running job(s) asked to stop",
                 human::count(cancelled.into()),
                 human::count(running.into())
             );
@@ -177,10 +179,10 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         Verb::Retry { id } => {
             let jobs = client.retry_workflow(id).await;
             let jobs = jobs.map_err(|error| {
-                let advice = "see `muster workflow get` before you repeat it";
+                let advice = "check `muster workflow get` before you retry";
                 Failure::new(format!("retry workflow {id}"), error).if_unknown(advice)
             })?;
-            let text = format!("{} jobs run again", human::count(jobs.into()));
+            let text = format!("{} job(s) will run again", human::count(jobs.into()));
             run.output.text(json!({ "id": id, "jobs": jobs }), &text);
         }
     }

@@ -1,4 +1,4 @@
-//! Clusters by name: where each is, and how this user shows there who he is.
+//! Stores contexts: named cluster addresses with the user's credentials for each.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -108,10 +108,10 @@ impl Contexts {
         self.named.get(name).ok_or_else(|| {
             let known: Vec<_> = self.named.keys().map(String::as_str).collect();
             let known = match known[..] {
-                [] => "and no other".to_owned(),
-                _ => format!("only {}", known.join(", ")),
+                [] => "no contexts are defined".to_owned(),
+                _ => format!("available contexts: {}", known.join(", ")),
             };
-            format!("there is no context {name:?}, {known}; to make it: muster context set {name} --address https://HOST:7001")
+            format!("context {name:?} does not exist ({known}); to create it: muster context set {name} --address https://HOST:7001")
         })
     }
 
@@ -226,7 +226,7 @@ fn write(path: &Path, text: &str) -> Result<(), String> {
     file::write(path, text, Readers::Owner).map_err(|error| format!("{}: cannot be written: {error}", path.display()))
 }
 
-const HOMELESS: &str = "neither HOME nor XDG_CONFIG_HOME says where your contexts are kept";
+const HOMELESS: &str = "cannot locate the contexts file because neither HOME nor XDG_CONFIG_HOME is set";
 
 fn dir() -> Option<PathBuf> {
     let variable = |name| {

@@ -1,4 +1,4 @@
-//! What all commands share: where the cluster is, for which tenant, and how to print.
+//! The options that all client commands share: the cluster's address, the tenant, credentials and the output format.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,15 +15,15 @@ use crate::input::parse;
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Above the options of all client commands, which stand behind a command's own.
-const HEADING: &str = "Options of all client commands";
+const HEADING: &str = "Global options";
 
 /// Where a cluster is that nobody says anything of.
 const DEFAULT_ADDRESS: &str = "http://127.0.0.1:7001";
 
-/// Options of all client commands. What is not given here comes from a context.
+/// Options of all client commands. Omitted options are taken from the context.
 #[derive(Args, Clone, Debug)]
 pub struct Global {
-    /// Address of any node of the cluster; repeat it or separate several with commas [default: http://127.0.0.1:7001]
+    /// Address of any node in the cluster; can be repeated or comma-separated [default: http://127.0.0.1:7001]
     #[arg(
         long,
         short = 'a',
@@ -37,22 +37,22 @@ pub struct Global {
     /// Connect only to the given addresses, not to those that the cluster reports; useful behind a load balancer
     #[arg(long, global = true, help_heading = HEADING, env = "MUSTER_NO_DISCOVERY", value_parser = FalseyValueParser::new())]
     pub no_discovery: bool,
-    /// The tenant to act for [default: default]
+    /// The tenant to use [default: default]
     #[arg(long, short = 't', global = true, help_heading = HEADING, env = "MUSTER_TENANT", value_name = "NAME")]
     pub tenant: Option<String>,
-    /// Certificates of the authority that the nodes have theirs from, for https:// [default: those that the machine trusts]
+    /// Certificate of the CA that signed the nodes' certificates, for https:// [default: the system's trusted CAs]
     #[arg(long, global = true, help_heading = HEADING, env = "MUSTER_CA", value_name = "FILE")]
     pub ca: Option<PathBuf>,
-    /// File with the key that says who you are; MUSTER_KEY has the key itself
+    /// File that contains your API key; alternatively, set MUSTER_KEY to the key itself
     #[arg(long, global = true, help_heading = HEADING, value_name = "FILE")]
     pub key_file: Option<PathBuf>,
-    /// The cluster that `muster context set` keeps under this name [default: that of `muster context use`]
+    /// The context to use, as saved by `muster context set` [default: the one selected by `muster context use`]
     #[arg(long, global = true, help_heading = HEADING, env = "MUSTER_CONTEXT", value_name = "NAME")]
     pub context: Option<String>,
-    /// Keys that encrypt the jobs you enqueue and decrypt those you look at
+    /// Keyring file for encrypting the jobs that you enqueue and decrypting the jobs that you read
     #[arg(long, global = true, help_heading = HEADING, env = "MUSTER_KEYRING", value_name = "FILE")]
     pub keyring: Option<PathBuf>,
-    /// A table for people, or JSON for scripts
+    /// Output format
     #[arg(
         long,
         short = 'o',
@@ -117,7 +117,7 @@ impl Global {
         let address = self.address.iter().map(|address| address.trim().to_owned());
         let address: Vec<_> = address.filter(|address| !address.is_empty()).collect();
         if address.is_empty() && !self.address.is_empty() {
-            let message = format!("--address (or MUSTER_ADDRESS) is empty; leave it out for {DEFAULT_ADDRESS}");
+            let message = format!("--address (or MUSTER_ADDRESS) is empty; omit it to use {DEFAULT_ADDRESS}");
             return Err(Failure::usage(READ, message));
         }
         let given = Context {
@@ -168,7 +168,7 @@ impl Access {
             let client = plain.client(deadline)?;
             if client.leaves_tenant_open() {
                 let chosen = client.chosen_tenant().await;
-                self.0.tenant = Some(chosen.map_err(|error| Failure::new("ask for the tenant of your key", error))?);
+                self.0.tenant = Some(chosen.map_err(|error| Failure::new("look up the tenant of your key", error))?);
             }
         }
         Ok(self)

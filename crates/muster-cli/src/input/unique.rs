@@ -1,4 +1,4 @@
-//! Unique jobs on the command line: `--unique document:17 --on-conflict debounce`.
+//! Parses and formats the options of unique jobs: `--unique document:17 --on-conflict debounce`.
 
 use std::time::{Duration, SystemTime};
 
@@ -8,17 +8,17 @@ use serde_json::{Value, json};
 
 use crate::output::human;
 
-/// How a job is to be unique.
+/// The uniqueness options of a job.
 #[derive(Args, Debug)]
 pub(crate) struct UniqueArgs {
-    /// Make it the only job of its kind with this key; a second one is refused, or as --on-conflict says
+    /// Allow only one job of this kind with this key; --on-conflict decides what happens to a duplicate
     #[arg(long, value_name = "KEY")]
     unique: Option<String>,
-    /// How long it holds the key: until it is finished or started, or for a length of time, e.g. 1h [default: finished]
+    /// How long the job holds the key: until it has finished or started, or for a duration such as 1h [default: finished]
     #[arg(long, requires = "unique", value_name = "finished|started|TIME", value_parser = until)]
     unique_until: Option<UniqueUntil>,
-    /// If another job holds the key: reject this one, return-existing, replace its payload, debounce (the same, and its delay begins again),
-    /// or supersede it [default: reject]
+    /// What to do if another job holds the key: reject the new job, return-existing, replace the existing job's payload, debounce (replace
+    /// the payload and restart the delay), or supersede the existing job [default: reject]
     #[arg(long, requires = "unique", value_name = "POLICY", value_parser = on_conflict)]
     on_conflict: Option<OnConflict>,
     /// With --on-conflict debounce, start the job at most this long after the first enqueue, e.g. 1m [default: no limit]
@@ -50,7 +50,7 @@ pub(crate) fn until(text: &str) -> Result<UniqueUntil, String> {
         "started" => Ok(UniqueUntil::Started),
         text => muster_text::duration::parse(text)
             .map(UniqueUntil::For)
-            .map_err(|_| format!("{text:?} is neither finished nor started nor a length of time like 1h")),
+            .map_err(|_| format!("expected finished, started or a duration like 1h, but got {text:?}")),
     }
 }
 
@@ -63,7 +63,7 @@ pub(crate) fn on_conflict(text: &str) -> Result<OnConflict, String> {
         "supersede" => Ok(OnConflict::Supersede),
         _ => {
             let allowed = "reject, return-existing, replace, debounce or supersede";
-            Err(format!("{text:?} is not {allowed}"))
+            Err(format!("expected {allowed}, but got {text:?}"))
         }
     }
 }
@@ -98,7 +98,7 @@ pub(crate) fn json(unique: &Unique) -> Value {
 pub(crate) fn wait(wait: &UniqueKeyWait, now: SystemTime) -> String {
     let UniqueKeyWait { key, holder, .. } = wait;
     let free = wait.until.map_or_else(String::new, |at| {
-        format!(", free {} at the latest", human::relative(Some(at), now))
+        format!("; the key is released {} at the latest", human::relative(Some(at), now))
     });
     let state = wait.holder_state.map_or("succeeded", JobState::as_str);
     format!("job {holder} ({state}), which holds unique key {key}{free}")
@@ -158,7 +158,7 @@ mod tests {
         waits.holder_state = None;
         assert_eq!(
             wait(&waits, now),
-            "job a (succeeded), which holds unique key k, free in 1m at the latest"
+            "job a (succeeded), which holds unique key k; the key is released in 1m at the latest"
         );
     }
 }

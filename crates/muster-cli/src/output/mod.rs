@@ -1,4 +1,4 @@
-//! Where results go: a table fitted to the terminal, plain when piped, or JSON.
+//! Prints results as a table fitted to the terminal, as a plain table when piped, or as JSON.
 
 pub(crate) mod human;
 pub(crate) mod json;

@@ -1,4 +1,4 @@
-//! What tables and pages for people have in common.
+//! Formatting helpers shared by tables and detail pages.
 
 use std::collections::BTreeMap;
 
@@ -51,7 +51,7 @@ pub(crate) fn stale<T>(stale: &Stale<T>) -> String {
         |age| format!("at most {} old", human::duration(age)),
     );
     let index = human::count(stale.applied_index);
-    format!("as node {} knew it, {age}: log index {index}", stale.node_id)
+    format!("stale read from node {}, {age}, at log index {index}", stale.node_id)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Drawing the screen, whatever its size.
+//! Draws the screen at any terminal size.
 
 use muster_client::StatsPoint;
 use ratatui::Frame;
@@ -36,7 +36,7 @@ fn widgets(frame: &mut Frame, screen: &mut Screen) {
     let area = frame.area();
     if area.width < LEAST.0 || area.height < LEAST.1 {
         let (width, height) = LEAST;
-        let text = format!("muster top needs {width}×{height} characters; q quits");
+        let text = format!("muster top needs a terminal of at least {width}×{height}; press q to quit");
         frame.render_widget(Paragraph::new(text).wrap(Wrap { trim: true }), area);
         return;
     }
@@ -72,7 +72,7 @@ fn widgets(frame: &mut Frame, screen: &mut Screen) {
         let calm = if screen.status.is_some() {
             "nothing needs attention in this tenant"
         } else {
-            "looking …"
+            "loading …"
         };
         lines.push(Line::from(calm).green());
     }
@@ -102,7 +102,7 @@ fn header(screen: &Screen) -> Line<'static> {
     };
     let leader = status
         .leader_id
-        .map_or_else(|| "no leader".to_owned(), |id| format!("node {id} leads"));
+        .map_or_else(|| "no leader".to_owned(), |id| format!("leader: node {id}"));
     let (running, waiting) = (human::count(status.running), human::count(status.available));
     let nodes = status.members.len();
     Line::from(format!(

@@ -1,4 +1,4 @@
-//! Batches for people: a row in a list, a page of one.
+//! Formats batches as list rows and detail pages.
 
 use std::time::SystemTime;
 
@@ -7,7 +7,16 @@ use muster_client::{BatchCallback, BatchInfo, BatchState};
 use crate::output::human;
 use crate::output::json;
 
-pub(crate) const HEADINGS: [&str; 8] = ["ID", "NAME", "STATE", "JOBS", "ENDED", "FAILED", "OPENED", "ENDS"];
+pub(crate) const HEADINGS: [&str; 8] = [
+    "ID",
+    "NAME",
+    "STATE",
+    "JOBS",
+    "FINISHED",
+    "FAILED",
+    "OPENED",
+    "FINISH TIME",
+];
 
 pub(crate) fn row(batch: &BatchInfo, now: SystemTime) -> Vec<String> {
     vec![
@@ -25,7 +34,7 @@ pub(crate) fn row(batch: &BatchInfo, now: SystemTime) -> Vec<String> {
 /// Rounded down: 100 % says that nothing is left.
 fn percent(batch: &BatchInfo) -> String {
     let percent = (batch.jobs.saturating_sub(batch.pending) * 100).checked_div(batch.jobs);
-    percent.map_or_else(|| "-".to_owned(), |percent| format!("{percent} %"))
+    percent.map_or_else(|| "-".to_owned(), |percent| format!("{percent}%"))
 }
 
 /// Its jobs by how they stand, in one line.
@@ -38,7 +47,7 @@ pub(crate) fn progress(batch: &BatchInfo) -> String {
         ("dead", batch.dead),
         ("expired", batch.expired),
         ("cancelled", batch.cancelled),
-        ("to go", batch.pending),
+        ("pending", batch.pending),
     ];
     let counts = counts.iter().filter(|(_, count)| *count > 0);
     let counts: Vec<_> = counts
@@ -56,12 +65,14 @@ pub(crate) fn progress(batch: &BatchInfo) -> String {
 pub(crate) fn advice(batch: &BatchInfo) -> Option<String> {
     let id = &batch.id;
     match batch.state {
-        BatchState::Open => Some(format!("it does not end before `muster batch seal {id}`")),
-        BatchState::Running if batch.pending == 0 && batch.pending_batches > 0 => {
-            Some(format!("seal the open ones of `muster batch list --within {id}`"))
-        }
+        BatchState::Open => Some(format!(
+            "the batch cannot finish until you run `muster batch seal {id}`"
+        )),
+        BatchState::Running if batch.pending == 0 && batch.pending_batches > 0 => Some(format!(
+            "seal the open nested batches, which `muster batch list --within {id}` shows"
+        )),
         BatchState::Failed => Some(format!(
-            "`muster batch jobs {id} --failed`, then `muster batch retry {id}`"
+            "list the failures with `muster batch jobs {id} --failed`, then run `muster batch retry {id}`"
         )),
         _ => None,
     }
@@ -71,7 +82,7 @@ pub(crate) fn page(batch: &BatchInfo, now: SystemTime) -> String {
     let instant = |at: Option<SystemTime>| Some(format!("{} ({})", json::rfc3339(at?)?, human::relative(at, now)));
     let callback = |callback: &BatchCallback| match &callback.job {
         Some(job) => format!("{}, job {job}", callback.kind),
-        None => format!("{}, not due", callback.kind),
+        None => format!("{}, not triggered", callback.kind),
     };
     let some = |count: u64| (count > 0).then(|| human::count(count));
     let lines = [
@@ -84,9 +95,9 @@ pub(crate) fn page(batch: &BatchInfo, now: SystemTime) -> String {
         ("state", Some(batch.state.as_str().to_owned())),
         ("progress", Some(progress(batch))),
         ("retried", some(batch.retried)),
-        ("batches to go", some(batch.pending_batches.into())),
+        ("sub-batches", some(batch.pending_batches.into())),
         ("opened", instant(batch.created_at)),
-        ("ends about", instant(batch.expected_end)),
+        ("expected end", instant(batch.expected_end)),
         ("ended", instant(batch.ended_at)),
         ("on success", batch.on_success.as_ref().map(callback)),
         ("on complete", batch.on_complete.as_ref().map(callback)),

@@ -1,4 +1,4 @@
-//! Limits for people and for scripts.
+//! Formats limits as text and JSON.
 
 use std::fmt::Write as _;
 use std::time::SystemTime;
@@ -129,7 +129,7 @@ pub(crate) fn beside<'a>(limit: &Limit, rules: impl Iterator<Item = &'a Limit>) 
     if more > 0 {
         lines.truncate(RULES_SHOWN);
         lines.push(format!(
-            "{} more rules match some of its names: muster limit list",
+            "{} more rules match some of the same names; see muster limit list",
             human::count(more as u64)
         ));
     }
@@ -173,13 +173,15 @@ pub(crate) fn page(what: &str, limiter: &LimiterInfo, now: SystemTime) -> String
     }
     let opens = human::relative(limiter.opens_at, now);
     let state = match limiter.state {
-        LimiterState::Open => "open: the next job may start".to_owned(),
+        LimiterState::Open => "open: the next job can start".to_owned(),
         LimiterState::Full if limiter.opens_at.is_some() => {
-            format!("full: the next job starts when a running one ends, about {opens}")
+            format!("full: the next job starts when a running job finishes, probably {opens}")
         }
-        LimiterState::Full => "full: the next job starts when a running one ends".to_owned(),
-        LimiterState::Shut => format!("shut: the next job has tokens {opens}"),
-        LimiterState::Throttled => format!("throttled, as a worker reported: opens {opens} (muster limit open)"),
+        LimiterState::Full => "full: the next job starts when a running job finishes".to_owned(),
+        LimiterState::Shut => format!("shut: enough tokens for the next job will be available {opens}"),
+        LimiterState::Throttled => {
+            format!("throttled by a worker: reopens {opens}, or immediately with muster limit open")
+        }
         LimiterState::Paused => "paused (muster queue resume, muster kind resume)".to_owned(),
         other => other.as_str().to_owned(),
     };
@@ -196,7 +198,7 @@ pub(crate) fn page(what: &str, limiter: &LimiterInfo, now: SystemTime) -> String
         let jobs = list(&limiter.too_costly);
         fact(
             "too costly",
-            format!("{jobs}: they cost more than the burst and wait for another rule"),
+            format!("{jobs}: their cost exceeds the burst, so they cannot start until the rule changes"),
         );
     }
     page.truncate(page.trim_end().len());
@@ -366,7 +368,7 @@ mod tests {
         let expected = "\
 limit of      key stripe:acct_7
 rule          key stripe:* of acme: 100/s, burst 100, 5 at once (contract)
-state         throttled, as a worker reported: opens in 30s (muster limit open)
+state         throttled by a worker: reopens in 30s, or immediately with muster limit open
 tokens left   0
 running       1,200: a
 available     3

@@ -1,4 +1,4 @@
-//! Schedules for people: a row in a list, a page of one.
+//! Formats schedules as list rows and detail pages.
 
 use std::fmt::Write;
 use std::time::SystemTime;
@@ -65,7 +65,7 @@ pub(crate) fn page(schedule: &ScheduleInfo, now: SystemTime) -> String {
     line("queue", Some(schedule.queue.clone()));
     line("paused", schedule.paused.then(|| format!("yes: {}", schedule.note)));
     line("next", instant(schedule.next).or_else(|| Some(next(schedule, now))));
-    line("not ended", Some(schedule.live.join(", ")));
+    line("unfinished", Some(schedule.live.join(", ")));
     line(
         "waiting",
         (schedule.waiting > 0).then(|| human::count(schedule.waiting.into())),
@@ -86,14 +86,14 @@ fn told(tick: &TickInfo) -> String {
     };
     let state = tick
         .job_state
-        .map_or("known no longer", muster_client::JobState::as_str);
+        .map_or("no longer in the history", muster_client::JobState::as_str);
     let outcome = match tick.outcome {
         "fired" => format!("job {}, {state}", tick.job.as_deref().unwrap_or_default()),
-        "missed" => "missed: nobody could run it in time".to_owned(),
-        "overlapped" => "skipped: an earlier run had not ended".to_owned(),
-        "replaced" => "skipped: a later tick took its place".to_owned(),
+        "missed" => "missed: the cluster could not run it in time".to_owned(),
+        "overlapped" => "skipped: the previous run had not finished".to_owned(),
+        "replaced" => "skipped: replaced by a later tick".to_owned(),
         "paused" => "skipped: the schedule was paused".to_owned(),
-        "refused" => format!("refused: {}", tick.reason),
+        "refused" => format!("rejected: {}", tick.reason),
         other => other.to_owned(),
     };
     let asked = if tick.cause == "tick" {

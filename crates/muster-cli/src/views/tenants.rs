@@ -1,4 +1,4 @@
-//! Tenants, for people and for scripts.
+//! Formats tenants as text and JSON.
 
 use std::fmt::Write;
 
@@ -96,7 +96,7 @@ pub(crate) fn page(tenant: &TenantInfo) -> String {
     let rate = quota.enqueue_rate.map(|rate| {
         let left = tenant.enqueue_tokens.unwrap_or(rate.burst);
         format!(
-            "{}/{}, burst {}; {} at once now",
+            "{}/{}, burst {}; {} available now",
             human::count(u64::from(rate.count)),
             human::duration(rate.period),
             human::count(u64::from(rate.burst)),
@@ -113,7 +113,7 @@ pub(crate) fn page(tenant: &TenantInfo) -> String {
             of(human::count(tenant.live()), quota.jobs_max, human::count),
         ),
         ("bytes", of(human::size(tenant.bytes), quota.bytes_max, human::size)),
-        ("enqueue rate", rate.unwrap_or_else(|| "not bounded".to_owned())),
+        ("enqueue rate", rate.unwrap_or_else(|| "unlimited".to_owned())),
         ("scheduled", human::count(tenant.scheduled)),
         ("blocked", human::count(tenant.blocked)),
         ("available", human::count(tenant.available)),
@@ -279,7 +279,7 @@ mod tests {
             "priorities    30s",
             "live jobs     12,050 of 100,000",
             "bytes         3 MiB",
-            "enqueue rate  1,000/1s, burst 20; 7 at once now",
+            "enqueue rate  1,000/1s, burst 20; 7 available now",
             "running       50 of 50",
             "slots         60, 1,000 guaranteed",
         ] {

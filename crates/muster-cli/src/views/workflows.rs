@@ -1,4 +1,4 @@
-//! Workflows for people: a row in a list, and the graph of one.
+//! Formats workflows as list rows and as a graph.
 
 use std::collections::HashMap;
 use std::fmt::Write;
@@ -9,7 +9,7 @@ use muster_client::{JobState, MemberJob, Need, WorkflowCondition, WorkflowInfo};
 use crate::output::human;
 use crate::output::json;
 
-pub(crate) const HEADINGS: [&str; 7] = ["ID", "NAME", "STATE", "JOBS", "ENDED", "FAILED", "BEGUN"];
+pub(crate) const HEADINGS: [&str; 7] = ["ID", "NAME", "STATE", "JOBS", "FINISHED", "FAILED", "STARTED"];
 
 /// Levels that are indented. Those below stand under the last one.
 const INDENTED_MAX: usize = 20;
@@ -42,7 +42,7 @@ pub(crate) fn page(workflow: &WorkflowInfo, now: SystemTime) -> String {
         ("expired", workflow.expired),
         ("cancelled", workflow.cancelled),
         ("skipped", workflow.skipped),
-        ("not ended", workflow.jobs - ended(workflow)),
+        ("unfinished", workflow.jobs - ended(workflow)),
     ];
     let counts = counts.iter().filter(|(_, count)| *count > 0);
     let counts: Vec<String> = counts
@@ -143,7 +143,7 @@ fn condition(parent: &muster_client::ParentJob, above: Option<&str>) -> Option<S
     match parent.need {
         Need::Succeeded if above == Some(name.as_str()) => None,
         Need::Succeeded => Some(format!("after {name}")),
-        Need::Ended => Some(format!("whatever becomes of {name}")),
+        Need::Ended => Some(format!("after {name} with any outcome")),
         Need::Failed => Some(format!("if {name} fails")),
     }
 }
@@ -181,7 +181,7 @@ mod tests {
             "fetch       succeeded  id-fetch",
             "├─ alarm    cancelled  id-alarm  if fetch fails",
             "└─ load     running    id-load",
-            "   └─ tidy  blocked    id-tidy  after fetch, whatever becomes of load",
+            "   └─ tidy  blocked    id-tidy  after fetch, after load with any outcome",
         ];
         assert_eq!(graph(&members).lines().collect::<Vec<_>>(), drawn);
     }

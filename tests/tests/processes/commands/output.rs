@@ -92,5 +92,5 @@ async fn progress_is_at_most_100_percent() {
     let shown =
         async || Some(cluster.muster(&format!("job get {id}")).await.stdout).filter(|page| page.contains("15 of 10"));
     let page = eventually("the progress is shown", std::time::Duration::from_secs(30), shown).await;
-    assert!(page.contains("15 of 10 (100 %)"), "{page}");
+    assert!(page.contains("15 of 10 (100%)"), "{page}");
 }

@@ -24,20 +24,20 @@ use crate::input::parse;
 /// Time for the leader to answer when another node has already.
 const LEADER: Duration = Duration::from_secs(3);
 /// What every work on a location begins with.
-const LISTING: &str = "looking what is there";
+const LISTING: &str = "listing backups";
 
-/// What to do with backups.
+/// Subcommands for backups.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Make a backup now, on a node of the running cluster
+    /// Create a backup of the running cluster now
     Create,
-    /// Show the newest backup, how far the archive of the log is behind, and the last error
+    /// Show the latest backup, the lag of the log archive, and the last error
     Status,
-    /// List the backups and the archived log in a location; needs no cluster
+    /// List the backups and the archived log in a backup location; does not require a running cluster
     List(Source),
-    /// Prove that a backup and the archived log after it can be restored; needs no cluster
+    /// Verify that a backup and the log archived after it can be restored; does not require a running cluster
     Verify(VerifyArgs),
-    /// Restore a backup into the data directories of a new cluster; run it on the machine of each node
+    /// Restore a backup into the data directories of a new cluster; run this on each node's machine
     Restore(RestoreArgs),
     /// Delete old backups
     Prune(PruneArgs),
@@ -45,16 +45,16 @@ pub enum Verb {
     Keygen {
         /// The file to write; the public key goes to FILE.pub
         file: PathBuf,
-        /// Create a key that decrypts backups instead; they are encrypted to the public one
+        /// Create a decryption key instead; backups are encrypted with its public key
         #[arg(long)]
         encryption: bool,
     },
 }
 
-/// What reads encrypted backups.
+/// Keys for reading encrypted backups.
 #[derive(Args, Debug)]
 struct Decryption {
-    /// File with the private key, if the backups are encrypted; repeat it for several
+    /// Private key file for encrypted backups; can be repeated
     #[arg(long, value_name = "FILE")]
     decrypt_key: Vec<PathBuf>,
 }
@@ -78,7 +78,7 @@ pub struct VerifyArgs {
     source: Source,
     #[command(flatten)]
     decryption: Decryption,
-    /// Directory with room for the backup while it is read [default: the system's temporary directory]
+    /// Directory with enough free space to unpack the backup [default: the system's temporary directory]
     #[arg(long, value_name = "DIR")]
     scratch: Option<PathBuf>,
     /// Location of the large payloads that the backup's jobs refer to [default: `url` of [payloads] in the configuration]
@@ -94,22 +94,22 @@ pub struct RestoreArgs {
     source: Source,
     #[command(flatten)]
     decryption: Decryption,
-    /// The node whose data directory is on this machine; repeat it for several
+    /// Id of a node whose data directory is on this machine; can be repeated
     #[arg(long, value_name = "ID")]
     node: Vec<u64>,
-    /// The data directories of all nodes are on this machine
+    /// Restore the data directories of all nodes on this machine
     #[arg(long)]
     all_nodes: bool,
-    /// Name of the backup to start from [default: the newest one that fits]; without --at it is restored as it is
+    /// Name of the backup to start from; without --at, no archived log is replayed [default: the latest suitable backup]
     #[arg(long, value_name = "NAME")]
     backup: Option<String>,
-    /// Restore up to an instant (RFC 3339) or a log index [default: everything]
+    /// Restore up to this timestamp (RFC 3339) or log index [default: the end of the archive]
     #[arg(long, value_name = "INSTANT|INDEX", value_parser = at)]
     at: Option<At>,
-    /// On the second machine and later: the id that the first one printed
+    /// The cluster id that the restore on the first machine printed; required on the other machines
     #[arg(long, value_name = "ID", value_parser = cluster_id, requires_all = ["begin_index", "at"])]
     cluster_id: Option<u128>,
-    /// On the second machine and later: the index that the first one printed
+    /// The log index that the restore on the first machine printed; required on the other machines
     #[arg(long, value_name = "INDEX", requires = "cluster_id")]
     begin_index: Option<u64>,
 }
@@ -119,13 +119,13 @@ pub struct RestoreArgs {
 pub struct PruneArgs {
     #[command(flatten)]
     source: Source,
-    /// Keep this many of the newest backups [default: `keep` of [backup], else 24]
+    /// Number of most recent backups to keep [default: `keep` in [backup], or 24]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     keep: Option<u32>,
-    /// Also keep all that are younger than this [default: `keep_for` of [backup], else 7d]
+    /// Also keep all backups newer than this [default: `keep_for` in [backup], or 7d]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     keep_for: Option<Duration>,
-    /// Show what would be deleted, and change nothing
+    /// Show what would be deleted without deleting it
     #[arg(long)]
     dry_run: bool,
 }
@@ -136,7 +136,7 @@ fn at(text: &str) -> Result<At, String> {
     }
     let instant = text.parse().map(At::Instant);
     instant
-        .map_err(|error| format!("{text:?} is neither a log index nor an instant like 2026-01-31T08:00:00Z: {error}"))
+        .map_err(|error| format!("{text:?} is neither a log index nor a timestamp like 2026-01-31T08:00:00Z: {error}"))
 }
 
 pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
@@ -156,16 +156,16 @@ async fn create(run: &Run) -> Result<(), Failure> {
     let made = run
         .client
         .create_backup(|progress| bar.show(&progress.step, progress.done, progress.total));
-    let made = made.await.map_err(|error| Failure::new("make a backup", error));
+    let made = made.await.map_err(|error| Failure::new("create a backup", error));
     drop(bar);
-    let backup = made.map_err(|failure| failure.if_unknown("see `muster backup list` before you repeat it"))?;
+    let backup = made.map_err(|failure| failure.if_unknown("check `muster backup list` before you retry"))?;
     run.output.text(created_json(&backup), &created_text(&backup));
     Ok(())
 }
 
 async fn status(run: &Run) -> Result<(), Failure> {
     let status = run.client.backup_status().await;
-    let mut status = status.map_err(|error| Failure::new("ask for the status of backups", error))?;
+    let mut status = status.map_err(|error| Failure::new("get the backup status", error))?;
     if let Some(leader) = leader(run, status.node_id).await
         && let Ok(seen) = leader.backup_status().await
     {
@@ -201,7 +201,7 @@ async fn list(run: &Run, source: &Source) -> Result<(), Failure> {
     drop(bar);
     let (mut values, mut bad) = (Vec::new(), 0);
     if catalogs.is_empty() {
-        run.output.remark(&format!("there are no backups in {location}"));
+        run.output.remark(&format!("no backups found in {location}"));
     }
     for (cluster, catalog) in catalogs {
         bad += catalog.backups.iter().filter(|listed| listed.manifest.is_err()).count();
@@ -220,7 +220,7 @@ async fn list(run: &Run, source: &Source) -> Result<(), Failure> {
     if bad > 0 {
         return Err(Failure::local(
             action,
-            format!("{bad} of the backups cannot be used, see above"),
+            format!("{bad} backup(s) are unusable; see the list above"),
             exit::FAILED,
         ));
     }
@@ -324,7 +324,7 @@ async fn prune(run: &Run, args: &PruneArgs) -> Result<(), Failure> {
 }
 
 fn keygen(run: &Run, file: &Path, encryption: bool) -> Result<(), Failure> {
-    let action = format!("make the key {}", file.display());
+    let action = format!("create the key {}", file.display());
     let wrong = |error| failed(&action, &error);
     let mut name = file.as_os_str().to_owned();
     name.push(".pub");
@@ -333,8 +333,9 @@ fn keygen(run: &Run, file: &Path, encryption: bool) -> Result<(), Failure> {
     let (key, text, value) = if encryption {
         let key = DecryptKey::create(file).map_err(wrong)?.encrypt_key().to_string();
         let text = format!(
-            "{secret} decrypts backups: keep it where the cluster's disasters and its intruders do not reach; without it encrypted backups are lost\n\
-             {public} encrypts them: give its line to the nodes ([backup] encrypt_to)\n{key}"
+            "{secret} decrypts backups. Store it securely, away from the cluster: encrypted backups cannot be \
+             restored without it\n{public} encrypts backups. Set [backup] encrypt_to on every node to its contents:\n\
+             {key}"
         );
         let value =
             json!({ "decrypt_key": secret.to_string(), "encrypt_key_file": public.to_string(), "encrypt_key": key });
@@ -342,8 +343,8 @@ fn keygen(run: &Run, file: &Path, encryption: bool) -> Result<(), Failure> {
     } else {
         let key = SigningKey::create(file).map_err(wrong)?.verify_key().to_string();
         let text = format!(
-            "{secret} signs backups: give it to the nodes ([backup] sign_key) and to nobody else\n\
-             {public} verifies them: keep a copy where the cluster's disasters do not reach\n{key}"
+            "{secret} signs backups. Give it only to the nodes, as [backup] sign_key\n{public} verifies backups. \
+             Store a copy away from the cluster\n{key}"
         );
         let value = json!({ "sign_key": secret.to_string(), "verify_key_file": public.to_string(), "verify_key": key });
         (key, text, value)

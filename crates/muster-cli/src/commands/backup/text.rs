@@ -1,4 +1,4 @@
-//! What the backup commands print: for people, and for scripts.
+//! Formats the results of the backup commands as text and JSON.
 
 use std::time::{Duration, SystemTime};
 
@@ -12,7 +12,7 @@ use crate::output::json as scripts;
 
 pub(super) const LIST: [&str; 8] = [
     "BACKUP",
-    "MADE",
+    "CREATED",
     "NODE",
     "LOG INDEX",
     "STATE AS OF",
@@ -38,7 +38,8 @@ pub(super) fn created_json(backup: &BackupInfo) -> Value {
 
 pub(super) fn created_text(backup: &BackupInfo) -> String {
     format!(
-        "backup {}\n  contains  {} live jobs, up to log index {}\n  size      {} in {} files, of which {} in {} files were sent\n  took      {}\n  signed by {}",
+        "backup {}\n  contains  {} live jobs, up to log index {}\n  size      {} in {} files, of which {} in {} files \
+         were uploaded\n  took      {}\n  signed by {}",
         backup.id,
         human::count(backup.live_jobs),
         human::count(backup.log_index),
@@ -81,7 +82,10 @@ pub(super) fn status_json(status: &BackupStatus) -> Value {
 
 pub(super) fn status_text(status: &BackupStatus) -> String {
     let Some(location) = &status.location else {
-        return format!("node {}: no backups; cluster.toml has no [backup] url", status.node_id);
+        return format!(
+            "node {}: backups are not configured; cluster.toml has no [backup] url",
+            status.node_id
+        );
     };
     let now = SystemTime::now();
     let last = status.last_id.as_ref().map_or_else(
@@ -89,21 +93,21 @@ pub(super) fn status_text(status: &BackupStatus) -> String {
         |id| format!("{id}, {}", human::relative(status.last_finished, now)),
     );
     let next = match (status.running, status.interval) {
-        (true, _) => "one is being made".to_owned(),
+        (true, _) => "in progress".to_owned(),
         (false, Some(interval)) => format!("every {}", human::duration(interval)),
-        (false, None) => "when asked for".to_owned(),
+        (false, None) => "on demand".to_owned(),
     };
     let archive = match &status.archive {
         None => "off".to_owned(),
         Some(archive) if archive.active => format!(
-            "up to log index {}, {} entries behind, last sent {}, {} gaps",
+            "up to log index {}, {} entries behind, last upload {}, {} gaps",
             human::count(archive.archived_index),
             human::count(archive.lag_entries),
             human::relative(archive.last_sent, now),
             archive.gaps
         ),
         Some(archive) => format!(
-            "by another node; known up to log index {}",
+            "run by another node; last known log index {}",
             human::count(archive.archived_index)
         ),
     };
@@ -120,9 +124,10 @@ pub(super) fn status_text(status: &BackupStatus) -> String {
     let encrypted = status
         .encrypted_to
         .as_ref()
-        .map_or_else(|| "no".to_owned(), |key| format!("to {key}"));
+        .map_or_else(|| "no".to_owned(), |key| format!("with public key {key}"));
     format!(
-        "answered by node {}\nlocation  {location}\nsigned by {}\nencrypted {encrypted}\nbackups   {next}\nlast      {last}\narchive   {archive}{errors}",
+        "reported by node {}\nlocation  {location}\nsigned by {}\nencrypted {encrypted}\nbackups   {next}\n\
+         last      {last}\narchive   {archive}{errors}",
         status.node_id,
         status.signed_by.as_deref().unwrap_or("nobody"),
     )
@@ -223,9 +228,9 @@ pub(super) fn verified_text(verified: &Verified) -> String {
     let manifest = &verified.manifest;
     let count = human::count(verified.payloads);
     let (verdict, payloads) = match verified.payloads {
-        0 => ("is whole", String::new()),
+        0 => ("is intact", String::new()),
         _ if verified.payloads_checked => (
-            "is whole",
+            "is intact",
             format!("\n  payloads  {count} large payloads read back and checked"),
         ),
         _ => (
@@ -234,7 +239,7 @@ pub(super) fn verified_text(verified: &Verified) -> String {
         ),
     };
     format!(
-        "backup {} {verdict}\n  files     {} in {} files, each with the hash it was sent with\n  state     {} rows and {} ended jobs read; state hash {:016x} at log index {}\n  archive   {} entries in {} objects follow without a gap, up to log index {}; {} later backups met{payloads}\n  signed by {}",
+        "backup {} {verdict}\n  files     {} in {} files, all matching their hashes\n  state     read {} rows and {} finished jobs; state hash {:016x} at log index {}\n  archive   {} consecutive entries in {} objects, up to log index {}; covers {} later backups{payloads}\n  signed by {}",
         manifest.id,
         human::size(manifest.bytes),
         manifest.files.len(),
@@ -277,7 +282,7 @@ pub(super) fn restored_text(restored: &Restored, config: &ConfigFile, rest: &[u6
     use std::fmt::Write;
     let jobs = &restored.jobs;
     let mut text = format!(
-        "restored from backup {} of cluster {:032x} and {} entries of archived log\n  state     as of {}, log index {}, hash {:016x}\n  live jobs {} scheduled, {} blocked, {} available, {} running (they run again), {} retrying\n  missing   {}\n  cluster   {:032x}, new; it begins at log index {}\n",
+        "restored from backup {} of cluster {:032x} and {} entries of archived log\n  state     as of {}, log index {}, hash {:016x}\n  live jobs {} scheduled, {} blocked, {} available, {} running (will run again), {} retrying\n  missing   {}\n  cluster   {:032x} (new), starting at log index {}\n",
         restored.backup.id,
         restored.from_cluster,
         human::count(restored.replayed),
@@ -299,7 +304,7 @@ pub(super) fn restored_text(restored: &Restored, config: &ConfigFile, rest: &[u6
         let _ = writeln!(text, "  node {}    {}", node.node, node.data.display());
     }
     if !rest.is_empty() {
-        text.push_str("next, on the machines of the other nodes, with the same --url and keys:\n");
+        text.push_str("next, run these commands on the other nodes' machines, with the same --url and keys:\n");
         for node in rest {
             let _ = writeln!(
                 text,
@@ -330,7 +335,7 @@ pub(super) fn pruned_json(cluster: u128, pruned: &Pruned, dry_run: bool) -> Valu
 
 pub(super) fn pruned_text(pruned: &Pruned, dry_run: bool) -> String {
     format!(
-        "{} {} backups, {} files and {} objects of archived log, {}; {} backups are kept{}",
+        "{} {} backup(s), {} files and {} log archive objects, {} in total; {} backup(s) retained{}",
         if dry_run { "would remove" } else { "removed" },
         pruned.backups.len(),
         human::count(pruned.files),

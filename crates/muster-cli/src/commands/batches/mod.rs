@@ -20,63 +20,63 @@ use crate::views::batches;
 
 /// Between two words about a batch that is waited for.
 const TELL: Duration = Duration::from_secs(3);
-const SAFE: &str = "repeating the command is safe";
+const SAFE: &str = "it is safe to retry the command";
 
-/// What to do with batches.
+/// Subcommands for batches.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Make an empty batch and print its id
+    /// Create an empty batch and print its id
     Open(OpenArgs),
-    /// Add a job for each line of a file; for a single one see `muster job enqueue --batch`
+    /// Add one job for each line of a file; to add a single job, use `muster job enqueue --batch`
     Add(Box<AddArgs>),
-    /// Say that all jobs are in: the batch ends when they have ended
+    /// Mark a batch as fully populated, so that it finishes when all its jobs have finished
     Seal {
-        /// The batch
+        /// Batch id
         id: JobId,
     },
-    /// List the tenant's batches, the last ones first
+    /// List the tenant's batches, newest first
     List {
-        /// Those within this batch [default: the outermost ones]
+        /// List the batches nested in this batch [default: top-level batches]
         #[arg(long, value_name = "ID")]
         within: Option<JobId>,
-        /// Largest number of batches to list
+        /// Maximum number of batches to list
         #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=10_000))]
         limit: u32,
     },
-    /// Show a batch: how far it is, when it may end, and its callbacks
+    /// Show a batch's progress, estimated finish time and callbacks
     Get {
-        /// The batch
+        /// Batch id
         id: JobId,
     },
-    /// List the jobs of a batch and of those within it; `muster job list --batch` has more filters
+    /// List the jobs of a batch, including nested batches; `muster job list --batch` has more filters
     Jobs {
-        /// The batch
+        /// Batch id
         id: JobId,
-        /// Only those that died or expired and were not retried
+        /// Only dead or expired jobs that have not been redriven
         #[arg(long)]
         failed: bool,
-        /// Largest number of jobs to list
+        /// Maximum number of jobs to list
         #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
         limit: u32,
         #[command(flatten)]
         stale: Stale,
     },
-    /// Wait until a batch has ended; exit code 6 if it did not succeed, 7 if it has not ended within --timeout
+    /// Wait for a batch to finish; exits with 6 if it did not succeed, or 7 if --timeout expires first
     Wait {
-        /// The batch
+        /// Batch id
         id: JobId,
     },
-    /// Cancel all jobs of a batch and of those within it; it takes no more
+    /// Cancel all jobs of a batch, including nested batches, and reject new ones
     Cancel {
-        /// The batch
+        /// Batch id
         id: JobId,
-        /// Running jobs lose their leases after this time, e.g. 30s [default: as their kind or queue says]
+        /// Revoke the leases of running jobs after this grace period, e.g. 30s [default: the setting of their kind or queue]
         #[arg(long, value_parser = parse::duration)]
         grace: Option<Duration>,
     },
-    /// Run the jobs of a batch again that died or expired
+    /// Redrive the dead and expired jobs of a batch
     Retry {
-        /// The batch
+        /// Batch id
         id: JobId,
     },
 }
@@ -85,27 +85,27 @@ pub enum Verb {
 #[derive(Args, Debug)]
 #[command(group(clap::ArgGroup::new("callbacks").multiple(true)))]
 pub struct OpenArgs {
-    /// What people call it; need not be unique
+    /// A descriptive name; it does not have to be unique
     name: Option<String>,
-    /// The open batch that it lies within
+    /// Nest the new batch in this open batch
     #[arg(long, value_name = "ID")]
     within: Option<JobId>,
-    /// Kind of a job that is enqueued when all jobs have succeeded
+    /// Kind of the job to enqueue when all jobs have succeeded
     #[arg(long, value_name = "KIND", group = "callbacks")]
     on_success: Option<String>,
-    /// Kind of a job that is enqueued when all jobs have ended, however they did
+    /// Kind of the job to enqueue when all jobs have finished, whatever their outcome
     #[arg(long, value_name = "KIND", group = "callbacks")]
     on_complete: Option<String>,
-    /// Kind of a job that is enqueued when the first job dies or expires
+    /// Kind of the job to enqueue when the first job becomes dead or expires
     #[arg(long, value_name = "KIND", group = "callbacks")]
     on_failure: Option<String>,
-    /// Payload of those callbacks: JSON text, @FILE for a file, or - for standard input
+    /// Payload of the callback jobs: JSON text, @FILE for a file, or - for standard input
     #[arg(long, short = 'p', value_name = "JSON|@FILE|-", requires = "callbacks")]
     payload: Option<String>,
-    /// Their queue
+    /// Queue for the callback jobs
     #[arg(long, short = 'q', default_value = "default", requires = "callbacks")]
     queue: String,
-    /// Id of the batch, a UUID; to repeat a call safely, give the id of the first one [default: a new one]
+    /// Batch id, a UUID; reuse the same id to retry the command safely [default: generated]
     #[arg(long)]
     id: Option<JobId>,
 }
@@ -118,7 +118,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         Verb::Seal { id } => {
             seal(run, id).await?;
             run.output
-                .text(json!({ "id": id, "sealed": true }), &format!("batch {id} is sealed"));
+                .text(json!({ "id": id, "sealed": true }), &format!("batch {id} sealed"));
         }
         Verb::List { within, limit } => {
             let all = client.batches(within, limit as usize).await;
@@ -158,7 +158,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             let jobs = jobs.map_err(|error| Failure::new(format!("cancel batch {id}"), error).if_unknown(SAFE))?;
             run.output.text(
                 json!({ "id": id, "jobs": jobs }),
-                &format!("jobs that are being cancelled: {}", human::count(jobs)),
+                &format!("jobs being cancelled: {}", human::count(jobs)),
             );
         }
         Verb::Retry { id } => {
@@ -167,7 +167,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             run.output.text(
                 json!({ "id": id, "jobs": jobs }),
                 &format!(
-                    "failed jobs that are being redriven: {}; `muster dead redrives` shows how many could be",
+                    "failed jobs being redriven: {}; see `muster dead redrives` for the result",
                     human::count(jobs)
                 ),
             );
@@ -178,7 +178,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
 
 async fn open(run: &Run, args: OpenArgs) -> Result<(), Failure> {
     let id = args.id.unwrap_or_default();
-    let failed = |error| Failure::new("open a batch", error).if_unknown(format!("repeat it safely with --id {id}"));
+    let failed = |error| Failure::new("open a batch", error).if_unknown(format!("to retry safely, add --id {id}"));
     let given = payload::read("", args.payload.as_deref(), None)?;
     let callback = |kind| {
         let job = muster_client::RawJob { kind, ..given.clone() };
@@ -205,7 +205,8 @@ async fn open(run: &Run, args: OpenArgs) -> Result<(), Failure> {
 pub(super) async fn seal(run: &Run, id: JobId) -> Result<(), Failure> {
     let sealed = run.client.seal_batch(id).await;
     sealed.map_err(|error| {
-        Failure::new(format!("seal batch {id}"), error).if_unknown(format!("`muster batch seal {id}` is safe"))
+        Failure::new(format!("seal batch {id}"), error)
+            .if_unknown(format!("it is safe to retry with `muster batch seal {id}`"))
     })
 }
 
@@ -241,7 +242,11 @@ async fn wait(run: &Run, id: JobId) -> Result<(), Failure> {
             Err(failure.because("BATCH_NOT_ENDED").of_job(id).advise(advice))
         }
         state => {
-            let failure = Failure::local(action, format!("it ended as {}", state.as_str()), exit::NOT_SUCCEEDED);
+            let failure = Failure::local(
+                action,
+                format!("the batch finished in state {}", state.as_str()),
+                exit::NOT_SUCCEEDED,
+            );
             Err(failure.because("BATCH_NOT_SUCCEEDED").of_job(id))
         }
     }

@@ -1,4 +1,4 @@
-//! How a change goes: a line for each step, or one moving line on a terminal. It goes on without this command.
+//! Reports the progress of a membership change: one line per step, or a spinner on a terminal. The change continues if the command exits.
 
 use std::io::IsTerminal;
 use std::time::{Duration, Instant, SystemTime};
@@ -65,8 +65,8 @@ impl<'a> Teller<'a> {
                 self.led_at = Instant::now();
                 return false;
             }
-            Some(_) => "waiting for a leader, which takes a majority of the nodes: see `muster cluster status`",
-            None => "waiting for a node to answer",
+            Some(_) => "waiting for a leader, which requires a majority of the nodes; see `muster cluster status`",
+            None => "waiting for a node to respond",
         };
         if self.led_at.elapsed() >= LAG {
             self.say(why);
@@ -105,7 +105,7 @@ pub(super) async fn end(run: &Run, action: &str, id: u64) -> Result<(), Failure>
     if change.is_done() {
         return Err(Failure::undone(
             action,
-            "it had gone too far and was completed".to_owned(),
+            "the change was too far along to be rolled back, so it was completed".to_owned(),
         ));
     }
     Ok(())
@@ -142,7 +142,7 @@ pub(super) async fn join(run: &Run, action: &str, node: u64, expires_at: Option<
     let Some(id) = begun(run, node).await else {
         let expired = expires_at.is_some_and(|at| SystemTime::now() >= at);
         let why = if expired { "expired" } else { "was revoked" };
-        let text = format!("its token {why} before node {node} showed it; to try again, repeat the command");
+        let text = format!("the join token {why} before node {node} used it; run the command again to get a new one");
         return Err(Failure::undone(action, text));
     };
     if id == 0 {
@@ -184,7 +184,7 @@ async fn begun(run: &Run, node: u64) -> Option<u64> {
             _ => useless_since = None,
         }
         if !teller.stands_still(status.as_ref()) {
-            teller.say(&format!("waiting for node {node} to show its token"));
+            teller.say(&format!("waiting for node {node} to join with its token"));
         }
         tokio::time::sleep(LOOK).await;
     }
@@ -199,15 +199,18 @@ pub(super) async fn drain(run: &Run, action: &str, node: u64) -> Result<(), Fail
             && let Some(status) = status
         {
             let Some(member) = status.members.iter().find(|member| member.node_id == node) else {
-                return Err(Failure::undone(action, format!("node {node} is no member any more")));
+                return Err(Failure::undone(action, format!("node {node} is no longer a member")));
             };
             if !member.drained {
-                return Err(Failure::undone(action, "somebody ended the drain".to_owned()));
+                return Err(Failure::undone(
+                    action,
+                    "the node was undrained in the meantime".to_owned(),
+                ));
             }
             match (member.role, member.worker_sessions) {
-                ("leader", _) => teller.say("handing over the lead"),
+                ("leader", _) => teller.say("transferring leadership"),
                 (_, 0) => return Ok(()),
-                (_, sessions) => teller.say(&format!("waiting for worker sessions to leave, {sessions} are left")),
+                (_, sessions) => teller.say(&format!("waiting for workers to disconnect, {sessions} remaining")),
             }
         }
         tokio::time::sleep(LOOK).await;
@@ -216,9 +219,9 @@ pub(super) async fn drain(run: &Run, action: &str, node: u64) -> Result<(), Fail
 
 fn undone(change: &MembershipChange) -> String {
     if change.outcome == "undone" {
-        format!("it was undone: {}", change.reason)
+        format!("the change was rolled back: {}", change.reason)
     } else {
-        "it is over, and what came of it is not remembered; see `muster cluster status`".to_owned()
+        "the change has finished, but its outcome is no longer recorded; see `muster cluster status`".to_owned()
     }
 }
 

@@ -24,131 +24,131 @@ use crate::views::cluster;
 /// After so long people are told what they wait for.
 const SILENCE: Duration = Duration::from_secs(1);
 
-/// What to do with the cluster.
+/// Subcommands for the cluster.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Show the leader, the nodes, their positions in the log, and what is wrong
+    /// Show the leader, the nodes, their log positions, and any problems
     Status,
-    /// Add a node: prints the command that starts it, then waits until it has joined
+    /// Add a node: print the command that starts it, then wait for it to join
     Add {
-        /// Id of the new node, never used before; `muster cluster status` shows the next free one
+        /// Id of the new node, which must never have been used; `muster cluster status` shows the next free id
         node: u64,
         #[command(flatten)]
         joining: Joining,
-        /// Keep it a learner: it stores everything and serves reads, but does not vote
+        /// Add the node as a learner, which replicates all data and serves reads but does not vote
         #[arg(long)]
         learner: bool,
     },
-    /// Replace a node by a new one; the old one may be gone already
+    /// Replace a node with a new one, even if the old node is down
     Replace {
-        /// The node to replace
+        /// Id of the node to replace
         old: u64,
-        /// Id of the new node, never used before
+        /// Id of the new node, which must never have been used
         new: u64,
         #[command(flatten)]
         joining: Joining,
     },
-    /// Remove a node. It first hands over its workers and the lead. Its id cannot be used again
+    /// Remove a node after moving its workers and leadership to other nodes. Its id cannot be reused
     Remove {
-        /// The member
+        /// Node id
         node: u64,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Give a learner a vote
+    /// Promote a learner to a voter
     Promote {
-        /// The learner
+        /// Id of the learner
         node: u64,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Take the vote from a node: it stays as a learner
+    /// Demote a voter to a learner
     Demote {
-        /// The node
+        /// Node id
         node: u64,
         #[command(flatten)]
         wait: Wait,
     },
     /// Change the address of a node that has moved
     SetAddress {
-        /// The member
+        /// Node id
         node: u64,
-        /// New address for other nodes, as `peer` in its configuration [default: unchanged]
+        /// New address for other nodes, matching `peer` in the node's configuration [default: unchanged]
         #[arg(long, value_name = "HOST:PORT", required_unless_present = "api")]
         peer: Option<String>,
-        /// New address for clients, as `api` in its configuration [default: unchanged]
+        /// New address for clients, matching `api` in the node's configuration [default: unchanged]
         #[arg(long, value_name = "HOST:PORT")]
         api: Option<String>,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Cancel the current change of the nodes; one that cannot be undone any more is completed
+    /// Abort the membership change in progress; a change that can no longer be rolled back is completed instead
     Abort {
-        /// Why, for the next operator; at most 1 KiB
+        /// The reason, shown to other operators; at most 1 KiB
         #[arg(long, default_value = "")]
         reason: String,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Prepare a node for maintenance: it hands over its workers and the lead, but still stores and votes
+    /// Prepare a node for maintenance by moving its workers and leadership to other nodes; it still votes and stores data
     Drain {
-        /// The node
+        /// Node id
         node: u64,
-        /// Why, for the next operator; at most 1 KiB
+        /// The reason, shown to other operators; at most 1 KiB
         #[arg(long, default_value = "")]
         note: String,
         #[command(flatten)]
         wait: Wait,
     },
-    /// End the drain of a node: it takes workers and the lead again
+    /// Return a drained node to service, so that it accepts workers and can become the leader
     Undrain {
-        /// The node
+        /// Node id
         node: u64,
     },
     /// Make another node the leader
     TransferLeader {
-        /// The node that is to lead
+        /// Id of the new leader
         node: u64,
     },
-    /// Create, list and revoke the tokens with which new nodes join
+    /// Create, list and revoke join tokens for new nodes
     Token {
         #[command(subcommand)]
         verb: token::Verb,
     },
-    /// Set the cluster's time of day, by which jobs with a start time start
+    /// Manage the cluster's clock, which determines when scheduled jobs start
     Clock {
         #[command(subcommand)]
         verb: clock::Verb,
     },
-    /// Make a new cluster from a surviving node when a majority is gone for good
+    /// Create a new cluster from a surviving node after a majority of the nodes is permanently lost
     Recover(recover::RecoverArgs),
-    /// Finish an upgrade: switch on the new release's features once all nodes run it
+    /// Finish an upgrade by enabling the new release's features once all nodes run it
     Upgrade(upgrade::UpgradeArgs),
 }
 
 /// How a new node joins.
 #[derive(Args, Clone, Debug)]
 pub struct Joining {
-    /// Its address for clients, as `api` in its configuration
+    /// The new node's address for clients, matching `api` in its configuration
     #[arg(long, value_name = "HOST:PORT")]
     api: Address,
-    /// Its address for other nodes, as `peer` in its configuration
+    /// The new node's address for other nodes, matching `peer` in its configuration
     #[arg(long, value_name = "HOST:PORT")]
     peer: Address,
-    /// Its address for Prometheus, as `metrics` in its configuration [default: none]
+    /// The new node's address for Prometheus, matching `metrics` in its configuration [default: none]
     #[arg(long, value_name = "IP:PORT")]
     metrics: Option<SocketAddr>,
-    /// How long its join token is valid [default: 15m]
+    /// How long the join token is valid [default: 15m]
     #[arg(long, value_parser = parse::duration)]
     ttl: Option<Duration>,
     #[command(flatten)]
     wait: Wait,
 }
 
-/// Whether to wait for the end.
+/// Whether to wait for a change to finish.
 #[derive(Args, Clone, Copy, Debug)]
 pub struct Wait {
-    /// Return as soon as the change has begun; `muster cluster status` shows its progress
+    /// Return as soon as the change has started; `muster cluster status` shows its progress
     #[arg(long)]
     no_wait: bool,
 }
@@ -178,8 +178,9 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
 
 async fn status(run: &Run) -> Result<(), Failure> {
     let mut status = patiently(run, run.client.cluster_status()).await.map_err(|error| {
-        Failure::new("get the cluster's status", error).if_unreachable(
-            "start a node, or name one that runs with --address; a node answers once it has found the others: see its log",
+        Failure::new("get the cluster status", error).if_unreachable(
+            "start a node, or pass the address of a running node with --address; a new node responds only after it \
+             has found its peers, so check its log",
         )
     })?;
     // The leader alone knows how far the others are, and who answers.
@@ -212,7 +213,7 @@ async fn patiently<T>(run: &Run, call: impl Future<Output = T>) -> T {
         () = tokio::time::sleep(SILENCE) => {}
     }
     run.output.remark(&format!(
-        "no answer yet from {}; waiting for {} at most",
+        "no response yet from {}; waiting up to {}",
         run.client.addresses().join(", "),
         human::duration(run.global.deadline())
     ));

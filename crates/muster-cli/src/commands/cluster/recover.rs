@@ -14,31 +14,35 @@ use crate::failure::Failure;
 use crate::output::human;
 use crate::output::json as scripts;
 
-/// A cluster of one node out of what is left. The node must be stopped. Its old data directory is kept under another name.
+/// Creates a single-node cluster from a surviving node, which must be stopped. Its old data directory is kept under another name.
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("what").required(true).args(["lost", "inspect"]))]
 pub struct RecoverArgs {
     #[command(flatten)]
     config: ConfigFile,
-    /// The surviving node, on this machine
+    /// Id of the surviving node on this machine
     #[arg(long, env = "MUSTER_NODE", value_name = "ID")]
     node: u64,
-    /// All nodes whose disks are gone for good, e.g. 2,3
+    /// Ids of all nodes whose data is permanently lost, e.g. 2,3
     #[arg(long, value_delimiter = ',', value_name = "ID,…")]
     lost: Vec<u64>,
-    /// Where the log of another surviving node ends, as --inspect prints it there
+    /// The last log position of another surviving node, as printed by --inspect on that node
     #[arg(long, value_name = "ID=TERM.NODE.INDEX", value_parser = survivor)]
     survivor: Vec<(u64, LogPosition)>,
-    /// Show what this node has, and change nothing
+    /// Show this node's log position and state without changing anything
     #[arg(long, conflicts_with_all = ["lost", "survivor", "dry_run"])]
     inspect: bool,
-    /// Check everything and show what would happen, but change nothing
+    /// Run all checks and show the result without changing anything
     #[arg(long)]
     dry_run: bool,
 }
 
 fn survivor(text: &str) -> Result<(u64, LogPosition), String> {
-    let wrong = || format!("{text:?} is not like 4=12.2.345678: node, then term, node and index of the last entry");
+    let wrong = || {
+        format!(
+            "{text:?} is not a position like 4=12.2.345678: the node id, then the term, leader id and index of its last log entry"
+        )
+    };
     let (id, position) = text.split_once('=').ok_or_else(wrong)?;
     let parts: Vec<u64> = position
         .split('.')
@@ -68,7 +72,7 @@ pub(super) async fn run(run: &Run, args: &RecoverArgs) -> Result<(), Failure> {
         let found = muster_server::inspect(&config, args.node).await.map_err(failed)?;
         run.output.text(inspected_json(&found), &inspected_text(&found));
         run.output.remark(
-            "Of several nodes that are left, recover the one with the greatest log end: compare the three numbers from the left.",
+            "If several nodes survived, recover the one with the highest log end, comparing the three numbers from left to right.",
         );
         return Ok(());
     }
@@ -137,7 +141,7 @@ fn recovered_json(recovered: &Recovered) -> Value {
 fn possibly_lost(recovered: &Recovered) -> String {
     let found = &recovered.found;
     format!(
-        "entries above {}, if the lost nodes acknowledged any without this one: at most what was acknowledged after {}",
+        "entries after index {}, if the lost nodes committed any without this node; this affects only writes acknowledged after {}",
         found.log_end.index,
         instant(found.time_ms)
     )
@@ -151,7 +155,7 @@ fn recovered_text(recovered: &Recovered, args: &RecoverArgs) -> String {
     // Writing to a string cannot fail.
     let _ = write!(
         text,
-        "\n  kept      all of its log; of the last {} entries it is not known here whether they were committed\n  may be lost: {}",
+        "\n  kept      the entire log; this node cannot tell whether the last {} entries were committed\n  may be lost: {}",
         human::count(uncertain),
         possibly_lost(recovered)
     );
@@ -161,22 +165,23 @@ fn recovered_text(recovered: &Recovered, args: &RecoverArgs) -> String {
     };
     let _ = write!(
         text,
-        "\nnode {} is now the only voter of cluster {cluster:032x}, which begins at log index {}",
+        "\nnode {} is now the only voter of cluster {cluster:032x}, which starts at log index {}",
         found.node, recovered.begin_index
     );
     if let Some(kept) = &recovered.kept {
-        let _ = write!(text, "\nits old directory is kept in {}", kept.display());
+        let _ = write!(text, "\nthe old data directory was moved to {}", kept.display());
     }
     let file = args.config.config.display();
     let _ = write!(
         text,
-        "\nnext:\n  1. take the nodes that are lost out of {file}\n  2. muster server --config {file} --node {}\n  3. muster cluster status, and add new nodes under ids that were never used",
+        "\nnext:\n  1. remove the lost nodes from {file}\n  2. muster server --config {file} --node {}\n  3. check \
+         muster cluster status, then add new nodes with previously unused ids",
         found.node
     );
     if !recovered.survivors.is_empty() {
         let _ = write!(
             text,
-            "\n  4. stop nodes {:?}, move their data directories away, and add their machines as new nodes",
+            "\n  4. stop nodes {:?}, move their data directories aside, and add their machines as new nodes",
             recovered.survivors
         );
     }

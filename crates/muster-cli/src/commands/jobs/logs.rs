@@ -81,7 +81,8 @@ pub(crate) async fn run(run: &Run, id: JobId, follow: bool, number: Option<u32>)
     }
     let news = Seen::default().news(&job, number);
     if news.is_empty() {
-        run.output.remark("nothing was logged, or it is not kept any more");
+        run.output
+            .remark("no log lines: the job logged nothing, or its log is no longer retained");
     }
     let value: Value = news.iter().map(News::json).collect();
     let text: Vec<String> = news.iter().map(News::text).collect();
@@ -115,8 +116,8 @@ fn check(job: &JobInfo, number: u32) -> Result<(), String> {
     let last = job.attempt_history.last().map_or(0, |attempt| attempt.number);
     Err(match last {
         0 => format!("--attempt {number}: the job has not started yet"),
-        last if number > last => format!("--attempt {number}: its last attempt is {last}"),
-        _ => format!("--attempt {number}: it is not kept any more"),
+        last if number > last => format!("--attempt {number}: the job's latest attempt is {last}"),
+        _ => format!("--attempt {number}: this attempt is no longer retained"),
     })
 }
 
@@ -151,7 +152,7 @@ mod tests {
         assert_eq!(shown(&job, None), "attempt 1  a\nattempt 1  b");
         assert_eq!(shown(&job, None), "");
         job.attempt_history = vec![attempt(1, 5, &["f\u{1b}[31m"]), attempt(2, 0, &["g"])];
-        let expected = "attempt 1  (3 lines left out)\nattempt 1  f\\u001b[31m\nattempt 2  g";
+        let expected = "attempt 1  (3 lines omitted)\nattempt 1  f\\u001b[31m\nattempt 2  g";
         assert_eq!(shown(&job, None), expected);
         job.attempt_history.push(attempt(3, 0, &["h"]));
         assert_eq!(shown(&job, Some(2)), "");
@@ -164,8 +165,14 @@ mod tests {
         job.attempt_history.clear();
         assert_eq!(check(&job, 1).unwrap_err(), "--attempt 1: the job has not started yet");
         job.attempt_history = vec![attempt(1, 0, &[]), attempt(9, 0, &[])];
-        assert_eq!(check(&job, 10).unwrap_err(), "--attempt 10: its last attempt is 9");
-        assert_eq!(check(&job, 3).unwrap_err(), "--attempt 3: it is not kept any more");
+        assert_eq!(
+            check(&job, 10).unwrap_err(),
+            "--attempt 10: the job's latest attempt is 9"
+        );
+        assert_eq!(
+            check(&job, 3).unwrap_err(),
+            "--attempt 3: this attempt is no longer retained"
+        );
         assert_eq!(check(&job, 9), Ok(()));
     }
 }

@@ -35,19 +35,19 @@ use crate::views::kinds;
 /// Jobs asked for in one call.
 const PAGE_MAX: u32 = 1_000;
 
-/// What to do with jobs.
+/// Subcommands for jobs.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Enqueue a job; success means that a majority of the nodes has it on disk
+    /// Enqueue a job; the command succeeds once a majority of the nodes have stored the job on disk
     Enqueue(Box<EnqueueArgs>),
-    /// Show a job, also one that has ended
+    /// Show a live or finished job
     Get {
-        /// The job
+        /// Job id
         id: JobId,
-        /// Write its payload to standard output, byte for byte, and nothing else
+        /// Write only the job's raw payload to standard output
         #[arg(long, conflicts_with = "result")]
         payload: bool,
-        /// Write its result to standard output, byte for byte, and nothing else
+        /// Write only the job's raw result to standard output
         #[arg(long)]
         result: bool,
         /// Print only the stack trace of its most recent error
@@ -56,101 +56,101 @@ pub enum Verb {
         #[command(flatten)]
         stale: Stale,
     },
-    /// Say why a job does not run, what to do about it, and when it starts if that is known
+    /// Explain why a job is not running, how to unblock it, and when it is expected to start
     Explain {
-        /// The job
+        /// Job id
         id: JobId,
         #[command(flatten)]
         stale: Stale,
     },
-    /// List jobs that no connected worker accepts, and what the workers lack
+    /// List jobs that no connected worker accepts, with the unmet requirement
     Unroutable,
-    /// List the tenant's jobs: first live ones, then ended ones, each newest first
+    /// List the tenant's jobs, newest first, with live jobs before finished ones
     List {
-        /// Only jobs in one of these states, e.g. dead,retrying
+        /// Only jobs in any of these states, e.g. dead,retrying
         #[arg(long, value_delimiter = ',')]
         state: Vec<JobState>,
-        /// Only jobs of this queue
+        /// Only jobs in this queue
         #[arg(long)]
         queue: Option<String>,
         /// Only jobs of this kind
         #[arg(long)]
         kind: Option<String>,
-        /// With this tag
+        /// Only jobs with this tag
         #[arg(long)]
         tag: Option<String>,
-        /// With this correlation id
+        /// Only jobs with this correlation id
         #[arg(long, value_name = "ID")]
         correlation_id: Option<String>,
-        /// Of this batch, or of one within it
+        /// Only jobs in this batch or its nested batches
         #[arg(long, value_name = "ID")]
         batch: Option<JobId>,
-        /// Made by this job
+        /// Only jobs created by this job
         #[arg(long, value_name = "ID")]
         parent: Option<JobId>,
-        /// Made by: api, schedule, event, parent, callback, cancel or redrive
+        /// Only jobs with this origin: api, schedule, event, parent, callback, cancel or redrive
         #[arg(long)]
         origin: Option<Origin>,
-        /// Only running jobs that run for over ten times as long as others of their kind
+        /// Only jobs that have been running more than ten times as long as is typical for their kind
         #[arg(long, conflicts_with_all = ["state", "ended_after", "ended_before"])]
         stuck: bool,
-        /// Ended at this instant or later, e.g. 2026-01-31T08:00:00Z, or at most so long ago, e.g. 2h
+        /// Only jobs that finished at or after this time: a timestamp such as 2026-01-31T08:00:00Z, or an age such as 2h
         #[arg(long, value_parser = parse::past)]
         ended_after: Option<SystemTime>,
-        /// Ended before this instant, or longer ago
+        /// Only jobs that finished before this time: a timestamp or an age
         #[arg(long, value_parser = parse::past)]
         ended_before: Option<SystemTime>,
-        /// Largest number of jobs to list
+        /// Maximum number of jobs to list
         #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
         limit: u32,
         #[command(flatten)]
         stale: Stale,
     },
-    /// Wait until a job has ended; exit code 6 if it did not succeed, 7 if it has not ended within --timeout
+    /// Wait for a job to finish; exits with 6 if it did not succeed, or 7 if --timeout expires first
     Wait {
-        /// The job
+        /// Job id
         id: JobId,
     },
-    /// Cancel jobs, by id or by filter: waiting ones end at once, workers are told to stop running ones
+    /// Cancel jobs by id or filter; waiting jobs are cancelled immediately, and running jobs are asked to stop
     Cancel(cancel::CancelArgs),
-    /// Show or set how long running jobs of a queue or kind have after a cancel
+    /// Show or set how long running jobs of a queue or kind get to stop after they are cancelled
     CancelGrace(cancel::GraceArgs),
-    /// Change the priority of live jobs, by id or by filter
+    /// Change the priority of live jobs by id or filter
     SetPriority {
         /// critical, high, normal, low or bulk
         priority: Priority,
         #[command(flatten)]
         which: Which,
     },
-    /// Run waiting jobs now, by id or by filter: delay, start time and backoff are skipped; limits, order and pauses hold
+    /// Run waiting jobs now, by id or filter, skipping their delay, start time or backoff; limits, ordering keys and pauses still apply
     RunNow(operate::RunNowArgs),
-    /// Delete ended jobs: they leave the history at once
+    /// Delete finished jobs from the history immediately
     Delete {
-        /// The jobs
+        /// Job ids
         #[arg(required = true)]
         ids: Vec<JobId>,
     },
-    /// Retry dead, cancelled or expired jobs, by id or by filter: each gets one new job with all its attempts
+    /// Run dead, cancelled or expired jobs again, by id or filter, each as a new job with a fresh set of attempts
     Redrive {
         #[command(flatten)]
         which: Dead,
     },
-    /// Show a job and each change until it ends; without an id, each change of all jobs, or of those that a filter fits
+    /// Print each change to a job until it finishes; without an id, print changes to all jobs that match the filter
     Watch {
-        /// The job
+        /// Job id
         #[arg(conflicts_with_all = ["queue", "kind", "state", "tag", "correlation_id"])]
         id: Option<JobId>,
         #[command(flatten)]
         filter: operate::Filter,
     },
-    /// Show what the job's handler logged: of each attempt the latest 16 KiB
+    /// Print the log of a job's handler; the last 16 KiB of each attempt are retained
     Logs {
-        /// The job
+        /// Job id
         id: JobId,
-        /// Go on with what it logs until the job ends
+        /// Keep printing new lines until the job finishes
         #[arg(long, short = 'f')]
         follow: bool,
-        /// Only of the attempt with this number
+        /// Print only the log of this attempt
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
         attempt: Option<u32>,
     },
@@ -160,16 +160,16 @@ pub enum Verb {
 #[derive(Args, Debug)]
 #[group(required = true, multiple = true)]
 pub struct Which {
-    /// The jobs
+    /// Job ids
     #[arg(conflicts_with_all = ["queue", "kind", "state"])]
     ids: Vec<JobId>,
-    /// All of this queue
+    /// Select jobs in this queue
     #[arg(long)]
     queue: Option<String>,
-    /// All of this kind
+    /// Select jobs of this kind
     #[arg(long)]
     kind: Option<String>,
-    /// All in one of these states, e.g. available,scheduled
+    /// Select jobs in any of these states, e.g. available,scheduled
     #[arg(long, value_delimiter = ',')]
     state: Vec<JobState>,
 }
@@ -187,29 +187,29 @@ impl Which {
     }
 }
 
-/// Jobs that ended without success, by id or by filter.
+/// Jobs that finished unsuccessfully, selected by id or filter.
 #[derive(Args, Debug)]
 #[group(required = true, multiple = true)]
 pub struct Dead {
-    /// The job
+    /// Job id
     #[arg(conflicts_with_all = ["queue", "kind", "state", "tag", "correlation_id", "limit"])]
     pub(super) id: Option<JobId>,
-    /// Id for the new job; needed only to retry the same job a second time
+    /// Id for the new job; required only to redrive the same job a second time
     #[arg(long, requires = "id")]
     pub(super) new_id: Option<JobId>,
-    /// All of this queue
+    /// Select jobs in this queue
     #[arg(long)]
     pub(super) queue: Option<String>,
-    /// All of this kind
+    /// Select jobs of this kind
     #[arg(long)]
     pub(super) kind: Option<String>,
-    /// All in one of these states: dead, cancelled, expired [default: dead]
+    /// Select jobs in any of these states: dead, cancelled, expired [default: dead]
     #[arg(long, value_delimiter = ',', value_parser = parse::revivable)]
     pub(super) state: Vec<JobState>,
-    /// All with this tag
+    /// Select jobs with this tag
     #[arg(long)]
     pub(super) tag: Option<String>,
-    /// All with this correlation id
+    /// Select jobs with this correlation id
     #[arg(long, value_name = "ID")]
     pub(super) correlation_id: Option<String>,
     /// Redrive at most this many: the newest jobs without an ordering key, then the earliest with one
@@ -220,7 +220,7 @@ pub struct Dead {
 /// A job as described on the command line.
 #[derive(Args, Debug)]
 pub struct EnqueueArgs {
-    /// Name of the handler
+    /// Job kind, which selects the handler
     kind: String,
     /// JSON text, @FILE for a file, or - for standard input
     #[arg(long, short = 'p', value_name = "JSON|@FILE|-")]
@@ -231,87 +231,86 @@ pub struct EnqueueArgs {
     /// Version of the payload's schema
     #[arg(long, default_value_t = 1)]
     schema_version: u32,
-    /// The queue
+    /// Queue name
     #[arg(long, short = 'q', default_value = "default")]
     queue: String,
     /// critical, high, normal, low or bulk [default: normal]
     #[arg(long)]
     priority: Option<Priority>,
-    /// Start no sooner than after this time, e.g. 5s, 1h30m
+    /// Do not start the job until this delay has passed, e.g. 5s or 1h30m
     #[arg(long, value_parser = parse::duration, conflicts_with = "run_at")]
     delay: Option<Duration>,
-    /// Start no sooner than at this instant, e.g. 2026-01-31T08:00:00Z
+    /// Do not start the job before this time, e.g. 2026-01-31T08:00:00Z
     #[arg(long, value_parser = parse::instant)]
     run_at: Option<SystemTime>,
-    /// Id of the job, a UUID; to repeat a call safely, give the id of the first one [default: a new one]
+    /// Job id, a UUID; reuse the same id to retry the command safely [default: generated]
     #[arg(long)]
     pub(super) id: Option<JobId>,
-    /// Idempotency key: within 24 h, a second job with the same key returns the first one instead
+    /// Idempotency key; for 24 hours, enqueueing with the same key returns the original job
     #[arg(long)]
     key: Option<String>,
-    /// Attempts that may fail or time out before the job is dead [default: 20]
+    /// Maximum number of failed or timed-out attempts before the job is dead [default: 20]
     #[arg(long)]
     max_attempts: Option<u32>,
-    /// Attempts that may end with a vanished worker before the job is dead [default: 3]
+    /// Maximum number of attempts lost to worker crashes before the job is dead [default: 3]
     #[arg(long)]
     max_crashes: Option<u32>,
-    /// Wait between attempts: 10s, linear:2s:1m or exponential:2s:1h:20% [default: the last one]
+    /// Delay between attempts: 10s, linear:2s:1m or exponential:2s:1h:20% [default: exponential:2s:1h:20%]
     #[arg(long, value_parser = backoff::parse)]
     backoff: Option<Backoff>,
-    /// Time limit for one attempt [default: 10m]
+    /// Time limit for each attempt [default: 10m]
     #[arg(long, value_parser = parse::duration)]
     attempt_timeout: Option<Duration>,
-    /// Expire the job if it has not started this long after it became available [default: never]
+    /// Expire the job if it does not start within this time of becoming available [default: never]
     #[arg(long, value_parser = parse::duration)]
     expires_in: Option<Duration>,
-    /// Take the job from a worker that says nothing of it for this long [default: never]
+    /// End an attempt if its worker sends no heartbeat for this long [default: never]
     #[arg(long, value_parser = parse::duration)]
     heartbeat_timeout: Option<Duration>,
-    /// End the job this long after it was accepted, wherever it stands [default: never]
+    /// Time limit for the whole job, measured from when it is enqueued and including all waits and attempts [default: never]
     #[arg(long, value_parser = parse::duration)]
     deadline: Option<Duration>,
-    /// A limit key, e.g. stripe:acct_7, or '3*stripe:acct_7' if a start takes three tokens; repeat it for several
+    /// A limit key, e.g. stripe:acct_7, or '3*stripe:acct_7' to use three tokens per start; can be repeated
     #[arg(long, value_name = "[COST*]KEY", value_parser = parse::limit_key)]
     limit_key: Vec<(String, u32)>,
-    /// Tokens that each start takes of the rates of cluster, tenant, queue and kind, up to 1,000,000 [default: 1]
+    /// Tokens that each start uses from the cluster, tenant, queue and kind rate limits, up to 1,000,000 [default: 1]
     #[arg(long, allow_negative_numbers = true, value_parser = parse::number(ranges::COST))]
     cost: Option<u32>,
-    /// Slots of its worker that an attempt takes, up to 256 [default: 1]
+    /// Number of worker slots that each attempt occupies, up to 256 [default: 1]
     #[arg(long, allow_negative_numbers = true, value_parser = parse::number(ranges::SLOTS))]
     slots: Option<u32>,
-    /// A label that the worker must have, e.g. gpu=a100; repeat it for several
+    /// A label that the worker must have, e.g. gpu=a100; can be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse::label)]
     require: Vec<(String, String)>,
-    /// A label that the worker should have if possible; repeat it for several
+    /// Prefer workers with this label; can be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse::label)]
     prefer: Vec<(String, String)>,
-    /// A tag by which the job is found (`job list --tag`), without commas; repeat it, up to 16
+    /// A tag for finding the job with `job list --tag`; it cannot contain commas. Can be repeated up to 16 times
     #[arg(long, value_parser = parse::tag)]
     tag: Vec<String>,
-    /// What it has in common with jobs that belong to it, by which they are found
+    /// An id that related jobs share, so that you can search for them together
     #[arg(long, value_name = "ID")]
     correlation_id: Option<String>,
-    /// Jobs of a queue with the same key run one at a time, in the order in which they were accepted
+    /// Jobs in a queue with the same ordering key run one at a time, in the order in which they were enqueued
     #[arg(long)]
     ordering_key: Option<String>,
-    /// Kind of a job that is enqueued if this one ends as cancelled
+    /// Kind of the job to enqueue if this job is cancelled
     #[arg(long, value_name = "KIND")]
     on_cancel: Option<String>,
-    /// Payload of that job, like --payload [default: none]
+    /// Payload of the --on-cancel job, in the same form as --payload [default: none]
     #[arg(long, value_name = "JSON|@FILE", requires = "on_cancel")]
     on_cancel_payload: Option<String>,
-    /// If this job dies, the jobs behind it continue (skip-dead) or wait (strict)
+    /// Whether later jobs with the same ordering key continue (skip-dead) or wait (strict) if this job becomes dead
     #[arg(long, requires = "ordering_key", value_name = "POLICY", value_parser = parse::ordering, default_value = "skip-dead")]
     ordering: OrderingPolicy,
     #[command(flatten)]
     unique: UniqueArgs,
-    /// The open batch that it comes into
+    /// Add the job to this open batch
     #[arg(long, value_name = "ID")]
     batch: Option<JobId>,
     #[command(flatten)]
     event: WaitArgs,
-    /// Wait until the job has ended, and show it on standard error; exit code 6 if it did not succeed, 7 if its end was not seen
-    /// within --timeout
+    /// Wait for the job to finish and print it to standard error; exits with 6 if it did not succeed, or 7 if --timeout expires first
     #[arg(long)]
     wait: bool,
 }
@@ -347,7 +346,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                     return Err(Failure::local("read the job's data", jobs::WITHHELD, exit::FAILED));
                 }
                 _ if payload && job.payload.is_empty() && job.payload_stored > 0 => {
-                    let message = "the object store in which it lies does not have it, or does not answer; the log of the node says why";
+                    let message = "the payload is missing from the object store, or the store is not responding; see the node's log for details";
                     return Err(Failure::local("fetch the payload", message, exit::FAILED));
                 }
                 _ if payload => muster_print::bytes(plain(&job.payload, job.payload_key())?),
@@ -415,8 +414,9 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
 /// Bytes that are to be written as they are. `key`: they are encrypted with this one.
 fn plain<'a>(bytes: &'a [u8], key: Option<&str>) -> Result<&'a [u8], Failure> {
     key.map_or(Ok(bytes), |key| {
-        let message = format!("it is encrypted with key {key}; give a keyring that has it with --keyring");
-        Err(Failure::usage("write it", message))
+        let message =
+            format!("the data is encrypted with key {key}; use --keyring to pass a keyring that contains this key");
+        Err(Failure::usage("print the job's data", message))
     })
 }
 
@@ -443,11 +443,14 @@ async fn enqueue(run: &Run, args: EnqueueArgs) -> Result<(), Failure> {
     let (job, options) = described(id, args)?;
     let enqueued = run.client.enqueue_raw(job, options).await.map_err(|error| {
         Failure::new(action, error)
-            .if_unknown(format!("it may have been accepted; repeat it safely with --id {id}"))
+            .if_unknown(format!(
+                "the job may have been enqueued; to retry safely, add --id {id}"
+            ))
             .of_job(id)
     })?;
     if enqueued.existed {
-        run.output.remark("accepted before, under this id, key or unique key:");
+        run.output
+            .remark("a job with this id, idempotency key or unique key already exists:");
     }
     // People and `$(…)` get the id at once and nothing else. Scripts get one value: the job at its end if they wait for that.
     if !wait_for_end || run.output.format == Format::Table {
@@ -465,9 +468,10 @@ async fn enqueue(run: &Run, args: EnqueueArgs) -> Result<(), Failure> {
         Err(error) if error.is_not_found() && enqueued.state.is_terminal() => {
             match run.output.format {
                 Format::Json => run.output.text(jobs::enqueued(&enqueued), ""),
-                Format::Table => run
-                    .output
-                    .remark(&format!("it is {}, and has left the history", enqueued.state)),
+                Format::Table => run.output.remark(&format!(
+                    "the job finished in state {} and is no longer in the history",
+                    enqueued.state
+                )),
             }
             return wait::succeeded(action, id, enqueued.state, None);
         }
@@ -483,8 +487,8 @@ async fn enqueue(run: &Run, args: EnqueueArgs) -> Result<(), Failure> {
 /// A job of a schedule, workflow, batch or rule. It gets its id from there, and nobody waits for it.
 pub(super) fn template(args: EnqueueArgs) -> Result<(RawJob, Enqueue), Failure> {
     if args.id.is_some() || args.wait {
-        let message = "--id and --wait are for a single job that is enqueued now";
-        return Err(Failure::usage("describe the job", message));
+        let message = "--id and --wait apply only to `muster job enqueue`";
+        return Err(Failure::usage("read the job options", message));
     }
     described(JobId::default(), args)
 }
@@ -607,7 +611,7 @@ pub(super) async fn list(run: &Run, mut filter: JobSearch, limit: u32, stale: St
     }
     if more {
         run.output.remark(&format!(
-            "there are more than {limit}: raise --limit or narrow the filter"
+            "showing only the first {limit} jobs; raise --limit or narrow the filter"
         ));
     }
     Ok(())
@@ -629,12 +633,12 @@ async fn set_priority(run: &Run, priority: Priority, ids: &[JobId], filter: List
         run.client.set_priority(ids, priority).await
     };
     let changed = changed.map_err(|error| {
-        Failure::new(format!("set priority {priority}"), error).if_unknown("repeating the command is safe")
+        Failure::new(format!("set priority {priority}"), error).if_unknown("it is safe to retry the command")
     })?;
-    let mut text = format!("{} jobs have priority {priority} now", human::count(changed.changed));
+    let mut text = format!("{} job(s) set to priority {priority}", human::count(changed.changed));
     if !changed.not_live.is_empty() {
         let gone = changed.not_live.join(", ");
-        let _ = write!(text, "; ended, or not of this tenant: {gone}");
+        let _ = write!(text, "; already finished or not found in this tenant: {gone}");
     }
     let value = json!({
         "priority": priority.as_str(),

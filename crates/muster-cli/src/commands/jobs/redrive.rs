@@ -26,10 +26,10 @@ async fn one(run: &Run, id: JobId, new_id: Option<JobId>) -> Result<(), Failure>
     };
     let enqueued = revived.map_err(|error| {
         Failure::new(format!("redrive job {id}"), error)
-            .if_unknown("it may have been done; repeating the command is safe")
+            .if_unknown("the job may have been redriven; it is safe to retry the command")
     })?;
     if enqueued.existed {
-        run.output.remark("revived before, as:");
+        run.output.remark("the job was already redriven as:");
     }
     run.output.text(jobs::enqueued(&enqueued), &enqueued.id.to_string());
     Ok(())
@@ -39,7 +39,7 @@ async fn one(run: &Run, id: JobId, new_id: Option<JobId>) -> Result<(), Failure>
 /// redrive is blocked, for example by a quota, for the whole of `--timeout`.
 async fn many(run: &Run, which: Dead) -> Result<(), Failure> {
     const ACTION: &str = "redrive jobs by filter";
-    let failed = |error| Failure::new(ACTION, error).if_unknown("repeating the command is safe");
+    let failed = |error| Failure::new(ACTION, error).if_unknown("it is safe to retry the command");
     let mut jobs = JobSearch::default();
     (jobs.queue, jobs.kind, jobs.states) = (which.queue, which.kind, which.state);
     (jobs.tag, jobs.correlation_id) = (which.tag, which.correlation_id);
@@ -69,9 +69,9 @@ async fn many(run: &Run, which: Dead) -> Result<(), Failure> {
         client.stop_redrive(&id).await.map_err(failed)?;
         done = dead::find(run, &id).await?;
     }
-    let mut text = format!("{} jobs are revived", human::count(done.revived));
+    let mut text = format!("{} job(s) redriven", human::count(done.revived));
     if before > 0 {
-        let _ = write!(text, "; {} had been before", human::count(before));
+        let _ = write!(text, "; {} had already been redriven", human::count(before));
     }
     let value = json!({
         "redriven": done.revived,

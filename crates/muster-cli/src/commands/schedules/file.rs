@@ -126,14 +126,14 @@ pub(super) async fn apply(run: &Run, file: &Path, dry_run: bool, prune: bool) ->
 }
 
 const UNCHANGED: &str = "unchanged";
-const REPEAT: &str = "repeating the command is safe";
+const REPEAT: &str = "it is safe to retry the command";
 
 /// Checks everything that could make the cluster reject a part of the file, so that a rejected file changes nothing.
 async fn check(run: &Run, args: &ApplyArgs, wanted: &Wanted) -> Result<Known, Failure> {
     let client = &run.client;
     for (name, schedule) in &wanted.schedules {
         let tried = client.put_schedule(schedule.clone(), true).await;
-        tried.map_err(|error| Failure::new(format!("check schedule {name}; nothing was changed"), error))?;
+        tried.map_err(|error| Failure::new(format!("validate schedule {name}, so nothing was changed"), error))?;
     }
     let failed = |error| Failure::new("read the tenant's schedules and calendars", error);
     let tenant = client.chosen_tenant().await.map_err(failed)?;
@@ -146,7 +146,7 @@ async fn check(run: &Run, args: &ApplyArgs, wanted: &Wanted) -> Result<Known, Fa
     let remains = |name| wanted.calendars.contains_key(name) || (!args.prune && known.calendars.contains_key(name));
     if let Some((missing, schedule)) = wanted.excepted.iter().find(|(calendar, _)| !remains(*calendar)) {
         return Err(rejected(format!(
-            "schedule {schedule}: calendar {missing:?} is not under [calendar]"
+            "schedule {schedule}: calendar {missing:?} is not defined under [calendar]"
         )));
     }
     // Pruning comes last, so the old and the new definitions exist together for a moment.

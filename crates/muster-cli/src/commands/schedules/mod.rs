@@ -19,112 +19,113 @@ use crate::output::json::Json;
 use crate::views::jobs;
 use crate::views::schedules;
 
-/// What to do with schedules.
+/// Subcommands for schedules.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Make a schedule: when it ticks, and the job that each tick enqueues
+    /// Create a schedule that enqueues a job at each scheduled time (tick)
     Create {
-        /// Its name, [A-Za-z0-9._-]{1,128}
+        /// Schedule name, matching [A-Za-z0-9._-]{1,128}
         name: String,
         #[command(flatten)]
         described: Box<Described>,
     },
     /// List the tenant's schedules
     List,
-    /// Show a schedule, what runs and waits, and what became of its last ticks
+    /// Show a schedule, its running and waiting jobs, and the outcomes of its recent ticks
     Get {
-        /// The schedule
+        /// Schedule name
         name: String,
     },
-    /// Show the next ticks of a schedule, or of a pattern that you have in mind
+    /// Show the next ticks of a schedule, or of a cron expression or interval
     Preview {
-        /// The schedule
+        /// Schedule name
         #[arg(required_unless_present_any = ["cron", "every"], conflicts_with_all = ["cron", "every"])]
         name: Option<String>,
         #[command(flatten)]
         times: Times,
-        /// So many
+        /// Number of ticks to show
         #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=1_000))]
         count: u32,
-        /// After this instant, e.g. 2026-03-28T00:00:00Z [default: now]
+        /// Show ticks after this time, e.g. 2026-03-28T00:00:00Z [default: now]
         #[arg(long, value_parser = parse::instant)]
         after: Option<SystemTime>,
     },
-    /// Let a schedule rest; its jobs go on
+    /// Pause a schedule; jobs that it has already enqueued are not affected
     Pause {
-        /// The schedule
+        /// Schedule name
         name: String,
-        /// Why, for the next operator
+        /// The reason, shown to other operators
         #[arg(long, default_value = "")]
         note: String,
     },
-    /// Let a schedule go on; what would have ticked meanwhile does not run
+    /// Resume a schedule; ticks that fell within the pause are skipped
     Resume {
-        /// The schedule
+        /// Schedule name
         name: String,
     },
-    /// Enqueue the job of a schedule now, whatever else runs
+    /// Enqueue a schedule's job now, regardless of its overlap policy
     Trigger {
-        /// The schedule
+        /// Schedule name
         name: String,
     },
-    /// Run the ticks of a time that has passed, oldest first; what had run runs again
+    /// Run the ticks of a past period, oldest first, including ticks that have already run
     Backfill {
-        /// The schedule
+        /// Schedule name
         name: String,
-        /// From this instant on, e.g. 2026-01-31T08:00:00Z, or so long ago, e.g. 7d
+        /// Start of the period: a timestamp such as 2026-01-31T08:00:00Z, or an age such as 7d
         #[arg(long, value_parser = parse::past)]
         from: SystemTime,
-        /// Before this instant, or longer ago [default: now]
+        /// End of the period, exclusive: a timestamp or an age [default: now]
         #[arg(long, value_parser = parse::past)]
         until: Option<SystemTime>,
-        /// Only show the ticks
+        /// List the ticks without running them
         #[arg(long)]
         dry_run: bool,
     },
     /// Drop the backfill runs that have not been enqueued yet; jobs that were enqueued continue
     StopBackfill {
-        /// The schedule
+        /// Schedule name
         name: String,
     },
-    /// Make the schedules as a TOML file has them, and say what changes
+    /// Create or update schedules from a TOML file, and print the changes
     ///
-    /// [schedule.NAME] has the options of `muster schedule create` as keys, and the name of the handler as `kind`. [calendar] has lists of days.
+    /// The keys of each [schedule.NAME] table are the options of `muster schedule create`, plus `kind` for the job kind. The [calendar]
+    /// table maps calendar names to lists of dates.
     Apply {
-        /// The file
+        /// Path to the TOML file
         file: PathBuf,
-        /// Change nothing; only say what would change
+        /// Print the changes without applying them
         #[arg(long)]
         dry_run: bool,
-        /// Delete schedules and calendars of the tenant that are not in the file
+        /// Delete the tenant's schedules and calendars that are not in the file
         #[arg(long)]
         prune: bool,
     },
-    /// Delete a schedule; its jobs go on
+    /// Delete a schedule; jobs that it has already enqueued are not affected
     Delete {
         /// The schedule
         name: String,
     },
-    /// Name days on which schedules do not tick
+    /// Manage calendars, which list the dates that a schedule skips
     #[command(subcommand)]
     Calendar(Calendar),
 }
 
-/// What to do with calendars.
+/// Subcommands for calendars.
 #[derive(Debug, Subcommand)]
 pub enum Calendar {
-    /// Make a calendar, or replace its days
+    /// Create a calendar or replace its dates
     Set {
-        /// Its name
+        /// Calendar name
         name: String,
-        /// Days like 2026-12-25
+        /// Dates, e.g. 2026-12-25
         days: Vec<String>,
     },
     /// List the tenant's calendars
     List,
-    /// Delete a calendar that no schedule names
+    /// Delete a calendar that no schedule uses
     Delete {
-        /// Its name
+        /// Calendar name
         name: String,
     },
 }
@@ -140,39 +141,39 @@ pub struct Described {
     job: EnqueueArgs,
 }
 
-/// When it ticks.
+/// When a schedule ticks.
 #[derive(Args, Debug)]
 pub struct Times {
-    /// A cron pattern of five fields, or six with seconds first, e.g. '0 2 * * MON-FRI'
+    /// A cron expression with five fields, or six with seconds first, e.g. '0 2 * * MON-FRI'
     #[arg(long, value_name = "PATTERN")]
     cron: Option<String>,
-    /// An interval instead, e.g. 90s; it counts from --start, or else from 1970
+    /// A fixed interval, e.g. 90s, measured from --start or otherwise from the Unix epoch
     #[arg(long, value_parser = parse::duration, value_name = "DURATION", conflicts_with = "cron")]
     every: Option<Duration>,
-    /// IANA zone whose clocks the pattern means, e.g. Europe/Berlin [default: UTC]
+    /// IANA time zone of the cron expression, e.g. Europe/Berlin [default: UTC]
     #[arg(long)]
     zone: Option<String>,
-    /// No tick before this instant
+    /// Do not tick before this time
     #[arg(long, value_parser = parse::instant, value_name = "INSTANT")]
     start: Option<SystemTime>,
-    /// No tick at this instant or later
+    /// Do not tick at or after this time
     #[arg(long, value_parser = parse::instant, value_name = "INSTANT")]
     end: Option<SystemTime>,
-    /// No tick on the days of this calendar; repeat it for several
+    /// Skip the dates in this calendar; can be repeated
     #[arg(long, value_name = "CALENDAR")]
     except: Vec<String>,
 }
 
-/// What is done with ticks.
+/// How a schedule handles its ticks.
 #[derive(Args, Debug)]
 pub struct Rules {
-    /// Run each tick later by up to this time, so that not all schedules start at once
+    /// Delay each tick by up to this duration, so that schedules do not all start at once
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     jitter: Option<Duration>,
-    /// While an earlier run has not ended: skip, buffer-one, buffer-all, cancel-running or allow
+    /// What to do if the previous run has not finished: skip, buffer-one, buffer-all, cancel-running or allow
     #[arg(long, value_parser = parse::overlap, default_value = "skip", value_name = "POLICY")]
     overlap: Overlap,
-    /// Missed ticks that run late: none, last:DURATION (the last one, if it is no older) or all:NUMBER (the last ones)
+    /// Which missed ticks to run: none, last:DURATION (the latest, if no older than DURATION) or all:NUMBER (the latest NUMBER ticks)
     #[arg(long, value_parser = parse::catch_up, default_value = "last:1h", value_name = "POLICY")]
     catch_up: CatchUp,
 }
@@ -198,7 +199,7 @@ impl Times {
     }
 }
 
-const ACTION: &str = "describe the schedule";
+const ACTION: &str = "read the schedule options";
 
 impl Described {
     pub(super) fn schedule(self, name: &str) -> Result<Schedule, Failure> {
@@ -220,13 +221,14 @@ pub(super) fn told(schedule: &ScheduleInfo) -> Json {
 
 pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     let (client, now) = (&run.client, SystemTime::now());
-    let safe = "repeating the command is safe";
+    let safe = "it is safe to retry the command";
     match verb {
         Verb::Create { name, described } => {
             let schedule = described.schedule(&name)?;
             let made = client.create_schedule(schedule).await.map_err(|error| {
-                Failure::new(format!("create schedule {name:?}"), error)
-                    .if_unknown("repeat the command: \"exists already\" then means that it was done")
+                Failure::new(format!("create schedule {name:?}"), error).if_unknown(
+                    "retry the command; if it reports that the schedule already exists, the first call succeeded",
+                )
             })?;
             run.output.text(told(&made), &schedules::page(&made, now));
         }
@@ -263,7 +265,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             paused.map_err(|error| Failure::new(format!("pause schedule {name:?}"), error).if_unknown(safe))?;
             run.output.text(
                 json!({ "name": name, "paused": true }),
-                &format!("schedule {name} is paused"),
+                &format!("schedule {name} paused"),
             );
         }
         Verb::Resume { name } => {
@@ -271,12 +273,12 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             resumed.map_err(|error| Failure::new(format!("resume schedule {name:?}"), error).if_unknown(safe))?;
             run.output.text(
                 json!({ "name": name, "paused": false }),
-                &format!("schedule {name} goes on"),
+                &format!("schedule {name} resumed"),
             );
         }
         Verb::Trigger { name } => {
             let job = client.trigger_schedule(&name).await.map_err(|error| {
-                let advice = "see `muster schedule get` before you repeat it: that would make a second job";
+                let advice = "check `muster schedule get` before you retry, because a retry could enqueue a second job";
                 Failure::new(format!("trigger schedule {name:?}"), error).if_unknown(advice)
             })?;
             run.output.text(jobs::enqueued(&job), &job.id.to_string());
@@ -298,16 +300,16 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 preview(run, &instants);
                 if instants.len() == 1_000 {
                     run.output
-                        .remark("these are the first 1,000 ticks; a backfill of more is refused");
+                        .remark("showing the first 1,000 ticks, which is the maximum for one backfill");
                 }
                 return Ok(());
             }
             let runs = client.backfill_schedule(&name, from, until).await.map_err(|error| {
-                let advice = "see `muster schedule get` before you repeat it: that would run the ticks again";
+                let advice = "check `muster schedule get` before you retry, because a retry could run the ticks twice";
                 Failure::new(action, error).if_unknown(advice)
             })?;
             let text = format!(
-                "{} runs of schedule {name} were begun or wait",
+                "{} run(s) of schedule {name} started or queued",
                 human::count(runs.into())
             );
             run.output.text(json!({ "name": name, "runs": runs }), &text);
@@ -341,7 +343,7 @@ fn report_deleted(run: &Run, what: &str, name: &str, missing: bool) {
     let outcome = if missing {
         "does not exist; nothing was deleted"
     } else {
-        "is deleted"
+        "deleted"
     };
     run.output
         .text(json!({ "name": name }), &format!("{what} {name} {outcome}"));
@@ -363,9 +365,9 @@ async fn calendar(run: &Run, verb: Calendar) -> Result<(), Failure> {
         Calendar::Set { name, days } => {
             let set = client.set_calendar(&name, &days).await;
             set.map_err(|error| {
-                Failure::new(format!("set calendar {name:?}"), error).if_unknown("repeating the command is safe")
+                Failure::new(format!("set calendar {name:?}"), error).if_unknown("it is safe to retry the command")
             })?;
-            let text = format!("calendar {name} has {} days", human::count(days.len() as u64));
+            let text = format!("calendar {name} saved with {} date(s)", human::count(days.len() as u64));
             run.output.text(json!({ "name": name, "days": days }), &text);
         }
         Calendar::List => {
@@ -383,7 +385,7 @@ async fn calendar(run: &Run, verb: Calendar) -> Result<(), Failure> {
             let missing = (client.calendars().await).is_ok_and(|all| all.iter().all(|(other, _)| *other != name));
             let deleted = client.delete_calendar(&name).await;
             deleted.map_err(|error| {
-                Failure::new(format!("delete calendar {name:?}"), error).if_unknown("repeating the command is safe")
+                Failure::new(format!("delete calendar {name:?}"), error).if_unknown("it is safe to retry the command")
             })?;
             report_deleted(run, "calendar", &name, missing);
         }

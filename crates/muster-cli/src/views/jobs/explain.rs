@@ -1,4 +1,4 @@
-//! Why a job does not run, for people and for scripts.
+//! Formats the result of `muster job explain` as text and JSON.
 
 use std::fmt::Write as _;
 use std::time::SystemTime;
@@ -27,15 +27,15 @@ pub(crate) fn page(explained: &JobExplanation, now: SystemTime) -> String {
     fact("job", job.id.clone());
     fact(
         "kind",
-        format!("{} of queue {}, tenant {}", job.kind, job.queue, job.tenant),
+        format!("{} in queue {}, tenant {}", job.kind, job.queue, job.tenant),
     );
     fact("priority", job.priority.to_string());
     fact("state", state(job, now));
     if explained.reasons.is_empty() {
-        fact("waits for", no_reason(explained, now));
+        fact("waiting for", no_reason(explained, now));
     }
     for (number, reason) in explained.reasons.iter().enumerate() {
-        let name = if number == 0 { "waits for" } else { "and for" };
+        let name = if number == 0 { "waiting for" } else { "and" };
         fact(name, line(reason, explained, now));
     }
     if let Some(failure) = &job.failure {
@@ -48,7 +48,7 @@ pub(crate) fn page(explained: &JobExplanation, now: SystemTime) -> String {
         fact(
             "position",
             format!(
-                "{} before it of {} available jobs like it",
+                "{} ahead of it among {} similar available jobs",
                 human::count(position.before),
                 human::count(position.available)
             ),
@@ -58,7 +58,7 @@ pub(crate) fn page(explained: &JobExplanation, now: SystemTime) -> String {
         fact(
             "backlog",
             format!(
-                "{} jobs of its tenant before it at these workers",
+                "{} of the tenant's jobs are ahead of it for the same workers",
                 human::count(backlog.before)
             ),
         );
@@ -79,11 +79,11 @@ pub(crate) fn page(explained: &JobExplanation, now: SystemTime) -> String {
 /// What holds a live job up, or who runs it, as the rest of a sentence about it. `None` if it is about to start or has ended.
 pub(crate) fn standing(explained: &JobExplanation, now: SystemTime) -> Option<String> {
     if let Some(reason) = explained.reasons.first() {
-        return Some(format!("waits for {}", line(reason, explained, now)));
+        return Some(format!("is waiting for {}", line(reason, explained, now)));
     }
     let holder = explained.holder.as_ref()?;
     let since = human::relative(explained.job.started_at, now);
-    Some(format!("runs at worker {}, started {since}", holder.worker))
+    Some(format!("is running on worker {}, started {since}", holder.worker))
 }
 
 fn state(job: &JobInfo, now: SystemTime) -> String {
@@ -103,13 +103,13 @@ fn state(job: &JobInfo, now: SystemTime) -> String {
 
 fn no_reason(explained: &JobExplanation, now: SystemTime) -> String {
     if explained.job.state.is_terminal() {
-        return "nothing: it has ended".to_owned();
+        return "nothing: the job has finished".to_owned();
     }
     let Some(holder) = &explained.holder else {
-        return "nothing: it is about to start".to_owned();
+        return "nothing: the job is about to start".to_owned();
     };
     format!(
-        "nothing: worker {} runs it (node {}, session {}, {})",
+        "nothing: the job is running on worker {} (node {}, session {}, started {})",
         holder.worker,
         holder.node_id,
         holder.session_id,
@@ -123,9 +123,9 @@ fn line(reason: &WaitReason, explained: &JobExplanation, now: SystemTime) -> Str
     match reason {
         WaitReason::NotDue { at, backoff } => {
             let what = if *backoff {
-                format!("the backoff after {} attempts", job.attempts)
+                format!("the retry backoff after {} attempt(s)", job.attempts)
             } else {
-                "its time".to_owned()
+                "its scheduled start time".to_owned()
             };
             format!("{what}: {}", instant(*at, now))
         }
@@ -137,7 +137,7 @@ fn line(reason: &WaitReason, explained: &JobExplanation, now: SystemTime) -> Str
             } else {
                 format!(" ({note})")
             };
-            format!("{level} {name}, which is paused{note}: muster {level} resume {name}")
+            format!("{level} {name}, which is paused{note}; to resume it: muster {level} resume {name}")
         }
         WaitReason::Limit(wait) => limit(wait, now),
         WaitReason::UniqueKey(wait) => unique::wait(wait, now),
@@ -148,7 +148,7 @@ fn line(reason: &WaitReason, explained: &JobExplanation, now: SystemTime) -> Str
             let more = if *count > 3 { ", …" } else { "" };
             let jobs = if *count == 1 { "job" } else { "jobs" };
             format!(
-                "{} {jobs} of its workflow: {named}{more}",
+                "{} {jobs} in its workflow: {named}{more}",
                 human::count((*count).into())
             )
         }
@@ -156,25 +156,25 @@ fn line(reason: &WaitReason, explained: &JobExplanation, now: SystemTime) -> Str
             let workers = explained.workers.unwrap_or_default();
             let draining = match workers.quiet {
                 0 => String::new(),
-                quiet => format!(", {} of them draining", human::count(quiet)),
+                quiet => format!(" ({} draining)", human::count(quiet)),
             };
             let what = match job.slots {
                 0 | 1 => "a free slot".to_owned(),
-                slots => format!("{slots} free slots of one worker"),
+                slots => format!("{slots} free slots on one worker"),
             };
             let gatherer = explained.gatherer.as_ref().map_or_else(String::new, |gatherer| {
                 format!(
-                    "; worker {} gathers them (session {})",
+                    "; worker {} is reserving slots for it (session {})",
                     gatherer.worker, gatherer.session_id
                 )
             });
             format!(
-                "{what}: {} workers accept it{draining}, and run {} jobs{gatherer}",
+                "{what}: {} matching worker(s){draining} running {} job(s){gatherer}",
                 human::count(workers.accept),
                 human::count(workers.running)
             )
         }
-        _ => "a reason that this program is too old to know".to_owned(),
+        _ => "an unknown reason; upgrade this client to see it".to_owned(),
     }
 }
 
@@ -182,12 +182,13 @@ fn ordering(wait: &OrderingWait, job: &JobInfo) -> String {
     let key = &wait.ordering_key;
     if let Some(dead) = &wait.held_by {
         return format!(
-            "dead job {dead}, which holds ordering key {key}: muster job redrive {dead}, or muster queue release {} {key}",
+            "dead job {dead}, which blocks ordering key {key}; to continue: muster job redrive {dead}, or muster \
+             queue release {} {key}",
             job.queue
         );
     }
     format!(
-        "earlier jobs of ordering key {key}: {} before it, first {} ({})",
+        "earlier jobs with ordering key {key}: {} ahead of it, starting with {} ({})",
         human::count(wait.before),
         wait.first.as_deref().unwrap_or("-"),
         wait.first_state
@@ -211,7 +212,7 @@ pub(crate) fn lacking(workers: &WorkerMatch) -> &'static str {
 /// What no worker has.
 fn missing(job: &JobInfo, workers: WorkerMatch) -> String {
     if workers.open == 0 {
-        return "a worker: none is connected".to_owned();
+        return "a worker: no workers are connected".to_owned();
     }
     let lacking = lacking(&workers);
     let (what, among) = match lacking {
@@ -220,13 +221,13 @@ fn missing(job: &JobInfo, workers: WorkerMatch) -> String {
         "kind" => (format!("{lacking} {}", job.kind), workers.queue),
         "version" => (format!("{lacking} {} of its kind", job.schema_version), workers.kind),
         "labels" => (
-            format!("{lacking} {}", table::pairs(&job.required_labels)),
+            format!("jobs with {lacking} {}", table::pairs(&job.required_labels)),
             workers.version,
         ),
-        _ => (format!("{} {lacking}", job.slots), workers.labels),
+        _ => (format!("jobs that use {} {lacking}", job.slots), workers.labels),
     };
     format!(
-        "a worker with {what}: none has that, and {} of {} connected ones fit otherwise",
+        "a worker that accepts {what}: none is connected ({} of {} connected workers passed the preceding checks)",
         human::count(among),
         human::count(workers.open)
     )
@@ -249,22 +250,25 @@ fn limit(wait: &LimitWait, now: SystemTime) -> String {
             } else {
                 format!(": {}", limits::list(&wait.holders))
             };
-            format!("full, {} run{holders}", human::count(wait.running))
+            format!(
+                "concurrency limit reached, {} running{holders}",
+                human::count(wait.running)
+            )
         }
         LimitCause::Rate if wait.tokens.is_some_and(|tokens| tokens >= wait.cost) => {
-            format!("its tokens are kept for an earlier job that costs more; the next start is {opens}")
+            format!("rate limit tokens are reserved for an earlier job with a higher cost; the next start is {opens}")
         }
         LimitCause::Rate => format!(
-            "no tokens, {} left and {} needed; the next start is {opens}",
+            "rate limit reached, {} token(s) left and {} needed; the next start is {opens}",
             wait.tokens.unwrap_or(0),
             wait.cost
         ),
         LimitCause::Throttled => format!(
-            "throttled, as a worker reported; opens {opens}, or at once with muster limit open {}",
+            "throttled by a worker; reopens {opens}, or immediately with muster limit open {}",
             wait.name
         ),
         LimitCause::TooCostly => format!(
-            "its cost of {} is above the burst, so it can never start: raise the burst with muster limit set",
+            "the job's cost of {} exceeds the burst, so it can never start; raise the burst with muster limit set",
             wait.cost
         ),
         other => other.as_str().to_owned(),
@@ -280,36 +284,33 @@ fn share(share: TenantShare) -> String {
     let weights = match share.weights {
         Some(weights) if weights > 0 => {
             let percent = u64::from(share.weight) * 100 / weights;
-            format!(" of {} ({percent} %)", human::count(weights))
+            format!(" of {} ({percent}%)", human::count(weights))
         }
         _ => String::new(),
     };
     let before = match (share.tenants, share.before) {
-        (0 | 1, _) => "no other tenant competes".to_owned(),
+        (0 | 1, _) => "no competing tenants".to_owned(),
         (tenants, Some(before)) => format!(
-            "{} of {} tenants are served before it",
+            "{} of {} tenants are ahead of this one",
             human::count(before),
             human::count(tenants)
         ),
         (tenants, None) => format!("one of {} tenants", human::count(tenants)),
     };
     let first = match share.before_by_guarantee {
-        Some(before) if before > 0 => format!(
-            ", {} of them since they run in fewer slots than they are guaranteed",
-            human::count(before)
-        ),
+        Some(before) if before > 0 => format!(", {} of them because of unmet slot guarantees", human::count(before)),
         _ => String::new(),
     };
     let guarantee = share.guarantee.map_or_else(String::new, |(guaranteed, running)| {
         format!(
-            "; it runs in {} of {} guaranteed slots",
+            "; the tenant uses {} of {} guaranteed slots",
             human::count(running),
             human::count(u64::from(guaranteed))
         )
     });
     let queue = share.queue.map_or_else(String::new, |(weight, weights)| {
         format!(
-            "; its queue has {weight} of {} of the tenant's ({} %)",
+            "; the queue has weight {weight} of {} within the tenant ({}%)",
             human::count(weights),
             u64::from(weight) * 100 / weights.max(1)
         )
@@ -319,7 +320,7 @@ fn share(share: TenantShare) -> String {
 
 fn workers(workers: WorkerMatch) -> String {
     format!(
-        "{} connected, {} accept it: {} jobs running, {} slots free, {} draining",
+        "{} connected, {} matching: {} jobs running, {} slots free, {} draining",
         human::count(workers.open),
         human::count(workers.accept),
         human::count(workers.running),
@@ -517,15 +518,15 @@ mod tests {
         let explained = explained(vec![WaitReason::Limit(Box::new(full)), WaitReason::NoSlot]);
         let expected = "\
 job           0190a5d2-0000-7000-8000-000000000001
-kind          send-email of queue mail, tenant docs
+kind          send-email in queue mail, tenant docs
 priority      normal
 state         available (2m5s ago)
-waits for     the limit of kind send-email: full, 1 run: a; rule kind * of docs: 1 at once
-and for       4 free slots of one worker: 2 workers accept it, 1 of them draining, and run 24 jobs; worker w gathers them (session s)
-position      2 before it of 1,200 available jobs like it
-backlog       1,500 jobs of its tenant before it at these workers
-share         weight 100 of 500 (20 %), 2 of 3 tenants are served before it, 1 of them since they run in fewer slots than they are guaranteed; it runs in 9 of 8 guaranteed slots; its queue has 300 of 400 of the tenant's (75 %)
-workers       4 connected, 2 accept it: 24 jobs running, 3 slots free, 1 draining
+waiting for   the limit of kind send-email: concurrency limit reached, 1 running: a; rule kind * of docs: 1 at once
+and           4 free slots on one worker: 2 matching worker(s) (1 draining) running 24 job(s); worker w is reserving slots for it (session s)
+position      2 ahead of it among 1,200 similar available jobs
+backlog       1,500 of the tenant's jobs are ahead of it for the same workers
+share         weight 100 of 500 (20%), 2 of 3 tenants are ahead of this one, 1 of them because of unmet slot guarantees; the tenant uses 9 of 8 guaranteed slots; the queue has weight 300 of 400 within the tenant (75%)
+workers       4 connected, 2 matching: 24 jobs running, 3 slots free, 1 draining
 expected      unknown";
         assert_eq!(page(&explained, at(225)), expected);
         let json = serde_json::to_value(json(&explained)).unwrap();
@@ -576,18 +577,18 @@ expected      unknown";
                     at: soon,
                     backoff: false,
                 },
-                "its time: in 2s (1970-01-01T00:01:42.000Z)",
+                "its scheduled start time: in 2s (1970-01-01T00:01:42.000Z)",
             ),
             (
                 WaitReason::NotDue {
                     at: soon,
                     backoff: true,
                 },
-                "the backoff after 0 attempts: in 2s",
+                "the retry backoff after 0 attempt(s): in 2s",
             ),
             (
                 order(None),
-                "earlier jobs of ordering key account:7: 3 before it, first b (running)",
+                "earlier jobs with ordering key account:7: 3 ahead of it, starting with b (running)",
             ),
             (
                 order(Some("d")),
@@ -595,21 +596,21 @@ expected      unknown";
             ),
             (
                 paused,
-                "queue mail, which is paused (migration): muster queue resume mail",
+                "queue mail, which is paused (migration); to resume it: muster queue resume mail",
             ),
             (
                 limited(LimitCause::Rate),
-                "no tokens, 1 left and 5 needed; the next start is in 2s",
+                "rate limit reached, 1 token(s) left and 5 needed; the next start is in 2s",
             ),
             (
                 limited(LimitCause::Throttled),
-                "opens in 2s, or at once with muster limit open api",
+                "reopens in 2s, or immediately with muster limit open api",
             ),
             (
                 limited(LimitCause::TooCostly),
-                "its cost of 5 is above the burst, so it can never start",
+                "the job's cost of 5 exceeds the burst, so it can never start",
             ),
-            (WaitReason::Unknown, "too old"),
+            (WaitReason::Unknown, "upgrade this client"),
         ] {
             let line = line(&reason, &explained(Vec::new()), now);
             assert!(line.contains(words), "{line}");
@@ -620,7 +621,7 @@ expected      unknown";
     fn what_no_worker_has() {
         let job = dead_job();
         let mut workers = WorkerMatch::default();
-        assert!(missing(&job, workers).ends_with("none is connected"));
+        assert!(missing(&job, workers).ends_with("no workers are connected"));
         workers.open = 3;
         type Count = fn(&mut WorkerMatch) -> &mut u64;
         let steps: [(Count, &str); 6] = [
@@ -628,12 +629,12 @@ expected      unknown";
             (|workers| &mut workers.queue, "queue mail"),
             (|workers| &mut workers.kind, "kind send-email"),
             (|workers| &mut workers.version, "version 1 of its kind"),
-            (|workers| &mut workers.labels, "labels gpu=a100"),
-            (|workers| &mut workers.accept, "4 slots"),
+            (|workers| &mut workers.labels, "jobs with labels gpu=a100"),
+            (|workers| &mut workers.accept, "jobs that use 4 slots"),
         ];
         for (step, words) in steps {
             let line = missing(&job, workers);
-            assert!(line.starts_with(&format!("a worker with {words}:")), "{line}");
+            assert!(line.starts_with(&format!("a worker that accepts {words}:")), "{line}");
             *step(&mut workers) = 2;
         }
     }
@@ -649,19 +650,22 @@ expected      unknown";
         });
         let text = page(&running, at(160) + Duration::from_secs(5));
         assert!(
-            text.contains("waits for     nothing: worker w runs it (node 2, session s, 5s ago)"),
+            text.contains("waiting for   nothing: the job is running on worker w (node 2, session s, started 5s ago)"),
             "{text}"
         );
         assert!(!text.contains("expected"), "{text}");
-        assert_eq!(standing(&running, at(165)).unwrap(), "runs at worker w, started 5s ago");
+        assert_eq!(
+            standing(&running, at(165)).unwrap(),
+            "is running on worker w, started 5s ago"
+        );
         let mut lost = explained(vec![WaitReason::NoWorker]);
         lost.workers = Some(WorkerMatch::default());
         assert_eq!(
             standing(&lost, at(165)).unwrap(),
-            "waits for a worker: none is connected"
+            "is waiting for a worker: no workers are connected"
         );
         let mut ended = explained(Vec::new());
         ended.job.state = JobState::Dead;
-        assert!(page(&ended, at(225)).contains("nothing: it has ended"));
+        assert!(page(&ended, at(225)).contains("nothing: the job has finished"));
     }
 }

@@ -1,4 +1,4 @@
-//! Jobs for people: a row in a list, a page of one, a line for each change.
+//! Formats jobs as list rows, detail pages and change lines.
 
 pub(crate) mod explain;
 mod scripts;
@@ -18,7 +18,7 @@ use crate::output::table::{ERROR_CHARS, fact, pairs};
 use crate::views::events;
 
 /// Why a job comes without payload and result.
-pub(crate) const WITHHELD: &str = "withheld: your role may not read payloads, or this node has lost its leader";
+pub(crate) const WITHHELD: &str = "withheld: your role cannot read payloads, or this node has no leader";
 
 /// Most of a payload or result on a page. `job get --payload` gives all of it.
 const BLOB_BYTES: usize = 4_096;
@@ -84,7 +84,10 @@ pub(crate) fn page(job: &JobInfo, now: SystemTime) -> String {
         if let Some(key) = job.payload_key() {
             return format!("{size}, {}", encrypted(key));
         }
-        let packed = job.encoding.as_ref().map(|packed| format!(", packed with {packed}"));
+        let packed = job
+            .encoding
+            .as_ref()
+            .map(|packed| format!(", compressed with {packed}"));
         let packed = packed.unwrap_or_default();
         format!("{size}{of}{packed}:{}", blob(&job.payload, "--payload"))
     });
@@ -119,7 +122,7 @@ pub(crate) fn page(job: &JobInfo, now: SystemTime) -> String {
         (
             "stuck?",
             job.suspected_stuck
-                .then(|| "it runs for over ten times as long as others of its kind".to_owned()),
+                .then(|| "running more than ten times as long as is typical for its kind".to_owned()),
         ),
         ("attempts", Some(format!("{} of {}", job.attempts, job.max_attempts))),
         (
@@ -153,9 +156,9 @@ pub(crate) fn page(job: &JobInfo, now: SystemTime) -> String {
         ("expires in", job.expires_in.map(human::duration)),
         ("heartbeat", job.heartbeat_timeout.map(human::duration)),
         ("workflow", job.workflow.clone()),
-        ("its name there", job.workflow_job.clone()),
+        ("workflow job", job.workflow_job.clone()),
         (
-            "made by",
+            "origin",
             (job.origin != Origin::Api).then(|| job.origin.as_str().to_owned()),
         ),
         ("parent", job.parent.clone().filter(|_| job.cancelled_parent.is_none())),
@@ -183,7 +186,7 @@ pub(crate) fn page(job: &JobInfo, now: SystemTime) -> String {
         };
     }
     page.truncate(page.trim_end().len());
-    page.push_str("\n\nwhat happened");
+    page.push_str("\n\ntimeline");
     for line in timeline::lines(job) {
         let _ = write!(page, "\n  {line}");
     }
@@ -216,7 +219,7 @@ fn progress(job: &JobInfo) -> Option<String> {
     }
     if progress.total > 0 {
         let percent = u128::from(progress.done.min(progress.total)) * 100 / u128::from(progress.total);
-        let _ = write!(text, " ({percent} %)");
+        let _ = write!(text, " ({percent}%)");
     }
     match job.progress_key() {
         Some(key) => drop(write!(text, ": {}", encrypted(key))),
@@ -230,10 +233,10 @@ fn progress(job: &JobInfo) -> Option<String> {
 pub(crate) fn last_attempt(job: &JobInfo) -> Option<String> {
     let failure = job.attempt_failure.as_ref()?;
     match job.returns {
-        _ if job.state == JobState::Succeeded => Some(format!("succeeded; one before it failed: {failure}")),
+        _ if job.state == JobState::Succeeded => Some(format!("succeeded; an earlier attempt failed: {failure}")),
         0 => None,
-        1 => Some(format!("came back: {failure}")),
-        times => Some(format!("came back, {times} times in a row: {failure}")),
+        1 => Some(format!("requeued: {failure}")),
+        times => Some(format!("requeued {times} times in a row: {failure}")),
     }
 }
 
@@ -264,7 +267,7 @@ fn order(job: &JobInfo) -> Option<String> {
 }
 
 fn encrypted(key: &str) -> String {
-    format!("encrypted with key {key}; --keyring FILE shows it")
+    format!("encrypted with key {key}; use --keyring FILE to decrypt it")
 }
 
 /// Text as it was sent, on lines of its own if it has several. What would confuse a terminal is shown in another form.
@@ -440,13 +443,13 @@ pub(crate) mod tests {
         check(
             JobState::Succeeded,
             2,
-            Some("succeeded; one before it failed: Timeout: no answer"),
+            Some("succeeded; an earlier attempt failed: Timeout: no answer"),
         );
-        check(JobState::Scheduled, 1, Some("came back: Timeout: no answer"));
+        check(JobState::Scheduled, 1, Some("requeued: Timeout: no answer"));
         check(
             JobState::Available,
             7,
-            Some("came back, 7 times in a row: Timeout: no answer"),
+            Some("requeued 7 times in a row: Timeout: no answer"),
         );
     }
 
@@ -489,7 +492,7 @@ backoff       linear:2s:1m30s
 timeout       10m
 payload       12 B of application/json: {\"to\":\"ada\"}
 
-what happened
+timeline
   1970-01-01T00:01:40.000Z  accepted
   1970-01-01T00:02:45.000Z  dead";
         assert_eq!(page(&dead_job(), now), expected);

@@ -1,4 +1,4 @@
-//! What happened to a job, in order.
+//! Formats a job's timeline: its attempts and log lines in chronological order.
 
 use std::fmt::Write as _;
 use std::time::SystemTime;
@@ -24,8 +24,8 @@ pub(crate) fn lines(job: &JobInfo) -> Vec<String> {
         ));
     };
     let brought = match (&job.redriven_from, &job.cancelled_parent) {
-        (Some(dead), _) => format!(", to revive {dead}"),
-        (None, Some(parent)) => format!(", since {parent} was cancelled"),
+        (Some(dead), _) => format!(", as a redrive of {dead}"),
+        (None, Some(parent)) => format!(", because {parent} was cancelled"),
         (None, None) => String::new(),
     };
     tell(job.enqueued_at, format!("accepted{brought}"));
@@ -42,7 +42,7 @@ pub(crate) fn lines(job: &JobInfo) -> Vec<String> {
         let more = attempt.log.len().saturating_sub(LOG_LINES);
         let earlier = attempt.log_left_out + more as u64;
         if earlier > 0 {
-            let hint = if more > 0 { ": muster job logs shows more" } else { "" };
+            let hint = if more > 0 { "; see muster job logs for more" } else { "" };
             tell(None, format!("  {}{hint}", left_out(earlier)));
         }
         for line in &attempt.log[more..] {
@@ -53,7 +53,10 @@ pub(crate) fn lines(job: &JobInfo) -> Vec<String> {
     if job.state.is_terminal() {
         tell(job.ended_at, end(job));
     } else if let Some(until) = job.cancel_until {
-        tell(Some(until), "loses its lease, since it was cancelled".to_owned());
+        tell(
+            Some(until),
+            "the lease will be revoked because the job was cancelled".to_owned(),
+        );
     }
     story
 }
@@ -66,7 +69,7 @@ fn line(attempt: &AttemptInfo, since: Option<SystemTime>) -> String {
         let _ = write!(line, ", after {}", human::duration(waited));
     }
     if let Some(worker) = &attempt.worker {
-        let _ = write!(line, ", at {worker}");
+        let _ = write!(line, ", by worker {worker}");
     }
     if let Some(node) = attempt.node_id {
         let _ = write!(line, " on node {node}");
@@ -78,13 +81,13 @@ fn line(attempt: &AttemptInfo, since: Option<SystemTime>) -> String {
         Some(AttemptEnd::Succeeded) => "succeeded",
         Some(AttemptEnd::Failed) => "failed",
         Some(AttemptEnd::TimedOut) => "timed out",
-        Some(AttemptEnd::Crashed) => "its worker vanished",
-        Some(AttemptEnd::HandedBack) => "its worker handed it back",
-        Some(AttemptEnd::Snoozed) => "its handler put it off",
-        Some(AttemptEnd::Throttled) => "a service throttled",
-        Some(AttemptEnd::Cancelled) => "its handler stopped for the cancel",
-        Some(AttemptEnd::GraceOver) => "did not stop for the cancel, and lost its lease",
-        Some(AttemptEnd::WorkerLeft) => "its worker went away without a word",
+        Some(AttemptEnd::Crashed) => "worker crashed or lost its connection",
+        Some(AttemptEnd::HandedBack) => "returned by the worker",
+        Some(AttemptEnd::Snoozed) => "snoozed by the handler",
+        Some(AttemptEnd::Throttled) => "throttled by an external service",
+        Some(AttemptEnd::Cancelled) => "stopped on cancellation",
+        Some(AttemptEnd::GraceOver) => "ignored the cancellation and lost its lease",
+        Some(AttemptEnd::WorkerLeft) => "worker disconnected without reporting",
         Some(_) => "ended",
     };
     let _ = write!(line, ": {end}");
@@ -100,15 +103,15 @@ fn line(attempt: &AttemptInfo, since: Option<SystemTime>) -> String {
 fn end(job: &JobInfo) -> String {
     let mut end = job.state.to_string();
     match job.cancel_outcome {
-        Some(CancelOutcome::Succeeded) => end.push_str(", though it was cancelled"),
-        Some(CancelOutcome::Unknown) => end.push_str("; nobody said how far its last attempt came"),
+        Some(CancelOutcome::Succeeded) => end.push_str(", despite a cancellation request"),
+        Some(CancelOutcome::Unknown) => end.push_str("; the outcome of the last attempt is unknown"),
         _ => {}
     }
     if let Some(next) = job.on_cancel.as_ref().filter(|_| job.state == JobState::Cancelled) {
-        let _ = write!(end, "; that enqueued {next}");
+        let _ = write!(end, "; enqueued on-cancel job {next}");
     }
     if let Some(revived) = &job.redriven_as {
-        let _ = write!(end, "; revived as {revived}");
+        let _ = write!(end, "; redriven as {revived}");
     }
     end
 }
@@ -116,7 +119,7 @@ fn end(job: &JobInfo) -> String {
 /// Lines that are not shown.
 pub(crate) fn left_out(lines: u64) -> String {
     let plural = if lines == 1 { "" } else { "s" };
-    format!("({} line{plural} left out)", human::count(lines))
+    format!("({} line{plural} omitted)", human::count(lines))
 }
 
 /// A line that a handler logged. What would move the cursor is escaped.
