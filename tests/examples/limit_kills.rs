@@ -1,8 +1,8 @@
-//! Whether limits are exact while leaders die: `cargo run --release -p muster-tests --example limit_kills -- --kills 200`.
+//! Checks that limits are exact across leader failures:
+//! `cargo run --release -p muster-tests --example limit_kills -- --kills 200`.
 //!
-//! Three nodes, three workers, two tenants that want more than every limit gives; the leader is killed again and again.
-//! Then every window of what the nodes recorded of their log is judged, by the log's own time, which is the time the
-//! limits are about. Ends with status 1 if there is any excess.
+//! Two tenants saturate every limit on three nodes and three workers while the leader is killed repeatedly. Every
+//! window of the recorded log is then checked in replicated time. The exit status is 1 if a limit was exceeded.
 
 #![allow(clippy::expect_used, reason = "a measurement that cannot go on ends")]
 

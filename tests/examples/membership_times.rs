@@ -1,5 +1,5 @@
-//! How long a node takes to join and to replace another, and what acknowledged enqueues notice of it:
-//! `cargo run --release -p muster-tests --example membership_times -- --jobs 100000 --runs 5`. Prints; asserts nothing.
+//! Measures how long it takes to add and replace a node, and the effect on enqueues:
+//! `cargo run --release -p muster-tests --example membership_times -- --jobs 100000 --runs 5`. It makes no assertions.
 
 #![allow(clippy::expect_used, reason = "a measurement that cannot go on ends")]
 

@@ -1,5 +1,6 @@
-//! Whether a cluster of three goes on with every set of links cut in one direction that leaves two nodes with links both ways:
-//! `cargo run --release -p muster-tests --example one_way_links`. Ends with status 1 if it does not within ten seconds.
+//! Checks that a three-node cluster makes progress under every set of one-way link failures that leaves two nodes fully
+//! connected: `cargo run --release -p muster-tests --example one_way_links`. The exit status is 1 if that takes more
+//! than ten seconds.
 
 use std::process::ExitCode;
 use std::time::Duration;

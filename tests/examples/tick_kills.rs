@@ -1,7 +1,8 @@
-//! Whether each tick fires once while leaders die on it: `cargo run --release -p muster-tests --example tick_kills -- --kills 1000`.
+//! Checks that each tick fires once when leaders fail at that moment:
+//! `cargo run --release -p muster-tests --example tick_kills -- --kills 1000`.
 //!
-//! Three nodes, a worker, and schedules that tick each second. The leader is killed within milliseconds of a tick, again and again. Then all
-//! jobs are read as a user would read them: each schedule must have one for each second. Ends with status 1 if it has not.
+//! Schedules tick every second on three nodes, and the leader is repeatedly killed within milliseconds of a tick. The
+//! exit status is 1 unless every schedule has exactly one job per second.
 
 #![allow(clippy::expect_used, reason = "a measurement that cannot go on ends")]
 

@@ -1,5 +1,4 @@
-//! Says which mutant is on. `scripts/mutants` puts this file into its copy of the crate under test, where every mutant
-//! asks it.
+//! Selects the active mutant. `scripts/mutants` adds this file to its copy of the crate under test.
 
 use std::fs::{File, OpenOptions};
 use std::io::Write;

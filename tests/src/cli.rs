@@ -1,4 +1,4 @@
-//! `muster` commands as an operator types them.
+//! Runs `muster` commands as an operator would.
 
 use std::fs::File;
 use std::path::PathBuf;

@@ -1,5 +1,4 @@
-//! Wall clocks of single nodes moved, by a library that is preloaded. Clocks that only go forward are left alone: the
-//! system would not move them either.
+//! Shifts a node's wall clock with a preloaded library. Monotonic clocks are not affected, as with a real clock change.
 
 use std::fs;
 use std::io;

@@ -1,4 +1,4 @@
-//! Damage to the data directory of a node that is stopped, or of one that runs.
+//! Corrupts the data directory of a stopped or running node.
 
 use std::fs;
 use std::io::Write;

@@ -1,4 +1,4 @@
-//! Small file systems for data directories, so that they can be filled up.
+//! Small file systems that tests can fill.
 
 use std::fs;
 use std::io::Write;

@@ -1,5 +1,4 @@
-//! How much was started behind limits, judged from what the nodes of a cluster recorded of their log: over every window
-//! of the log's own time, and at every moment.
+//! Checks the nodes' recorded logs for violations of rate and concurrency limits, in replicated time.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! What workers did, written down outside the cluster.
+//! Records worker activity outside the cluster.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

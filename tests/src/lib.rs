@@ -1,4 +1,4 @@
-//! Real clusters for tests: `muster server` processes on loopback ports, killed, paused and restarted at will.
+//! The test harness for real clusters: `muster server` processes on loopback that tests can kill, pause and restart.
 
 #![allow(clippy::expect_used, reason = "a test that cannot go on ends")]
 

@@ -1,4 +1,4 @@
-//! Work given to a cluster under test, and what came of it.
+//! Generates load for a test cluster and collects the results.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

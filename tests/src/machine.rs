@@ -1,4 +1,4 @@
-//! What the machine that tests run on has.
+//! Detects the capabilities of the test machine.
 
 use std::fs;
 use std::process::{Command, Stdio};

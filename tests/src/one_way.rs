@@ -1,5 +1,5 @@
-//! Links that carry nothing in one direction, for as long as one likes. A cluster must go on whenever some node still has links both
-//! ways to enough others for a majority, whoever led before.
+//! Cuts links in one direction. A cluster must make progress as long as some node has two-way links to a majority,
+//! regardless of the previous leader.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! Ports that stay a node's own while it is down.
+//! Reserves ports, so that a node keeps them while it is down.
 
 use std::fs::File;
 use std::net::TcpListener;

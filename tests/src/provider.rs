@@ -1,4 +1,4 @@
-//! An identity provider on loopback, as far as Muster speaks with one: its description, its keys, logins with a code.
+//! A minimal identity provider on loopback, with discovery, keys and code-based logins.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A library loaded before the C library of a node: it writes down every sync and lets chosen ones fail.
+//! A preloaded library that records a node's syncs and makes selected ones fail.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

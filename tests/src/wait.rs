@@ -1,4 +1,4 @@
-//! Waiting for a condition, never for a length of time.
+//! Waits for a condition with a deadline.
 
 use std::future::Future;
 use std::time::{Duration, Instant};

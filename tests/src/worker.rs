@@ -1,4 +1,4 @@
-//! A worker without the client library: one that can go silent, lie and come back late.
+//! A raw-protocol worker that can stop responding, send false reports or report late.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A worker of the client library, in a task.
+//! Runs a client library worker in a task.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The bugs of `tests/mutants/bugs.toml` still fit the core: each text that one of them replaces is there, once.
+//! Checks that the text replaced by each bug in `tests/mutants/bugs.toml` occurs exactly once in the core.
 
 #[allow(dead_code, reason = "what scripts/mutants needs besides")]
 #[path = "../mutants/src/bugs.rs"]

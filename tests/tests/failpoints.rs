@@ -1,4 +1,4 @@
-//! The names of failpoints.
+//! Checks the names of failpoints.
 
 use muster_tests::chaos::failpoints::points;
 

@@ -1,6 +1,6 @@
-//! The layers of ARCHITECTURE.md as a test: an edge between our crates that the table does not have fails here.
+//! Enforces the crate dependencies described in ARCHITECTURE.md.
 //!
-//! A new edge comes with an architecture decision record and a line in the table.
+//! A new dependency needs a decision record and an entry in the table below.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

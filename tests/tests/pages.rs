@@ -1,4 +1,4 @@
-//! The manual: its links, its programs, and the pages that comments and messages name.
+//! Checks the manual's links and code samples, and the pages that source files refer to.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

@@ -1,4 +1,4 @@
-//! Tokens of an identity provider, and what becomes of them when its keys change or it does not answer.
+//! Tests identity provider tokens during key rotation and provider outages.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

@@ -1,4 +1,4 @@
-//! What all services share.
+//! The state and request handling shared by all services.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The limits of the public interface, as the comments of `proto/muster/v1` state them. Ranges of settings: `muster_core::ranges`.
+//! Size and count limits of the public API, as documented in `proto/muster/v1`. The ranges of settings are in
+//! `muster_core::ranges`.
 
 use std::time::Duration;
 

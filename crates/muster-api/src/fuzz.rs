@@ -1,5 +1,5 @@
-//! Targets for the fuzzer: requests. Whatever the bytes, a value or an error that names the field; and what is let in
-//! here, the core never refuses as out of range.
+//! Fuzz targets for requests. Any input must produce a value or an error that names the field, and the core must never
+//! reject an accepted value as out of range.
 
 #![allow(clippy::expect_used, reason = "a failure is what the fuzzer looks for")]
 

@@ -1,4 +1,4 @@
-//! Ids and seeds: the randomness that the core must not have.
+//! Generates ids and random seeds, which the deterministic core cannot do itself.
 
 use muster_core::{JobId, Timestamp};
 use rand::{Rng, SeedableRng, rngs::SmallRng};

@@ -1,6 +1,9 @@
-//! The public interface `muster.v1` over gRPC: admit, validate, convert, propose, map errors.
+//! The public API `muster.v1`, served over gRPC and as JSON over HTTP.
 //!
-//! One file per verb. Nothing unchecked goes further than `validate`; nothing becomes a status but in `errors`.
+//! This crate is internal to Muster and has no stable API.
+//!
+//! `server` handles transport and authentication, and `services` has one module per feature. All input passes through
+//! `validate`, and only `errors` creates gRPC statuses.
 
 mod admission;
 mod api;

@@ -1,4 +1,4 @@
-//! Options of the public interface: the `[api]` table of `cluster.toml`.
+//! The `[api]` table of `cluster.toml`.
 
 use std::path::PathBuf;
 use std::time::Duration;

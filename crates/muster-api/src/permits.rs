@@ -1,4 +1,4 @@
-//! Bounds on what is under way, so that a flood is refused early instead of filling the memory, and its source before all others.
+//! Limits the work in flight, so that a flood is rejected before it exhausts memory, and its source is rejected first.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,7 @@
-//! Continuous archiving: the leader sends what was committed since the last time, a stretch at a time.
+//! Continuous archiving: the leader uploads newly committed log entries in segments.
 //!
-//! Who archives is not agreed upon: whoever leads goes on where the archive ends, by what lies in the location. Should two
-//! nodes do so around a change of leader, their stretches overlap and hold the same committed entries, so nothing is
-//! lost by it and nothing contradicts.
+//! There is no coordination between archivers. Each leader continues from the end of the archive in the object store.
+//! Segments from two leaders can overlap, which is harmless because they contain the same committed entries.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! What a repository holds, and which parts of it lead to a point in time.
+//! Lists a repository's contents and finds the objects needed to reach a point in time.
 
 use futures::{StreamExt, TryStreamExt};
 use muster_core::LogIndex;

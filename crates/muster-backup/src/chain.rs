@@ -1,7 +1,7 @@
-//! The chain of archived log entries: a hash over all entries since the archive began.
+//! The hash chain over all archived log entries.
 //!
-//! Not the chain of the log store, which begins anew on a node that got a snapshot: whoever archives an entry comes to
-//! the same value here, so stretches archived by different nodes fit together, also where they overlap.
+//! It is separate from the log store's chain, which restarts when a node installs a snapshot. Every node computes the
+//! same value for an entry, so segments from different nodes link up even if they overlap.
 
 use muster_store::LogEntry;
 

@@ -1,4 +1,4 @@
-//! Making a backup: the files of a pinned state that the location lacks, then the manifest.
+//! Creates a backup: uploads the snapshot files that the location lacks, then the manifest.
 
 use std::collections::HashMap;
 use std::sync::Arc;

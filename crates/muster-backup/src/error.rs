@@ -1,4 +1,4 @@
-//! What can go wrong with backups. Whatever is refused has changed nothing.
+//! Errors of backups and object storage. A rejected operation has changed nothing.
 
 use std::path::PathBuf;
 use std::sync::Arc;

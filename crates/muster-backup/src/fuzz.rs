@@ -1,5 +1,5 @@
-//! Targets for the fuzzer: what lies in a backup's location, where others may write. Whatever the bytes, a value or an error; what is
-//! taken comes back the same when it is written again.
+//! Fuzz targets for the objects in a backup location, which are untrusted. Any input must produce a value or an error,
+//! and a value must survive a round trip.
 
 #![allow(clippy::expect_used, reason = "a failure is what the fuzzer looks for")]
 

@@ -1,4 +1,4 @@
-//! Hashes of files. Tables of the state store never change, so each is hashed once in the life of the process.
+//! Hashes files. The state store's table files are immutable, so each is hashed once per process.
 
 use std::collections::HashMap;
 use std::fs::File;

@@ -1,4 +1,4 @@
-//! Bytes as hexadecimal digits, in JSON as well.
+//! Hexadecimal encoding of bytes, including in JSON.
 
 use std::fmt::Write;
 

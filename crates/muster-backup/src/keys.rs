@@ -1,4 +1,4 @@
-//! Who vouches for a backup: Ed25519 keys, and whose word is taken.
+//! The Ed25519 keys that sign backups, and the set of trusted keys.
 
 use std::fmt;
 use std::io::Write;

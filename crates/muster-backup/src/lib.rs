@@ -1,17 +1,21 @@
-//! Backups of a cluster, its archived log, and clusters made of them.
+//! Everything that Muster stores in object storage: backups, the log archive and large payloads. It also restores
+//! clusters.
 //!
-//! The only crate that knows object stores. A *location* (a directory, a bucket) holds a *repository* for each cluster:
+//! This crate is internal to Muster and has no stable API.
 //!
-//! | Object | Content |
+//! No other crate uses `object_store`. A *location* is a directory or bucket, and contains one *repository* per
+//! cluster:
+//!
+//! | Object | Contents |
 //! |---|---|
-//! | `cluster-ID/backups/INDEX-X.json` | signed manifest of a backup, written last |
-//! | `cluster-ID/files/HASH` | a file of the state store, named by its content; shared by backups |
-//! | `cluster-ID/files/HASH.KEY.age` | the same, encrypted |
-//! | `cluster-ID/log/FIRST-LAST.seg` | a stretch of the replicated log, signed and chained |
-//! | `cluster-ID/running/…` | who is at work here |
-//! | `payloads-ID/TENANT/HASH-TIME-JOB` | a payload that is too large for the log; no part of a backup |
+//! | `cluster-ID/backups/INDEX-X.json` | The signed manifest of a backup, written last |
+//! | `cluster-ID/files/HASH` | A file of the state store, named by its hash and shared between backups |
+//! | `cluster-ID/files/HASH.KEY.age` | The same file, encrypted |
+//! | `cluster-ID/log/FIRST-LAST.seg` | A signed, hash-chained segment of the log |
+//! | `cluster-ID/running/…` | Markers of operations in progress |
+//! | `payloads-ID/TENANT/HASH-TIME-JOB` | A large payload, which is not part of any backup |
 //!
-//! Nothing is ever changed in place. `docs/operations/backup.md` tells the whole to operators, `docs/internals/adr/012` why it is so.
+//! Objects are never modified. See `docs/operations/backup.md` for usage and `docs/internals/adr/012` for the design.
 
 mod age;
 mod archive;

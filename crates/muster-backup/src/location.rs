@@ -1,4 +1,4 @@
-//! Where backups lie: a directory, a bucket, or the memory of this process.
+//! Storage locations: a directory, a bucket, or process memory.
 
 use std::fmt;
 use std::path::{Path as FilePath, PathBuf};

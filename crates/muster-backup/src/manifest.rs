@@ -1,4 +1,4 @@
-//! What a backup says of itself.
+//! The manifest that describes a backup.
 
 use jiff::Timestamp;
 use muster_core::LiveCounts;

@@ -1,7 +1,8 @@
-//! Who is at work in a repository: backups may reuse files of others, so nothing may be pruned meanwhile.
+//! Markers of operations in progress in a repository. Pruning must not overlap a backup, which may reuse existing
+//! files.
 //!
-//! Whoever begins puts down a marker and then looks for those of others, so of two that begin at once at least one sees
-//! the other. Ages are told by the store's clock alone: markers of dead processes are forgotten.
+//! Each operation writes its marker before it looks for others, so at least one of two concurrent operations sees the
+//! other. Markers of crashed processes expire, measured by the object store's clock only.
 
 use std::time::Duration;
 

@@ -1,11 +1,10 @@
-//! Merging small stretches of the archived log into larger ones.
+//! Merges small archive segments into larger ones.
 //!
-//! The leader sends a stretch every two seconds, 43,200 a day. A listing has a thousand names in a page, and a restore fetches
-//! one stretch after the other. Merged, the number of stretches depends on how much was archived, not on how much time went
-//! by.
+//! The leader uploads a segment every two seconds, or 43,200 per day, which makes listing and restoring slow. After
+//! merging, the number of segments depends on the amount of data instead of the elapsed time.
 //!
-//! A merged stretch is one like any other, so every program that reads an archive reads it. The small ones are removed once
-//! it is there. Whoever is reading them just then looks again ([`crate::restore`]).
+//! A merged segment has the ordinary format. Its inputs are deleted after it is written, and a concurrent reader then
+//! lists the archive again ([`crate::restore`]).
 
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;

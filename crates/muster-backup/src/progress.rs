@@ -1,4 +1,4 @@
-//! How far long work is, for whoever watches.
+//! Progress reporting for long operations.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Removing what is not needed any more: old backups, their files, log that no backup kept needs, and leavings.
+//! Deletes old backups, unreferenced files and log segments, and leftovers of interrupted operations.
 
 use std::collections::HashSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The objects of one cluster, each operation with a deadline.
+//! Access to one cluster's objects, with a deadline on every operation.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The form of every document in a repository: a line of JSON, a line with its signature, then bytes that the document
-//! names by length and hash. `head -1 FILE | jq` shows it to people.
+//! The format of signed documents in a repository: a line of JSON, a line with its signature, and a body whose length
+//! and hash are in the JSON. Use `head -1 FILE | jq` to inspect one.
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;

@@ -1,4 +1,4 @@
-//! A stretch of the archived log as one object.
+//! A segment of the log archive, stored as one object.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use jiff::Timestamp;

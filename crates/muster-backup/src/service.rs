@@ -1,4 +1,5 @@
-//! Backups of a running node: by itself while it leads, and when asked for.
+//! The backup service of a running node. It creates scheduled backups while the node is the leader, and others on
+//! request.
 
 use std::sync::Arc;
 use std::time::Duration;

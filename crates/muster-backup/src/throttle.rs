@@ -1,4 +1,4 @@
-//! A bound on the bandwidth that backups take.
+//! Limits the bandwidth of backups.
 
 use std::time::Duration;
 

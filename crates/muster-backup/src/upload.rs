@@ -1,7 +1,7 @@
-//! Sending one large object in parts.
+//! Multipart uploads of large objects.
 //!
-//! A store keeps the parts of an upload that was never finished, shows them to nobody, and is paid for them. So whatever ends
-//! an upload early has its parts removed; only a process that dies leaves some.
+//! Object stores retain and charge for the invisible parts of an unfinished upload, so an upload that stops early is
+//! always aborted. Only a crash leaves parts behind.
 
 use std::sync::Arc;
 use std::time::Duration;

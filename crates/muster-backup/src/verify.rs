@@ -1,4 +1,4 @@
-//! Reading a backup back, whole, as a restore would, and the archived log after it.
+//! Verifies a backup and the subsequent log archive by reading them as a restore would.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,5 +1,7 @@
 //! `muster bench`: benchmarks a Muster cluster through the client library.
 //!
+//! This crate is internal to Muster and has no stable API.
+//!
 //! Results depend heavily on the disk, so each report states the disk's sync rate and the cluster's durability guarantee. It also gives CPU
 //! time per job, which varies less between machines than throughput.
 

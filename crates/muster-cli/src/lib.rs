@@ -1,6 +1,8 @@
 //! The client commands of the `muster` binary. They use the public API through the client library. Commands that work without a running
 //! cluster, such as restore and recovery, call `muster-backup` and `muster-server` directly.
 //!
+//! This crate is internal to Muster and has no stable API.
+//!
 //! Results are printed as tables, or as JSON with `-o json`. An error is one line on standard error that gives the action, the cause and a
 //! hint; [`exit`] lists the exit codes.
 

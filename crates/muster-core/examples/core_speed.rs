@@ -1,9 +1,12 @@
-//! Speed and memory of the core alone, on one thread: what it costs to accept a job, and to end one and start the next, in
-//! batches of 1,000, at several depths of backlog and numbers of tenants and limit keys; and the longest time that one batch
-//! took while the backlog grew, and that the first worker of a new class took beside it to come or to go, by the clock.
+//! Measures the single-threaded speed and memory of the core for several backlog sizes and numbers of tenants and limit
+//! keys.
 //!
-//! `cargo run --release -p muster-core --example core_speed [-- <queued> <tenants> <limit keys> <named>]`, `named` being 1 if every
-//! job has an idempotency key and an ordering key of its own, else 0.
+//! It reports the cost of accepting a job and of finishing one and starting the next, in batches of 1,000. It also
+//! reports the slowest batch, and the time to add or remove the first worker of a class.
+//!
+//! `cargo run --release -p muster-core --example core_speed [-- <queued> <tenants> <limit keys> <named>]`
+//!
+//! If `named` is 1, every job has its own idempotency key and ordering key.
 
 use std::process::ExitStatus;
 use std::sync::Arc;

@@ -1,7 +1,6 @@
-//! What the life of a job costs the core, by where the job comes from: to accept it, start it, end it, and hand its rows over.
+//! Measures the core's CPU time to accept, start, finish and checkpoint a job, for each job origin.
 //!
-//! Each source is measured in turns with plain jobs of the same backlog, by the processor time of one thread. Building commands stands for
-//! decoding them and does not count.
+//! Each origin alternates with plain jobs at the same backlog. The time to build commands is excluded.
 //!
 //! `cargo run --release -p muster-core --example origin_speed [-- <jobs, default 1000000> <turns, default 5>]`
 

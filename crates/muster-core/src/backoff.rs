@@ -1,4 +1,4 @@
-//! The wait between attempts, in whole numbers.
+//! Computes the delay between attempts with integer arithmetic.
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 

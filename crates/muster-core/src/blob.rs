@@ -1,7 +1,7 @@
-//! Payloads that are too large for the log lie in an object store, and their jobs say where.
+//! References to large payloads in the object store.
 //!
-//! Each belongs to one job: whoever revives a job copies its payload. So it is in use as long as its job is known, live or ended. Nothing is
-//! counted, and nobody can begin to use it again after it was found to be useless.
+//! Each object belongs to exactly one job, and a redrive copies it. An object is therefore in use exactly as long as
+//! its job exists, so no reference counting is needed and an unused object can never become used again.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,5 @@
-//! What a command carries: new jobs, and about how many bytes. Every command is named here, so a new one that brings jobs cannot pass the
-//! gates for disk, memory and lag unseen.
+//! The new jobs in a command, and its approximate size. The match is exhaustive, so a new command that creates jobs
+//! cannot bypass the disk, memory and lag checks unnoticed.
 
 use crate::audit::AuditCommand;
 use crate::cancel::CancelCommand;

@@ -1,6 +1,6 @@
-//! Commands: all that can be done to the replicated state.
+//! The commands that change the replicated state.
 //!
-//! Every command is idempotent, so a proposal whose outcome is unknown may be repeated as it is.
+//! Every command is idempotent, so a proposal with an unknown outcome can be retried unchanged.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! The replicated state and its one way of change.
+//! The `Core` type, which holds the whole replicated state.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

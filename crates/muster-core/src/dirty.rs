@@ -1,4 +1,5 @@
-//! What changed since rows were last taken: marks, not copies, so a job that came and went in between costs nothing.
+//! Tracks the rows that have changed since the last checkpoint. It stores dirty flags instead of copies, so a job that
+//! is created and finished between checkpoints costs nothing.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Memory of lately ended jobs, so that a repeated call or report is recognised without a look at the disk.
+//! Remembers recently finished jobs, so that duplicate calls and reports are recognised without a disk read.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! What can be told of why a job does not run now.
+//! Types that describe why a job is not running.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
-//! Ordered maps that mostly have one entry.
+//! An ordered map that stores a single entry inline.
 //!
-//! Most of very many tenants have one queue, one kind and one job at a time. A tree would have memory of its own for each of them,
-//! found by a read more that waits, and given back with the last entry; so an only entry stands in the map itself.
+//! Most tenants have one queue, one kind and one job at a time. A tree would cost each of them an allocation and a
+//! cache miss.
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! The jobs of one lane and level in order.
+//! The ordered jobs of one lane and priority level.
 
 use std::collections::VecDeque;
 

@@ -1,9 +1,9 @@
-//! Rates: the generic cell rate algorithm in whole numbers.
+//! Rate limiting with the generic cell rate algorithm (GCRA), in integer arithmetic.
 //!
-//! Time is counted in units of 1/`count` ms, so that the distance of two tokens at the full rate is exactly `period`
-//! units. The state is the *theoretical arrival time*: when the next token would be due if they were taken evenly. A
-//! start of `cost` tokens is admitted if the last of them is at most `(burst − 1) × period` units ahead of now, so over
-//! any window of length L at most `burst + count × L / period` tokens are taken.
+//! Time is measured in units of 1/`count` ms, so tokens are exactly `period` units apart. The state is the *theoretical
+//! arrival time* of the next token. A start that costs `cost` tokens is admitted if its last token is at most
+//! `(burst − 1) × period` units ahead. Any window of length L therefore contains at most `burst + count × L / period`
+//! tokens.
 
 use crate::ids::Timestamp;
 use crate::limit::RateLimit;

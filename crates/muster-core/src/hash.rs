@@ -1,4 +1,5 @@
-//! Hashes: of descriptions (to tell a retry from another job), of effects (to prove that replicas agree), of lookup keys.
+//! Hashes of job specifications (to detect conflicting retries), of effects (to verify that replicas agree) and of
+//! lookup keys.
 
 use std::hash::{BuildHasherDefault, Hasher};
 

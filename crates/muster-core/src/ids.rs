@@ -1,4 +1,4 @@
-//! Small identifiers that cross every layer.
+//! Identifier types used by all layers.
 
 use std::fmt;
 use std::str::FromStr;

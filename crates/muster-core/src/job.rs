@@ -1,4 +1,4 @@
-//! What a job is: its description as given by the client, its state, and the row that is kept of it.
+//! A job's specification, state and stored row.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Kinds of a tenant's jobs: how long they run, how many run and wait, and the gate that limits them.
+//! Per-tenant state of a job kind: its mean run time, job counts and gate.
 
 use std::ops::{Index, IndexMut};
 

@@ -1,8 +1,7 @@
-//! Known jobs by id, live ones and lately ended ones.
+//! The index from job id to live or recently finished job.
 //!
-//! Ids are spread all over memory, and most questions are about ids that are not here. So the index holds no ids, only four bytes
-//! of the hash of each and where to look: a question about an unknown id ends in the index, and that is small enough to stay near the
-//! processor.
+//! Most lookups are for ids that are absent. The index stores only four bytes of each id's hash and a job number, so
+//! those lookups touch only the index, which is small enough to stay in the CPU cache.
 
 use xxhash_rust::xxh3::xxh3_64;
 

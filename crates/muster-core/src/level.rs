@@ -1,8 +1,8 @@
-//! Feature levels: which behaviour is in force is decided by the log, not by the program.
+//! Feature levels. The log, not the binary's version, determines which behaviour is active.
 //!
-//! Every program understands the levels up to [`LEVEL_MAX`]. New behaviour begins at a level of its own, is asked for by
-//! `core.level()`, and comes into force at one log index on all replicas, by [`crate::Command::SetLevel`]. A program never
-//! applies an entry of a level that it does not understand: the shell sees to that.
+//! A binary supports all levels up to [`LEVEL_MAX`]. New behaviour checks `core.level()`, and
+//! [`crate::Command::SetLevel`] activates it at the same log index on all replicas. The caller must never apply an
+//! entry of an unsupported level.
 
 /// The level of a log that never set one.
 pub const LEVEL_MIN: u32 = 1;

@@ -1,8 +1,10 @@
-//! The queue core: tenants, queues, jobs, leases and limits as a pure function of a log of commands.
+//! The state machine: tenants, queues, jobs, leases and limits as a pure function of a command log.
 //!
-//! [`Core::apply`] takes one log entry and returns replies and events. The same log gives the same state, replies and
-//! events on every node: there is no clock, no randomness, no I/O, no floating point and no unordered iteration here.
-//! Time comes stamped in each batch; ids and seeds come in commands.
+//! This crate is internal to Muster and has no stable API.
+//!
+//! [`Core::apply`] takes one log entry and returns replies and events. The same log produces the same results on every
+//! node, so this crate uses no clock, randomness, I/O, floating point or unordered iteration. Each batch carries a
+//! timestamp, and commands carry ids and seeds.
 
 mod apply;
 mod attempt;

@@ -1,4 +1,4 @@
-//! The life of a job in the indexes: entering and leaving states, ending.
+//! Maintains the indexes as a job enters and leaves states and finishes.
 
 use std::sync::Arc;
 

@@ -1,9 +1,9 @@
-//! Limits as people set them: rules with patterns.
+//! Limit rules.
 //!
-//! A rule limits starts (rate), running jobs (concurrency), or both. It is for one level of the tree cluster, tenant,
-//! queue, kind, key, and for the names that its patterns match. Every name has a limiter of its own: the rule
-//! `key, *, 5 at once` lets five jobs of *each* key run. Of the rules of a level that match a name the most specific one
-//! applies, and it alone. A job starts when the limiters of all five levels, and of each of its keys, admit it at once.
+//! A rule limits the start rate, the concurrency or both, for the names that match its patterns at one level: cluster,
+//! tenant, queue, kind or key. Every name has its own limiter, so a key rule for `*` with a concurrency of 5 allows
+//! five jobs *per key*. Only the most specific rule of a level applies. A job starts when all its limiters admit it at
+//! the same time.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,5 @@
-//! Jobs that follow from others: who revives a job, and who is enqueued when it is cancelled. Their ids follow from the old one's, so that each comes
-//! once however often it is asked for.
+//! Jobs derived from other jobs by a redrive or a cancellation. Their ids are derived from the original id, so each is
+//! created only once.
 
 use crate::attempt::AttemptEnd;
 use crate::batch::Entrance;

@@ -1,4 +1,4 @@
-//! A live job in memory: slim, its description shared.
+//! The compact in-memory representation of a live job.
 
 use std::sync::Arc;
 

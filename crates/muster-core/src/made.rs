@@ -1,4 +1,4 @@
-//! Jobs that the core makes itself, from descriptions that it keeps.
+//! Jobs that the core creates itself from stored templates.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
-//! Payloads that the shell keeps in files instead of memory.
+//! Accounting for payloads that the node has moved to mapped files.
 //!
-//! The core never notices where a payload lies: it reads the same. It only keeps count, so that the shell knows how much memory live jobs
-//! take. What lies where differs from node to node and is no part of the replicated state.
+//! The core reads all payloads in the same way, and counts paged bytes only to report memory usage. Paging differs
+//! between nodes and is not replicated.
 
 use std::sync::Arc;
 

@@ -1,11 +1,9 @@
-//! Memory that the next commands and starts will need, fetched for some of them at once.
+//! Prefetches the memory that the next commands and starts will need.
 //!
-//! A job of a tenant that was quiet for a while needs dozens of cache lines, each found through the one before it. Read one after
-//! the other, the processor waits for most of them, and that takes longer than all the work. So before some jobs are worked on, what
-//! all of them need is read step by step, each step what the one before leads to: the waits of one step go on side by side (group
-//! prefetching: Chen, Ailamaki, Gibbons and Mowry, *Improving Hash Join Performance through Prefetching*, 2004).
-//!
-//! Nothing is changed here, and nothing follows from it but time.
+//! A job of an inactive tenant needs dozens of cache lines, each reached through the previous one, and these misses
+//! cost more than the work itself. This module follows the pointers of several jobs in lockstep so that the misses
+//! overlap (Chen, Ailamaki, Gibbons and Mowry, *Improving Hash Join Performance through Prefetching*, 2004). It affects
+//! only speed and changes no state.
 
 use std::cmp::Reverse;
 use std::hint::black_box;

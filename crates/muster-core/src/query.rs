@@ -1,4 +1,4 @@
-//! What can be asked of the state.
+//! The filter and result types of queries.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! Quotas: bounds on what a tenant brings in. Limits (`limit.rs`) bound what starts.
+//! Quotas, which limit the jobs that a tenant enqueues. Limits (`limit.rs`) control when jobs start.
 
 use std::fmt;
 

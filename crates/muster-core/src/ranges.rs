@@ -1,7 +1,6 @@
-//! Ranges of what people set, each declared here and nowhere else.
+//! The valid ranges of settings, each declared once.
 //!
-//! The API checks settings before it proposes them, so that its answer comes before the log is asked; [`Core::apply`](crate::Core::apply)
-//! checks them again.
+//! The API checks them before it proposes a command, and [`Core::apply`](crate::Core::apply) checks them again.
 
 use std::fmt::Display;
 use std::ops::RangeInclusive;

@@ -1,4 +1,4 @@
-//! What `apply` answers and announces.
+//! The replies and events that `apply` returns.
 
 use std::sync::Arc;
 

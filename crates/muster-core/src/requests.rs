@@ -1,4 +1,4 @@
-//! The memory of administrative requests: a repeat is answered as the first time and changes nothing.
+//! Remembers recent administrative requests, so that a duplicate receives the original reply and has no effect.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! From rows to state, and back.
+//! Converts between stored rows and the in-memory state.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Rows that the core keeps as they are stored, with marks of those that changed: for kinds of which there are few, or whose changes are rare.
+//! A collection of rows that are held in their stored form, with dirty flags. It suits rows that are few or change
+//! rarely.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;

@@ -1,4 +1,4 @@
-//! Worker sessions as kept in memory.
+//! The in-memory representation of worker sessions.
 
 use std::cmp::Reverse;
 

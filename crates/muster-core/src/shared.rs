@@ -1,4 +1,4 @@
-//! Values that many jobs have alike.
+//! A copy-on-write pointer for values that many jobs have in common.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;

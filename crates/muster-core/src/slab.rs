@@ -1,4 +1,4 @@
-//! Numbered storage with reuse of numbers, grown in chunks so that it never copies what it holds.
+//! A slab with reusable indexes. It grows in chunks, so existing entries are never copied.
 
 const CHUNK: usize = 1024;
 

@@ -1,8 +1,8 @@
-//! Hash tables that grow in parts.
+//! Hash tables that grow incrementally.
 //!
-//! A table that doubles moves all that it holds at once, and looks at every key to do so: for two million names that lie all over
-//! memory a third of a second, in which nothing is applied. So these are cut into parts that grow one by one, and an entry keeps
-//! four bytes of its hash, with which a part that grows looks at nothing else.
+//! Resizing a single table with millions of entries would block `apply` for hundreds of milliseconds. These tables
+//! consist of shards that grow independently, and each entry stores four bytes of its hash, so that resizing does not
+//! read the keys.
 
 use std::borrow::Borrow;
 use std::hash::{BuildHasher, Hash};

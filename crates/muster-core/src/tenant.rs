@@ -1,4 +1,4 @@
-//! Tenants and queues as kept in memory.
+//! The in-memory representation of tenants and queues.
 
 use std::collections::{BTreeMap, BTreeSet};
 

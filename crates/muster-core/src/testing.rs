@@ -1,4 +1,5 @@
-//! A small harness for the unit tests: one entry at a time, invariants, a restored twin and what is written after each.
+//! The harness for unit tests. After each entry, it checks the invariants, the written rows and a restored copy of the
+//! core.
 
 use std::collections::BTreeMap;
 

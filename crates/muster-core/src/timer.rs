@@ -1,11 +1,11 @@
-//! Timers: ordered sets of (instant, what).
+//! Timers, stored as sets ordered by due time.
 //!
-//! A timer exists exactly while it has something to do, and its order follows from persisted fields, so a restored
-//! state fires the same ones in the same order. A job has at most one, given by its state. Gates have timers of their own
-//! (`gates.rs`), ordered by their names.
+//! A timer exists only while it has work to do. Its order depends on persisted fields, so a restored core fires the
+//! same timers in the same order. A job has at most one timer, determined by its state. Gates have separate timers,
+//! ordered by name.
 //!
-//! Timers count in replicated time, but those of jobs that wait for a time of day: they stand in a set of their own, so that a change
-//! of the clock touches none of them.
+//! Timers use replicated time. Jobs that wait for a time of day are in a separate set, so a clock reset does not modify
+//! them.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What schedules cost: memory, the first look at each, and a tick of all at the same time.
+//! Measures the cost of schedules: memory, the first evaluation, and a simultaneous tick of all of them.
 //!
 //! `cargo run --release -p muster-cron --example schedule_speed [NUMBER]`
 

@@ -1,5 +1,7 @@
 //! The instants of schedules: cron patterns, time zones, intervals, and days that are left out.
 //!
+//! This crate is internal to Muster and has no stable API.
+//!
 //! This runs on the leader, and for previews on any node whose zone rules are those in force; never in `apply`, since programs of another
 //! version may have other rules. The zone database is built in, so the machine's own does not count.
 //!

@@ -1,4 +1,4 @@
-//! Between instants and what the clocks of a zone show.
+//! Converts between timestamps and local times.
 
 use jiff::Timestamp as Instant;
 use jiff::civil::{Date, DateTime};

@@ -1,4 +1,4 @@
-//! What a leader says of a schedule whose time has come.
+//! Builds the leader's proposal for a schedule that is due.
 
 use muster_core::{Advance, CatchUp, DueSchedule, LATE, NEVER, Timestamp};
 

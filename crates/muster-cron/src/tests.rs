@@ -1,4 +1,4 @@
-//! Instants are judged by the definition of what is to happen, minute by minute, and by another evaluator of patterns (`cron`).
+//! Checks tick times against a minute-by-minute reference and a second evaluator (`cron`).
 
 use std::collections::BTreeSet;
 use std::str::FromStr;

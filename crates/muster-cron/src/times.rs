@@ -1,4 +1,4 @@
-//! The instants of one schedule.
+//! Computes the tick times of one schedule.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

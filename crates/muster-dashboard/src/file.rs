@@ -1,4 +1,4 @@
-//! One embedded file, as browsers get it.
+//! Serves one embedded file.
 
 use std::io::Write as _;
 use std::sync::Arc;

@@ -1,7 +1,9 @@
-//! The dashboard: pages for people with a browser.
+//! Embeds and serves the web dashboard.
 //!
-//! They are files, built from `ui/` by `scripts/dashboard` and embedded here. All that they show and do goes through the calls that
-//! `curl` uses, so nothing here knows a job.
+//! This crate is internal to Muster and has no stable API.
+//!
+//! `scripts/dashboard` builds the static files from `ui/`. The dashboard uses only the public HTTP API, so this crate
+//! has no knowledge of jobs.
 
 mod file;
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What browsers get, and whether it was built from the sources of now.
+//! Tests the served files, and that they were built from the current sources.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! Bytes to values. What is called for each field is `#[inline]`, as for the encoder.
+//! The decoder. Per-field functions are `#[inline]` for the same reason as in the encoder.
 
 use bincode::BorrowDecode;
 use bincode::error::DecodeError;

@@ -1,6 +1,7 @@
-//! Values to bytes.
+//! The encoder.
 //!
-//! What is called for each field is `#[inline]`: other crates could not inline it otherwise, and the calls cost more than the work.
+//! Per-field functions are `#[inline]`, because other crates could not inline them otherwise and the calls would cost
+//! more than the work.
 
 use bincode::Encode;
 use bincode::enc::write::Writer;

@@ -1,4 +1,4 @@
-//! Why bytes are no value.
+//! Encoding and decoding errors.
 
 use std::fmt;
 

@@ -1,7 +1,7 @@
-//! Keys of rows: a tag byte, then the parts of the key, so that keys order by tag and then as their parts do.
+//! Encodes row keys as a tag byte followed by the key's parts, so that byte order matches key order.
 //!
-//! Integers are big endian. A name that is not the last part ends with a byte 0; a 0 within it is followed by 255, which is in no text. A last
-//! part goes to the end of the key.
+//! Integers are big-endian. A name ends with a zero byte unless it is the last part. A zero inside a name is followed
+//! by 255, which never occurs in UTF-8.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Growth in both directions, hostile bytes, and the bytes themselves.
+//! Tests of forward and backward compatibility, malformed input and the exact byte format.
 
 use proptest::prelude::*;
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,6 @@
-//! Points that can be armed: by the environment at the start, or by a file that is read again and again.
+//! Arms failpoints from the environment at startup, or from a file that is polled.
 //!
-//! Each time an armed point acts it says so in one line on standard error, `failpoint NAME: ACTION`, before it does: who runs
-//! the process counts these lines.
+//! Before a point acts, it prints `failpoint NAME: ACTION` to standard error. The test harness counts these lines.
 
 use std::collections::BTreeMap;
 use std::io::Write;

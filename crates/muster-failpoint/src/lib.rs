@@ -1,7 +1,8 @@
-//! Named places at which a test can have a process die, fail or pause: `docs/internals/testing.md`.
+//! Named points at which a test can make the process crash, fail or pause. See `docs/internals/testing.md`.
 //!
-//! Without the feature `failpoints` no place can be armed, every question after one is a constant, and nothing of it is
-//! in the program. With it, a point looks whether it is armed each time it is passed.
+//! This crate is internal to Muster and has no stable API.
+//!
+//! Without the `failpoints` feature, each point compiles to a constant and adds no code to the binary.
 
 #[cfg(feature = "failpoints")]
 mod armed;

@@ -1,8 +1,10 @@
-//! Connections that are given up for their silence.
+//! Closes connections on which no data moves.
 //!
-//! HTTP/2 asks a quiet connection whether it lives, and the answer waits behind everything that is on its way. With a deadline
-//! for that answer a slow link is cut in the middle of a large message, again and again. So here it counts that bytes move:
-//! the other side sends word of each part of a message that it took, and a socket that was full takes more.
+//! This crate is internal to Muster and has no stable API.
+//!
+//! An HTTP/2 keep-alive response queues behind all data in flight, so a keep-alive deadline would repeatedly break a
+//! slow link during a large message. This crate treats any progress as a sign of life: incoming bytes, including
+//! flow-control updates, or a full socket that accepts more data.
 
 use std::io;
 use std::pin::Pin;

@@ -1,7 +1,7 @@
-//! Accepting connections, for all that listens.
+//! Accepts connections for all listeners.
 //!
-//! Each listener has places of its own, so that clients never take those of the other nodes, and neither takes the files that the
-//! databases need.
+//! Each listener has its own connection limit, so clients cannot exclude peers, and neither can use the file
+//! descriptors that the databases need.
 
 use std::io;
 use std::net::SocketAddr;

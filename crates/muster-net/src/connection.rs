@@ -1,4 +1,4 @@
-//! A connection that came in and may be used.
+//! An accepted connection.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;

@@ -1,4 +1,4 @@
-//! Connections to other nodes.
+//! Opens connections to other nodes.
 
 use std::future::Future;
 use std::io;

@@ -1,4 +1,4 @@
-//! How many files and connections a process may have open. The system counts them together.
+//! The process's limit on open files, which includes connections.
 
 use std::io;
 

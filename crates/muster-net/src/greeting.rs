@@ -1,4 +1,4 @@
-//! How TLS begins on a connection that came in.
+//! Performs the TLS handshake on an accepted connection.
 
 use std::io;
 use std::sync::Arc;

@@ -1,7 +1,9 @@
-//! Connections of a node: how they are accepted, made and encrypted, how many there may be, and when one is given up.
+//! Accepts, opens, encrypts, limits and times out a node's connections.
 //!
-//! Everything that listens accepts here, and everything that nodes say to each other goes through what is made here. Above
-//! it is HTTP/2, which is tonic's. Who the other side is and which certificates are shown is for `muster-tls` to say.
+//! This crate is internal to Muster and has no stable API.
+//!
+//! All listeners and all traffic between nodes use this crate. Tonic provides HTTP/2 on top of it, and `muster-tls`
+//! provides certificates and peer identities.
 
 mod accept;
 mod connection;

@@ -1,4 +1,4 @@
-//! What somebody hears whose connection is not taken.
+//! The response sent on a rejected connection.
 
 use std::time::Duration;
 

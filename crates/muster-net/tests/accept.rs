@@ -1,4 +1,4 @@
-//! Places for connections.
+//! Tests of connection limits.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 

@@ -1,4 +1,4 @@
-//! A process without files. Alone here, since it takes all files of its process.
+//! Tests a process that has run out of file descriptors. It is a separate binary because it exhausts them.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 

@@ -1,4 +1,4 @@
-//! Writes changed rows back to disk: small and often, so that `apply` never waits long for the state.
+//! Writes changed rows to disk in small, frequent checkpoints, so that `apply` never waits long for the state lock.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Wall-clock time as the log's stamps have it.
+//! Wall-clock time in the format of log timestamps.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -1,4 +1,5 @@
-//! What the actors need of Raft, and no more: tests put another in its place to cut it off, lose answers and so on.
+//! The subset of Raft that the actors use. Tests substitute an implementation that can drop responses or lose its
+//! quorum.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What all actors of a node share.
+//! The state shared by all actors of a node.
 
 use std::fmt;
 use std::sync::Arc;

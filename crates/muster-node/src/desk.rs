@@ -1,4 +1,4 @@
-//! What the apply path leaves for the scheduler, without a message per entry.
+//! Shared values through which the apply path notifies the scheduler without sending a message per entry.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 

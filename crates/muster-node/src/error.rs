@@ -1,4 +1,4 @@
-//! What can go wrong between the node and its callers.
+//! The errors that a node returns to its callers.
 
 use muster_core::Refusal;
 use muster_raft::ProposeError;

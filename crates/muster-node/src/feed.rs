@@ -1,6 +1,7 @@
-//! Following the jobs of a tenant.
+//! Change feeds for a tenant's jobs.
 //!
-//! Whoever follows jobs hears which of them changed, and reads them then. The apply path waits for nobody: what does not fit is left out, and said so.
+//! A subscriber is told which jobs changed and then reads them. The apply path never waits: if a feed is full, changes
+//! are dropped and the subscriber is notified of the gap.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Where the apply path meets the actors: routes what an entry brought about to those on this node whom it concerns.
+//! Routes the events of each applied entry to the actors and watchers on this node.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, OnceLock};

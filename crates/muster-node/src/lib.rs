@@ -1,20 +1,22 @@
-//! The living part of a node: actors under supervision, worker sessions, local workers, checkpoints.
+//! The runtime of a node: supervised actors, worker sessions, local workers and checkpoints.
 //!
-//! The replicated state decides everything; this crate brings its decisions to workers and theirs to the log. Jobs go
-//! from `apply` through [`NodeHub`] straight into the session's outbox; actors drive what takes time or can fail:
+//! This crate is internal to Muster and has no stable API.
+//!
+//! This crate delivers the state machine's decisions to workers and proposes their reports. Jobs pass from `apply`
+//! through [`NodeHub`] directly to the session's outbox. Actors handle work that takes time or can fail:
 //!
 //! ```text
 //! NodeSupervisor
-//!  ├─ Scheduler      leader only: lets timers fire, declares silent sessions lost
-//!  ├─ Sessions       one actor per worker stream: proposes its reports and credits, its end
-//!  ├─ LocalWorkers   one actor per worker inside the node: http, embedded handlers
-//!  └─ Checkpointer   writes changed rows to disk, small and often
+//!  ├─ Scheduler      leader only: fires timers and expires silent sessions
+//!  ├─ Sessions       one actor per worker stream: proposes reports, credits and the close
+//!  ├─ LocalWorkers   one actor per in-process worker: HTTP or embedded handlers
+//!  └─ Checkpointer   writes changed rows to disk
 //! ```
 //!
-//! What running jobs say of themselves goes to the log once a second for all of them (`notes.rs`).
+//! Notes from all running jobs are proposed together once per second (`notes.rs`).
 //!
-//! A crashed actor is started again; what it must not lose lies beside it. One that crashes too often ends the node
-//! ([`Node::failed`]), a session's actor only its session. The only crate that knows ractor.
+//! A crashed actor is restarted, so state that must survive is stored outside the actor. Repeated crashes stop the node
+//! ([`Node::failed`]), or only the session for a session actor. No other crate uses ractor.
 
 mod checkpointer;
 #[cfg(test)]

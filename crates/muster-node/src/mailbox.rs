@@ -1,4 +1,4 @@
-//! The address of an actor that may be replaced by its successor at any time.
+//! An actor address that remains valid when the actor is restarted.
 
 use parking_lot::RwLock;
 use ractor::{ActorRef, Message};

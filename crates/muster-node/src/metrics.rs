@@ -1,12 +1,13 @@
-//! Metrics of the node; `docs/reference/metrics.md` says what they mean.
+//! The node's metrics, which `docs/reference/metrics.md` documents.
 //!
-//! Every node applies every entry, so a figure is counted on one node only and the sum over all nodes is right:
+//! Every node applies every entry, so each event is counted on only one node to keep sums over nodes correct:
 //!
-//! - on the leader: `muster_jobs_completed_total`, `muster_jobs_retried_total`, `muster_lease_lost_total`,
-//!   `muster_limit_closed_total`, `muster_order_held_total`, `muster_schedule_ticks_total`, `muster_queue_depth`, `muster_unroutable` (gauges go to 0 when the node stops leading);
-//! - on the node that holds the worker's session: `muster_wait_seconds`, `muster_run_seconds`,
-//!   `muster_stale_reports_total`, `muster_worker_sessions`;
-//! - on each node for itself: `muster_actor_restarts_total`.
+//! - The leader counts `muster_jobs_completed_total`, `muster_jobs_retried_total`, `muster_lease_lost_total`,
+//!   `muster_limit_closed_total`, `muster_order_held_total`, `muster_schedule_ticks_total`, `muster_queue_depth` and
+//!   `muster_unroutable`. Gauges drop to 0 when it steps down.
+//! - The node that holds the session counts `muster_wait_seconds`, `muster_run_seconds`, `muster_stale_reports_total`
+//!   and `muster_worker_sessions`.
+//! - Each node counts its own `muster_actor_restarts_total`.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The node as the layers above see it.
+//! The node's interface to the layers above it.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,7 @@
-//! What running jobs say, on its way to the log: one round a second carries it for all jobs of this node, mostly in one command.
+//! Proposes the notes of all running jobs on this node once per second, usually in one command.
 //!
-//! What an attempt says is merged until then. The first to say something after a quiet second starts the task that carries it, which ends when
-//! nobody has anything more to say.
+//! Notes from one attempt are merged between rounds. The background task starts with the first note and exits when none
+//! are pending.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Options of the node: the `[server]` table of `cluster.toml`.
+//! The `[server]` table of `cluster.toml`.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Proposals that are repeated until they are answered. All commands are idempotent, so a repeat is harmless.
+//! Retries proposals until they receive a reply. This is safe because all commands are idempotent.
 
 use std::time::Duration;
 

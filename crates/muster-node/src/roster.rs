@@ -1,6 +1,6 @@
-//! The leader's list of open sessions and of when each was last heard of.
+//! The leader's list of open sessions and the time at which each was last seen.
 //!
-//! Held in memory by the leader alone; a new leader begins anew from the replicated sessions.
+//! The list is not replicated. A new leader rebuilds it from the replicated sessions.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The leader's part in schedules: which instants have come, and which is next. `apply` takes each once.
+//! Computes due and next ticks on the leader. `apply` accepts each tick once.
 
 use muster_core::{Command, Core, DueSchedule, ScheduleCommand, Timestamp};
 

@@ -1,4 +1,4 @@
-//! Supervisor of the session actors. It also listens for silence: of workers, and on behalf of the leader for this node.
+//! Supervises the session actors, detects silent workers, and renews this node's sessions with the leader.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;

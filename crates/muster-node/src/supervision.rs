@@ -1,6 +1,6 @@
-//! How often a crashed actor is started again: at most so many times in a window, each time after a longer wait.
+//! The restart policy for crashed actors: a maximum number of restarts per window, with increasing delays.
 //!
-//! ractor tells a supervisor of a crash and leaves the rest to it.
+//! ractor only notifies a supervisor of a crash and has no restart policy of its own.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The top of the tree: starts the parts of a node and starts them again when they crash.
+//! The root supervisor, which starts the node's actors and restarts them after a crash.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Tasks that must not outlive their owner.
+//! Tasks that are aborted when their owner is dropped.
 
 use std::future::Future;
 

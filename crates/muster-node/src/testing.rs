@@ -1,4 +1,5 @@
-//! A stand-in for Raft over the real core: one node, no disk, and cut off or made forgetful at will.
+//! A fake consensus layer over the real core. It has one node and no disk, and tests can disconnect it or drop its
+//! responses.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};

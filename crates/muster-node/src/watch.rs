@@ -1,4 +1,4 @@
-//! Waiting for changes of a job.
+//! Notifies callers that are waiting for a job to change.
 
 use std::collections::HashMap;
 use std::sync::Arc;

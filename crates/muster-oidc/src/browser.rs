@@ -1,7 +1,7 @@
-//! Logins of people in a browser: the authorization code flow with PKCE (RFC 7636).
+//! Browser login with the authorization code flow and PKCE (RFC 7636).
 //!
-//! The page keeps all that belongs to a login, so any node can take any step of it. It may call no host but its node, which is why the node
-//! carries the code to the provider.
+//! The page holds all login state, so any node can handle any step. The page may contact only its node, so the node
+//! sends the code to the provider.
 
 use std::time::{Duration, SystemTime};
 

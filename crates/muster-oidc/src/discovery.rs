@@ -1,4 +1,4 @@
-//! What a provider says of itself: OpenID Connect Discovery.
+//! Reads a provider's metadata with OpenID Connect Discovery.
 
 use serde::Deserialize;
 

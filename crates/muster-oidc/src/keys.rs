@@ -1,6 +1,6 @@
-//! The keys with which a provider signs (RFC 7517), and what each is good for (RFC 7518).
+//! A provider's signing keys (RFC 7517) and their algorithms (RFC 7518).
 //!
-//! Only public keys: there is neither `none` nor HMAC, for which whoever can check a signature can also make one.
+//! Only public-key algorithms are supported. With `none` or HMAC, anyone who can verify a token could also forge one.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

@@ -1,4 +1,6 @@
-//! Identity providers, as OpenID Connect describes them: their keys, the tokens that they sign, and logins of people.
+//! OpenID Connect: provider keys, token verification and login flows.
+//!
+//! This crate is internal to Muster and has no stable API.
 
 mod browser;
 mod client;

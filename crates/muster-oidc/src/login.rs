@@ -1,4 +1,4 @@
-//! Logins of people at a terminal: the provider shows a page, on any device, where they type a code (RFC 8628).
+//! Terminal login with the device authorization flow (RFC 8628).
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -1,4 +1,4 @@
-//! A provider whose tokens a node takes.
+//! An identity provider whose tokens a node accepts.
 
 use std::collections::HashMap;
 use std::path::Path;

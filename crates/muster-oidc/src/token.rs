@@ -1,4 +1,4 @@
-//! Tokens (RFC 7519): who their holder is by the word of a provider.
+//! Parses and verifies JSON Web Tokens (RFC 7519).
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

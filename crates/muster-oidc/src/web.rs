@@ -1,4 +1,4 @@
-//! Calls to a provider: short, bounded, and encrypted unless it is on this machine.
+//! HTTP requests to a provider. They have time and size limits, and require TLS unless the provider is on this machine.
 
 use std::fmt;
 use std::path::Path;

@@ -1,11 +1,12 @@
-//! Bytes in files instead of memory.
+//! Stores bytes in memory-mapped files.
 //!
-//! What is written here is read through [`Bytes`] like any others. The file is mapped: the kernel keeps the pages that are in use and
-//! takes the rest back when memory is short. Readers in the order in which it was written find the next pages there already, since the
-//! kernel reads ahead.
+//! This crate is internal to Muster and has no stable API.
 //!
-//! Files have no names, so that a crash leaves nothing behind. A file goes when the last of its bytes is dropped. A page that cannot be read
-//! any more ends the process with `SIGBUS`: whoever keeps bytes here has them elsewhere, too.
+//! The data is read through ordinary [`Bytes`]. The kernel evicts unused pages under memory pressure and reads ahead
+//! for sequential access.
+//!
+//! The files are unnamed, so a crash leaves nothing behind, and a file is deleted when its last reference is dropped.
+//! An unreadable page terminates the process with `SIGBUS`, so callers must keep a durable copy elsewhere.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write};

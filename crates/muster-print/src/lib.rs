@@ -1,5 +1,7 @@
 //! Standard output and standard error of every command.
 //!
+//! This crate is internal to Muster and has no stable API.
+//!
 //! All text passes through [`escape`], because much of it comes from other users of the cluster.
 //!
 //! `println!` and `eprintln!` panic when the reader has exited (`muster job list | head -1`). Here that is not an error, and the

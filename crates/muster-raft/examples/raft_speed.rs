@@ -1,4 +1,4 @@
-//! Commands per second through the handle on a three-node cluster in this process, all on one disk.
+//! Measures commands per second on an in-process three-node cluster that shares one disk.
 //!
 //! `cargo run --release -p muster-raft --example raft_speed [seconds] [leader|follower]`
 

@@ -1,8 +1,8 @@
-//! Replicas prove that they agree: hashes of the state at the same log index must be the same.
+//! Detects replica divergence by comparing state hashes at the same log index.
 //!
-//! Each node notes the hash of its state at every so many entries, tells the others with its other facts, and compares. A
-//! node that differs from a majority is wrong, whatever the reason, and ends: what it would answer is not true, and what it
-//! leads would spread. Without a majority nobody can say who is wrong: then it is told loudly, and all go on.
+//! Each node records its hash at regular intervals and exchanges it with its peers. A node that differs from a majority
+//! exits, because it would serve wrong results and could spread them as the leader. If there is no majority, all nodes
+//! log an error and continue.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Work that waits for a disk.
+//! Runs blocking disk operations outside the async runtime.
 
 use tokio::task::JoinError;
 

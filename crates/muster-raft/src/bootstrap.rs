@@ -1,12 +1,12 @@
-//! How a node finds out which cluster it belongs to, without ever making two.
+//! Determines which cluster a node belongs to, without ever creating two clusters.
 //!
-//! An empty node asks all configured members. If one of them already takes part and knows this node, the node was wiped
-//! and must not return. If all are there and none takes part, the one with the lowest id chooses a cluster id (or takes
-//! one that an interrupted earlier try left behind), writes it down, has every other node write it down, and only then
-//! initialises raft. A crash in between leaves a state from which the same steps go on.
+//! An empty node queries all configured members. If an active member already knows it, the node has been wiped and must
+//! not rejoin. If all members respond and none is active, the one with the lowest id selects a cluster id, or reuses
+//! one from an interrupted attempt. Raft is initialised only after every node has stored that id, so the procedure can
+//! resume after a crash.
 //!
-//! An empty node with a join token begins nothing: it writes down the cluster of its token, shows it to a member, and is
-//! brought in by the leader. A node that has data asks whether it still belongs, and where the others think it is.
+//! An empty node with a join token stores the token's cluster id, presents the token to a member and is added by the
+//! leader. A node with data checks that it is still a member and which addresses its peers have for it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

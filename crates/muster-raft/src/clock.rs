@@ -1,12 +1,11 @@
-//! The time with which a leader stamps entries.
+//! Selects the timestamps of the leader's log entries.
 //!
-//! All delays, backoffs, timeouts and limits count in replicated time, which never goes back: one wrong clock must not move it. So
-//! a leader follows its wall clock only while the clocks of most voters show about the same, and theirs otherwise. While it
-//! does not know them, its wall clock counts only if it fits the last entry and the monotonic time since then.
+//! Replicated time never decreases, so one wrong clock must not advance it. The leader uses its wall clock while most
+//! voters' clocks agree with it, and their time otherwise. Until it knows their clocks, it uses its own only if that
+//! matches the last entry plus the elapsed monotonic time.
 //!
-//! Where replicated time is ahead all the same it cannot go back. If it is ahead by a little, it goes at half speed until the
-//! clocks have caught up. If it is ahead by much, an operator can have the state note by how much: the clocks are then taken for so far
-//! ahead, too.
+//! If replicated time is slightly ahead, it advances at half speed until the clocks catch up. If it is far ahead, an
+//! operator can record the offset in the state, and the offset is then added to the clocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,5 +1,4 @@
-//! Says when this node's clock or the cluster's time is wrong. A node whose clock is wrong does not go on leading: it would have to tell
-//! the time from what the others say.
+//! Reports a wrong local clock or a wrong cluster time. A leader with a wrong clock transfers leadership.
 
 use std::sync::Arc;
 use std::time::Duration;

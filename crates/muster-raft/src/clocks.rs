@@ -1,4 +1,4 @@
-//! What the clocks of the voters show.
+//! Tracks the clock readings of the voters.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! When a leader was last heard.
+//! Tracks the time of the last contact with a leader.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! Between openraft's types, the messages between nodes and the positions of the store.
+//! Converts between openraft's types, peer messages and store positions.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! How a node gets its certificate from a member that has the authority's key: a new one with its token, a member with its last certificate.
+//! Obtains a node certificate from a member that has the CA key. A new node authenticates with its join token, and a
+//! member with its previous certificate.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What can go wrong, apart by what the caller may conclude.
+//! Errors, classified by what the caller can conclude about the outcome.
 
 use std::time::Duration;
 

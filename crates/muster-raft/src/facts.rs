@@ -1,5 +1,5 @@
-//! What nodes tell each other about themselves, twice a second: room on their disks, hashes of their state, what their
-//! program understands, what their clock shows. Nothing of it is logged; a lost message does no harm, the next one says it again.
+//! The status that nodes exchange twice per second: disk space, state hashes, supported feature levels and clock
+//! readings. It is not logged, and each message supersedes the previous one, so losses are harmless.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

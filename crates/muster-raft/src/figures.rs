@@ -1,4 +1,4 @@
-//! Figures of the log, the membership and the age of the state, for the metrics.
+//! Exports metrics for the log, the membership and the age of the state.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,7 @@
-//! Bytes written by earlier versions: what the log and the state keep of Raft's own, and messages between nodes.
+//! Compatibility fixtures for Raft's stored values and for peer messages.
 //!
-//! They must be read for ever, and today's bytes of the same values are the same. `MUSTER_WRITE_FIXTURES=1` writes the files
-//! anew: before the first release after a change, later only for a new format, under new names.
+//! Released bytes must always remain readable, and the same values must encode identically. `MUSTER_WRITE_FIXTURES=1`
+//! regenerates the files. After a release, do that only for a new format, under new file names.
 
 use std::fmt::Debug;
 use std::path::Path;

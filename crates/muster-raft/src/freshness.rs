@@ -1,9 +1,8 @@
-//! How old what this node has applied may be.
+//! Computes an upper bound on the staleness of this node's state.
 //!
-//! A node asks a leader, which a majority confirms, for the index up to which everything acknowledged so far is committed.
-//! Once the node has applied that index, its state contains all that was acknowledged before it asked. That bound holds
-//! whatever clocks and networks do: both ends of it are readings of this node's own monotonic clock. A bound from the last
-//! heartbeat would not: an old leader that lost its majority sends heartbeats as well.
+//! The node requests a quorum-confirmed read index. Once it has applied that index, its state includes everything
+//! acknowledged before the request. The bound uses only this node's monotonic clock. The last heartbeat would not give
+//! a valid bound, because a leader that has lost its quorum still sends heartbeats.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Targets for the fuzzer: messages of other nodes. Whatever the bytes, a value or an error; an entry that is taken goes
-//! to disk and back as it came.
+//! Fuzz targets for peer messages. Any input must produce a value or an error, and an accepted entry must survive a
+//! round trip to disk.
 
 #![allow(clippy::expect_used, reason = "a failure is what the fuzzer looks for")]
 

@@ -1,4 +1,4 @@
-//! Keeps the history of ended jobs within its time and the room that it may take.
+//! Enforces the retention period and size limit of the job history.
 
 use std::sync::Arc;
 use std::time::Duration;

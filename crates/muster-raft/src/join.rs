@@ -1,4 +1,4 @@
-//! Joining a cluster that is there: the token, and the way of a new node in.
+//! Join tokens, and the procedure by which a new node joins an existing cluster.
 
 use std::collections::BTreeMap;
 use std::fmt;

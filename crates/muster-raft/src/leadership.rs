@@ -1,4 +1,4 @@
-//! Who leads, and what this node's role is: derived from openraft's metrics and from what was applied here.
+//! Derives the current leader and this node's role from openraft's metrics and the applied state.
 
 use muster_core::NodeId;
 use openraft::ServerState;

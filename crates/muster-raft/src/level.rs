@@ -1,4 +1,4 @@
-//! Which feature levels the members understand, and the level of a new cluster.
+//! Determines the feature levels that the members support, and the initial level of a new cluster.
 
 use std::time::Duration;
 

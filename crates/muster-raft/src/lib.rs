@@ -1,7 +1,8 @@
-//! The replicated log: openraft over the store, the transport between nodes, and the way of a command into the log.
+//! The replicated log: openraft on top of the store, the peer transport and the proposer.
 //!
-//! The only crate that knows openraft. Others see the [`Raft`] handle, which is not generic, so they do not compile
-//! openraft's code again.
+//! This crate is internal to Muster and has no stable API.
+//!
+//! No other crate uses openraft. The [`Raft`] handle is not generic, so its users do not recompile openraft's code.
 
 mod agreement;
 mod availability;

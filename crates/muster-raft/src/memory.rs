@@ -1,8 +1,8 @@
-//! How much memory live jobs may take.
+//! The cluster's memory limit for live jobs.
 //!
-//! Every node holds all live jobs, so what is bounded is the same everywhere, and the smallest node decides: the least bound of
-//! the members is that of the cluster. Above it the leader takes no new jobs; the nodes that serve clients refuse the
-//! greediest tenants before. Nothing is ever dropped that was accepted. `docs/internals/adr/027-overload.md`.
+//! Every node holds all live jobs, so the smallest limit among the members applies. Above it, the leader rejects new
+//! jobs, and the API rejects the largest tenants earlier. Accepted jobs are never dropped. See
+//! `docs/internals/adr/027-overload.md`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! One node: everything that runs on the raft thread, from start to shutdown.
+//! Starts, runs and shuts down everything on a node's Raft thread.
 
 mod watchers;
 

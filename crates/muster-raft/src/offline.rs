@@ -1,5 +1,4 @@
-//! The state of a node that is stopped, or of an unpacked backup: brought forward entry by entry, and made the beginning of
-//! a new cluster.
+//! Replays entries on the state of a stopped node or an unpacked backup, and turns that state into a new cluster.
 
 use muster_core::{Core, LEVEL_MAX, LEVEL_MIN, LogIndex, NodeId};
 use muster_store::{Identity, LogEntry, LogPosition, Store};

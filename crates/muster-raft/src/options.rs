@@ -1,4 +1,4 @@
-//! What a node must be told, and what can be tuned.
+//! Required and tunable options of the Raft layer.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,8 +1,8 @@
-//! When openraft looks at its timers.
+//! Drives openraft's timers to avoid idle wake-ups.
 //!
-//! Left alone it does so fifty times a second on every node, and each look wakes the thread. Two things can come of a look: the
-//! leader sends heartbeats, or a follower that heard none for long enough stands for election. So here the leader is told when
-//! heartbeats are due, and the ticks of a follower rest while it is too early for an election.
+//! By default, openraft ticks 50 times per second on every node, only to send heartbeats or start an election. This
+//! module triggers the leader's heartbeats when they are due, and suspends a follower's ticks until an election could
+//! be needed.
 
 use std::sync::Arc;
 use std::time::Duration;

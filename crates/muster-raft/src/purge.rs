@@ -1,7 +1,6 @@
-//! Keeps the log from growing for ever.
+//! Purges the log by size and age.
 //!
-//! A node drops what its flushed state contains and nobody is likely to ask for: by size, and by age. A member that needs
-//! more gets a snapshot.
+//! Only entries that the flushed state includes are purged. A member that needs a purged entry receives a snapshot.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! Linearizable reads: one quorum round for all readers that wait.
+//! Linearizable reads. All waiting readers share one quorum round.
 
 use std::time::Duration;
 

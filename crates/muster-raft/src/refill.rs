@@ -1,8 +1,8 @@
-//! How a node with damaged data comes back: it gets log and state from the others, and votes again once that is safe.
+//! Repairs a corrupt node with the log and state of its peers.
 //!
-//! A node that lost entries it acknowledged must not help to elect a leader without them. So it begins only when the
-//! others have a leader without its vote, refuses all that concerns elections meanwhile, and takes part again when its log
-//! reaches the end that a leader named after the loss: `docs/internals/refill.md` says why that is enough.
+//! A node that has lost acknowledged entries must not vote. It starts only after the others have elected a leader
+//! without it, and abstains until its log includes the last entry that a leader reported after the loss.
+//! `docs/internals/refill.md` explains why this is sufficient.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

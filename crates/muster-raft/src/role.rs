@@ -1,4 +1,4 @@
-//! What this node is at the moment.
+//! The node's current Raft role.
 
 use std::collections::BTreeMap;
 

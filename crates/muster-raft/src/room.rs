@@ -1,9 +1,9 @@
-//! What is done about disks that fill up.
+//! Responds to low disk space.
 //!
-//! A node with less room than its reserve hands the lead to one that has more. When those with room are no majority, the
-//! leader takes no new jobs: what runs may end, and reads go on. Below the floor of the reserve a node writes nothing that can
-//! wait: it accepts no entries and does not stand for election; a leader then takes no commands at all. All of it ends by
-//! itself when room is there again. `docs/internals/adr/021-full-disks.md`.
+//! A leader below its reserve transfers leadership to a node with more space. If no majority has enough space, the
+//! leader rejects new jobs, while running jobs and reads continue. A node with a full disk accepts no entries and does
+//! not stand for election, and as the leader it rejects all commands. Normal operation resumes when space is freed. See
+//! `docs/internals/adr/021-full-disks.md`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Who holds how much of room that all share: whoever floods a node is to hold up himself, and leave something to the others.
+//! Tracks each holder's share of a common capacity, so that one that floods the node cannot exclude the others.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;

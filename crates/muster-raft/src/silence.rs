@@ -1,5 +1,5 @@
-//! Says once when a member falls silent and once when it is back, on the leader; and on every node when nothing can be written, for want
-//! of a majority. Openraft says it with every heartbeat.
+//! Logs once when a member becomes unreachable or returns, and when the cluster loses its quorum. openraft would log
+//! this on every heartbeat.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

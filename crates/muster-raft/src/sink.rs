@@ -1,4 +1,4 @@
-//! What the shell of a node hears of the log.
+//! The traits through which the rest of the node is notified of applied entries.
 
 use bytes::Bytes;
 use muster_core::{Command, Core, Event, JobId, LogIndex, NodeId, SessionId, Timestamp};

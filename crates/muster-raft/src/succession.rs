@@ -1,5 +1,5 @@
-//! A cluster that lost its majority is recovered under a new id. Nodes that were given up for lost may come back all the
-//! same: they must learn that their cluster has a successor, and the successor must not be stopped by them.
+//! Handles old nodes that return after a cluster has been recovered under a new id. They must learn that their cluster
+//! has a successor, and must not disrupt it.
 
 use std::sync::Arc;
 use std::time::Duration;

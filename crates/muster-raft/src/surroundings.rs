@@ -1,4 +1,4 @@
-//! What a node needs of the machine around it: its network and its clock.
+//! The node's access to the network and the wall clock.
 
 use std::io;
 use std::net::TcpListener;

@@ -1,4 +1,4 @@
-//! Asking the nodes of a cluster who they are, without being one of them.
+//! Queries the nodes of a cluster for their identity from outside the cluster.
 
 use std::time::Duration;
 

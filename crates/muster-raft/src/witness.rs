@@ -1,9 +1,8 @@
-//! What the other nodes know of a node that starts: enough to notice that its whole data directory is an older copy, marks
-//! and all, which nothing in the directory itself can tell.
+//! Detects a data directory that has been replaced by an older copy, which the directory itself cannot reveal.
 //!
-//! Votes never go back, and under one vote a log never gets shorter. So a directory whose vote is below one that another node
-//! has seen of it, or whose log under that vote is shorter, is not the one that this node had last. Each node remembers what
-//! it has seen as long as it runs; what all others have forgotten, because they were restarted since, is not noticed.
+//! A node's vote never decreases, and its log never shrinks under one vote. Peers remember the latest position that
+//! they have seen for each node and compare it when the node starts. They keep it in memory only, so a rollback goes
+//! undetected if all peers have restarted since.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
-//! What a node writes of its own applied log.
+//! The file in which a node records the entries that it applies.
 //!
-//! One file for each life of a node's process, one line an entry, written before anybody is told of the entry: a line
-//! may be cut off when the process is killed, but no entry that was answered is missing.
+//! Each process writes its own file, with one line per entry, before it responds. A kill can truncate the last line,
+//! but no acknowledged entry is missing.
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, BufRead, BufReader, ErrorKind, Write};

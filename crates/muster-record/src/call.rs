@@ -1,4 +1,4 @@
-//! Calls of clients.
+//! Records of client calls.
 
 use muster_core::{Backoff, JobState, LimitRule, LimitSelector, Name, Priority, Unique};
 use serde::{Deserialize, Serialize};

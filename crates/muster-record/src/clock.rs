@@ -1,4 +1,4 @@
-//! One clock for all processes of a machine.
+//! A clock shared by all processes on one machine.
 
 use rustix::time::{ClockId, clock_gettime};
 

@@ -1,7 +1,5 @@
-//! What one entry brought about, in the words of a history.
-//!
-//! A second reading of an entry, made from what the core announced and answered; the checkers compare it with what
-//! clients and workers saw.
+//! Converts the replies and events of a log entry to history effects, which the checkers compare with what clients and
+//! workers observed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

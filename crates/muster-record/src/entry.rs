@@ -1,4 +1,4 @@
-//! The record of an entry, made beside the core that applied it.
+//! Builds the record of an applied entry.
 
 use muster_core::{Command, Core};
 

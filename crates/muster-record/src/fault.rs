@@ -1,4 +1,4 @@
-//! Faults.
+//! Records of injected faults.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! The first line.
+//! The header line of a history.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Ids of jobs and of workers' sessions as they stand in a history.
+//! Job and session ids as they appear in a history.
 
 use std::fmt;
 use std::str::FromStr;

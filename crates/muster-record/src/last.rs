@@ -1,4 +1,4 @@
-//! The last scan, made when faults are over and the run is done.
+//! Records of the final scan, taken after all faults have healed.
 
 use muster_core::{JobState, Name};
 use serde::{Deserialize, Serialize};

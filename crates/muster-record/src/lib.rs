@@ -1,12 +1,13 @@
-//! The history of one run as a file, for the checkers of `muster-sim`: JSON Lines, a header and then one record per
-//! line. Clients, workers and the injector of faults write through a [`Recorder`]; a node that is told to writes an
-//! [`AppliedLog`], which is merged into the history when the run is over.
+//! The history of a test run, as JSON Lines, for the checkers in `muster-sim`. It is unrelated to the history of
+//! finished jobs in `muster-store`.
 //!
-//! Not the history of ended jobs, which a cluster keeps: that is `muster-store`'s.
+//! This crate is internal to Muster and has no stable API.
 //!
-//! Records of different tasks stand in the order in which they were appended, which need not be that of their times;
-//! checkers go by the times. A call without a completion and an attempt without an end are legal: their outcome is
-//! unknown.
+//! Clients, workers and the fault injector write through a [`Recorder`]. Nodes can write an [`AppliedLog`], which is
+//! merged in after the run.
+//!
+//! Records are in append order, which can differ from timestamp order, and checkers use the timestamps. A call or
+//! attempt without a completion has an unknown outcome.
 
 mod applied_log;
 mod call;

@@ -1,4 +1,4 @@
-//! Batches and events in the words of a history.
+//! History records for batches and events.
 
 use muster_core::{BatchChange, BatchChanged, BatchCommand, EventCommand, Name, Occasion, Reply};
 use serde::{Deserialize, Serialize};

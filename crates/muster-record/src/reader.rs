@@ -1,4 +1,4 @@
-//! Reading a history, one line at a time.
+//! Reads a history line by line.
 
 use std::io::BufRead;
 

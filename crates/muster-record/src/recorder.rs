@@ -1,8 +1,7 @@
-//! Writing a history from many tasks at once.
+//! Writes a history from many tasks concurrently.
 //!
-//! A record is turned into text by the task that has it and appended under a lock that is held for the copy only. A
-//! channel with a writer thread would be no cheaper, and on a full channel an async task would block all the same;
-//! this way nothing is in flight when the program ends, and lines stand in the order in which they were appended.
+//! Each task serialises its own record and appends it under a short lock. A channel and writer thread would be no
+//! faster, and could lose records in flight when the process exits.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};

@@ -1,4 +1,5 @@
-//! What nodes did with the log. Optional: without it a history is judged from outside only.
+//! Records of the entries that nodes applied. They are optional; without them, only client and worker observations are
+//! checked.
 
 use muster_core::{
     Backoff, JobState, Keep, LimitRule, LimitSelector, Name, Origin, Parent, Priority, Quota, WorkerClass,

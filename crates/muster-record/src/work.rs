@@ -1,4 +1,4 @@
-//! What workers did.
+//! Records of worker activity.
 
 use muster_core::Name;
 use serde::{Deserialize, Serialize};

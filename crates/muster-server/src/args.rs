@@ -1,4 +1,4 @@
-//! Command lines of `muster server` and `muster dev`.
+//! The arguments of `muster server` and `muster dev`.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! The certificates of a node: at its start, and when they grow old.
+//! Obtains a node's certificates at startup and renews them before they expire.
 
 use std::time::Duration;
 

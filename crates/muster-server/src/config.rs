@@ -1,4 +1,4 @@
-//! `cluster.toml`: one file for all nodes of a cluster. `docs/reference/configuration.md` is its reference.
+//! Parses `cluster.toml`, which all nodes of a cluster share. `docs/reference/configuration.md` documents it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! `muster dev`: three nodes in one process, no configuration, a sample worker.
+//! `muster dev`: runs three nodes and a sample worker in one process, without configuration.
 
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;

@@ -1,4 +1,4 @@
-//! The tables of `docs/reference/configuration.md`: whoever types a value from there gets what they say.
+//! Tests that the values and defaults in `docs/reference/configuration.md` match the code.
 
 use std::fmt::Write;
 

@@ -1,4 +1,4 @@
-//! Why a node does not start, or had to stop; each with its exit code.
+//! Errors that prevent a node from starting or force it to stop, each with an exit code.
 
 use std::path::PathBuf;
 

@@ -1,5 +1,5 @@
-//! What the limit of open files is divided into. Files and connections count together, and a process that has too many can do neither: so each
-//! sort has a part of its own, and clients never take what the databases or the other nodes need.
+//! Divides the open-file limit among databases, peers and clients, so that clients cannot exhaust the descriptors that
+//! the others need.
 
 /// What a system allows that was never told of more.
 pub(crate) const USUAL: u64 = 1_024;

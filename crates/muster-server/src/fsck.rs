@@ -1,4 +1,4 @@
-//! `muster fsck`: reads everything in the data directory of a stopped node and says what is wrong.
+//! `muster fsck`: checks all data of a stopped node and reports problems.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};

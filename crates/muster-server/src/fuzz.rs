@@ -1,4 +1,4 @@
-//! Targets for the fuzzer: `cluster.toml`. Whatever the text, a configuration whose values are in range, or an error.
+//! Fuzz targets for `cluster.toml`. Any input must produce a valid configuration or an error.
 
 use crate::ServerConfig;
 

@@ -1,4 +1,7 @@
-//! One node as a process: reads `cluster.toml`, wires store, log, node, public interface and metrics, owns the shutdown.
+//! Runs a node as a process: reads `cluster.toml`, connects the store, Raft, the node runtime, the API and metrics, and
+//! handles shutdown.
+//!
+//! This crate is internal to Muster and has no stable API.
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 

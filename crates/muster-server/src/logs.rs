@@ -1,4 +1,4 @@
-//! Log lines on standard error.
+//! Configures logging to standard error.
 
 use std::io::{self, Write};
 

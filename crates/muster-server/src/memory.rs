@@ -1,7 +1,7 @@
-//! What the memory of a process is divided into, so that all of it together stays below `memory_limit`.
+//! Divides `memory_limit` among the node's components.
 //!
-//! Live jobs get what is left after everything that has a bound of its own. What they take is counted and not measured
-//! (`muster_raft`), and an allocator rounds up and keeps pages for a while, so a part of it stays free for that.
+//! Live jobs receive what remains after the components with fixed limits. Their usage is computed instead of measured,
+//! so part of the remainder is reserved for allocator overhead.
 
 use std::path::{Path, PathBuf};
 

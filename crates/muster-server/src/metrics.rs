@@ -1,4 +1,4 @@
-//! Figures for Prometheus, and those of the process itself.
+//! Exports Prometheus metrics, including process metrics.
 
 use std::io;
 use std::net::SocketAddr;

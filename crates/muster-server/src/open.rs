@@ -1,4 +1,4 @@
-//! Opening a data directory, also one that is damaged.
+//! Opens a data directory, including a corrupt one.
 
 use muster_raft::RaftOptions;
 use muster_store::{DamagedStore, Error as StoreError, Store, StoreOptions};

@@ -1,4 +1,4 @@
-//! Large payloads on their way from the object store to the sessions of this node.
+//! Provides sessions with large payloads from the object store.
 
 use std::sync::Arc;
 

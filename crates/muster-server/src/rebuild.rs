@@ -1,4 +1,4 @@
-//! `muster node rebuild`: marks the data of a stopped node for a refill.
+//! `muster node rebuild`: marks the data directory of a stopped node, so that its next start refills it from its peers.
 
 use clap::Args;
 use muster_store::Store;

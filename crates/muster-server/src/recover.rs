@@ -1,7 +1,7 @@
-//! `muster cluster recover`: a cluster of one node out of what is left when a majority is gone for good.
+//! `muster cluster recover`: creates a single-node cluster from a survivor after the permanent loss of a quorum.
 //!
-//! The survivor's data becomes the beginning of a *new* cluster, under a new id and above every term and index of the old
-//! one. Nodes of the old cluster that come back are refused by it, and learn from it that their cluster has a successor.
+//! The new cluster has a new id, and its term and index exceed all those of the old one. It rejects returning nodes of
+//! the old cluster and informs them that their cluster has a successor.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -1,4 +1,4 @@
-//! What a restore takes from `cluster.toml`: the nodes of the new cluster and their data directories.
+//! Reads the nodes and data directories for a restore from `cluster.toml`.
 
 use muster_backup::RestoreNode;
 use muster_raft::MemberConfig;

@@ -1,4 +1,5 @@
-//! `muster server`: start in order, serve until told to stop or something fails for good, stop in order.
+//! `muster server`: starts the components in order, serves until a stop signal or a fatal error, and shuts down in
+//! order.
 
 use std::io::ErrorKind;
 use std::net::TcpListener;

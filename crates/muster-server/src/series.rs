@@ -1,4 +1,4 @@
-//! The series that are known before anything is counted.
+//! The metric series that are registered at startup.
 
 use ::metrics::{counter, gauge, histogram};
 use muster_api::{CALLS, Reason};

@@ -1,4 +1,4 @@
-//! A node that writes down what it applies, for tests that judge it.
+//! Records every applied entry for the test checkers.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Arguments.
+//! Command-line arguments.
 
 use std::ops::Range;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! Synthetic good histories, to measure the judge.
+//! Generates valid synthetic histories for benchmarking the checkers.
 
 use std::io::{self, Write};
 

@@ -1,8 +1,10 @@
-//! Recorded histories of a cluster, the checkers that judge them, and a deterministic simulator that makes them.
+//! Invariant checkers for recorded histories, and a deterministic simulator that produces such histories.
 //!
-//! [`history`] is what a run wrote down: calls, attempts, faults, the last scan and, where recorded, the applied log.
-//! [`facts`] brings the records of one history into order; [`check`] holds one checker per invariant over these facts.
-//! [`sim`] runs the queue core on a modelled log under faults decided by a seed, and judges what it recorded.
+//! This crate is internal to Muster and has no stable API.
+//!
+//! [`history`] is the record of a run: calls, attempts, faults, the final scan and optionally the applied log.
+//! [`facts`] indexes the records, and [`check`] has one checker per invariant. [`sim`] runs the core on a simulated log
+//! with seeded faults and checks the result.
 
 pub mod check;
 pub mod facts;

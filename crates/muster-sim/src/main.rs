@@ -1,4 +1,4 @@
-//! `muster-sim`: judges recorded histories and runs the simulator.
+//! `muster-sim`: checks recorded histories and runs the simulator.
 
 mod args;
 mod command;

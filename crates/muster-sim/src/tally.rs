@@ -1,4 +1,4 @@
-//! Verdicts on a file, for people and for programs.
+//! Summarises the checkers' results as text or in machine-readable form.
 
 use std::fmt;
 use std::fs::File;

@@ -1,7 +1,7 @@
-//! How fast the log takes appends: `cargo run --release -p muster-store --example log_speed [directory]`.
+//! Measures the log's append rate: `cargo run --release -p muster-store --example log_speed [directory]`.
 //!
-//! One caller waits for each append before the next ("waiting"), or keeps eight in flight ("8 in flight"), with entries
-//! of 300 bytes. The rate of plain synced 4 KiB appends of the disk stands above: the ceiling of the first column.
+//! One caller appends 300-byte entries, either one at a time or with eight in flight. The disk's rate of synced 4 KiB
+//! appends is printed first as the ceiling for the sequential case.
 
 use std::path::Path;
 use std::sync::mpsc::sync_channel;

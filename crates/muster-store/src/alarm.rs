@@ -1,7 +1,7 @@
-//! What happens when stored data turns out to be damaged, or cannot be written any more, while the node runs.
+//! Reports corruption and write failures that occur at run time.
 //!
-//! The first such failure is kept and told to whoever listens, so that the process ends at once. Damage is also noted in a
-//! file: the next start refills the node instead of meeting the same damage again.
+//! The first failure is retained and passed to a listener, so that the process exits immediately. Corruption is also
+//! recorded in a file, so that the next start refills the node.
 
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};

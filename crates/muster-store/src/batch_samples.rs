@@ -1,4 +1,4 @@
-//! Samples about batches of jobs and children; see [`crate::samples`].
+//! Sample values for batches and child jobs; see [`crate::samples`].
 
 use bytes::Bytes;
 use muster_core::*;

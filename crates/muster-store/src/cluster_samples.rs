@@ -1,4 +1,4 @@
-//! Values about nodes and callers with every field set, for tests. The fixtures are their bytes.
+//! Sample values for nodes and API keys, with every field set. The fixtures contain their encodings.
 
 use muster_core::*;
 

@@ -1,4 +1,4 @@
-//! What all databases have in common.
+//! Options and helpers shared by the RocksDB databases.
 
 use rocksdb::Options;
 

@@ -1,4 +1,4 @@
-//! What can go wrong with stored data.
+//! Storage errors.
 
 use std::io;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! Samples about events; see [`crate::samples`].
+//! Sample values for events; see [`crate::samples`].
 
 use muster_core::*;
 

@@ -1,4 +1,4 @@
-//! File operations that survive a power cut.
+//! File operations that are durable across a power failure.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::Write;

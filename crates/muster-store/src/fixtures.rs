@@ -1,7 +1,8 @@
-//! Bytes that releases wrote. They decode for ever.
+//! Tests that the data written by each release can still be decoded.
 //!
-//! `fixtures/NAME-2.bin` are today's samples as this program writes them. `MUSTER_WRITE_FIXTURES=1` writes them anew after a field was
-//! added, as long as no release wrote them. `NAME-1.bin` are those of release 0.1; what they mean is held by `format-1.txt`.
+//! `fixtures/NAME-2.bin` contains the current samples. `MUSTER_WRITE_FIXTURES=1` regenerates a fixture, which is
+//! allowed only until it has been released. `NAME-1.bin` is from release 0.1, and `format-1.txt` records its expected
+//! values.
 
 use std::collections::BTreeSet;
 use std::fmt::{Debug, Write};

@@ -1,4 +1,4 @@
-//! Targets for the fuzzer: whatever the bytes, a decoder gives a value or an error, and a value comes back the same.
+//! Fuzz targets for the codec. Any input must produce a value or an error, and a value must survive a round trip.
 
 #![allow(clippy::expect_used, reason = "a failure is what the fuzzer looks for")]
 

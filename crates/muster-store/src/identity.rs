@@ -1,4 +1,4 @@
-//! Who a data directory belongs to: `identity.json`, readable for people.
+//! `identity.json`, which records the cluster and node that own a data directory.
 
 use std::path::Path;
 

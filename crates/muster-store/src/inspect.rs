@@ -1,4 +1,4 @@
-//! Looking at the data directory of a stopped node without changing it.
+//! Inspects the data directory of a stopped node without modifying it.
 
 use std::fs::File;
 use std::ops::ControlFlow;

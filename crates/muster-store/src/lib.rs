@@ -1,23 +1,24 @@
-//! Everything that outlives the process: the Raft log, the state as of a checkpoint, the history of ended jobs,
-//! snapshots and the identity of a node.
+//! Persistent storage: the Raft log, the checkpointed state, the job history, snapshots and the node's identity.
 //!
-//! The only crate that knows RocksDB. `log` is the only write-ahead log; `state` is written without one and
-//! recovered by replaying the log after its applied position. See `docs/internals/adr` for the reasons.
+//! This crate is internal to Muster and has no stable API.
 //!
-//! Layout of a data directory:
+//! No other crate uses RocksDB. `log` is the only write-ahead log. `state` has none, and is recovered by replaying the
+//! log from its applied position. See `docs/internals/adr` for the reasons.
 //!
-//! | Path | Content |
+//! A data directory contains:
+//!
+//! | Path | Contents |
 //! |---|---|
-//! | `lock` | held while the directory is open |
-//! | `identity.json` | cluster, node, format |
-//! | `mark-a`, `mark-b` | two copies of the high-water mark: node, end of the log, vote, refill |
-//! | `members.json` | where the members were when the node last knew, for one that is damaged |
-//! | `damage.json` | asks the next start for a refill, and says why |
-//! | `damaged/` | what was damaged, until a refill is complete |
-//! | `log/` | RocksDB: entries, vote, purge position; every write synced |
+//! | `lock` | Locked while the directory is open |
+//! | `identity.json` | Cluster id, node id and format version |
+//! | `mark-a`, `mark-b` | Two copies of the high-water mark: node, end of the log, vote and refill state |
+//! | `members.json` | The last known member addresses, used during a refill |
+//! | `damage.json` | Requests a refill at the next start, with the reason |
+//! | `damaged/` | The corrupt data, until the refill is complete |
+//! | `log/` | RocksDB: entries, vote and purge position; every write is synced |
 //! | `state-N/` | RocksDB: rows, history and their indexes; no write-ahead log |
-//! | `state.current` | names the state directory in force |
-//! | `snapshots/` | snapshots being sent, as hard links, and being received |
+//! | `state.current` | The name of the active state directory |
+//! | `snapshots/` | Outgoing snapshots, as hard links, and incoming snapshots |
 
 mod alarm;
 pub mod codec;

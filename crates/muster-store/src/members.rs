@@ -1,7 +1,7 @@
-//! Where the members were when this node last knew: `members.json`, readable for people.
+//! `members.json`, which records the last known addresses of the members.
 //!
-//! A hint for a node whose log and state are damaged: whom to ask for a leader. It lies outside of both, decides nothing,
-//! and is not missed when it is lost: the configuration names nodes as well.
+//! A node with a corrupt log and state uses it to find the leader. It is only a hint, and the configuration is the
+//! fallback.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Data directories that no node has open: looked at, copied, laid out anew.
+//! Inspects, copies and creates data directories while no node has them open.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

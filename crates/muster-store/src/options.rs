@@ -1,4 +1,4 @@
-//! How a store is set up.
+//! Options of the store.
 
 use std::path::PathBuf;
 use std::time::Duration;

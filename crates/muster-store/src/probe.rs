@@ -1,4 +1,4 @@
-//! How fast a disk syncs.
+//! Measures the disk's sync latency.
 
 use std::fs::OpenOptions;
 use std::io::Write;

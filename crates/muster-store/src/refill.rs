@@ -1,11 +1,10 @@
-//! Getting rid of damaged data so that the other nodes can bring it again.
+//! Sets corrupt data aside so that the node can be refilled from its peers.
 //!
-//! The high-water mark is what a node must not lose: who it is and how it voted. With it, everything else can be got from
-//! the cluster, under one condition: until the node holds again all that it may have acknowledged, it must not vote. The
-//! mark says so from the moment at which the old data goes.
+//! Only the high-water mark, with the node's identity and vote, must survive. From the moment the data is moved, the
+//! mark records that the node must not vote until it has regained everything that it may have acknowledged.
 //!
-//! The old data is moved aside, not removed: should too many nodes be damaged at once, it may hold what is nowhere else.
-//! It goes when the refill is complete. A crash at any moment leaves a directory whose next open goes on.
+//! The old data is deleted only after the refill completes, because it may be the last copy if several nodes are
+//! corrupt. After a crash at any point, the next open resumes the procedure.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;

@@ -1,4 +1,4 @@
-//! Values with every field set, for tests. The fixtures are their bytes: change a value only with a new fixture.
+//! Sample values with every field set. The fixtures contain their encodings, so a changed value needs a new fixture.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Samples about schedules; see [`crate::samples`].
+//! Sample values for schedules; see [`crate::samples`].
 
 use std::sync::Arc;
 

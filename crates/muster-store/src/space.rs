@@ -1,8 +1,8 @@
-//! Room on the disk of a data directory.
+//! Monitors the free space for a data directory.
 //!
-//! A sync that fails for lack of room is fatal: what is on disk then is unknown. So the node stops writing before that: below
-//! the reserve the cluster takes no new jobs, below a fourth of it this node writes nothing that can wait. A ballast file holds
-//! room that other programs cannot take; it is given up when the reserve is gone, so that what is in flight can be finished.
+//! A sync that fails for lack of space is fatal, so the node stops writing earlier. Below the reserve, the cluster
+//! rejects new jobs, and below a quarter of it, this node postpones all writes that can wait. A ballast file is deleted
+//! when the reserve is exhausted, so that writes in flight can complete.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! The data directory as a whole.
+//! Opens and owns a data directory.
 
 use std::collections::BTreeMap;
 use std::fs::File;

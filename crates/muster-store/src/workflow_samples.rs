@@ -1,4 +1,4 @@
-//! Samples about workflows; see [`crate::samples`].
+//! Sample values for workflows; see [`crate::samples`].
 
 use bytes::Bytes;
 use muster_core::*;

@@ -1,4 +1,5 @@
-//! Durations with units, such as `1m30s`. In a configuration: `#[serde(with = "muster_text::duration")]`.
+//! Parses durations with units, such as `1m30s`. In configuration types, use
+//! `#[serde(with = "muster_text::duration")]`.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Text files as editors save them: UTF-8 with or without a byte-order mark, or UTF-16. What Muster writes itself is UTF-8.
+//! Reads text files in UTF-8, with or without a byte-order mark, or in UTF-16. Muster always writes UTF-8.
 
 use std::borrow::Cow;
 use std::fs::{self, OpenOptions};

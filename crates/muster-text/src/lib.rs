@@ -1,5 +1,7 @@
-//! Text that people write: durations, sizes, and files as their editors save them. `cluster.toml` and the command line read both
-//! with this crate, so that what one takes the other takes too.
+//! Parses durations, sizes, addresses and text files. `cluster.toml` and the command line both use this crate, so they
+//! accept the same notation.
+//!
+//! This crate is internal to Muster and has no stable API.
 
 use std::fmt;
 

@@ -1,4 +1,5 @@
-//! Sizes in bytes with a unit, such as `64MiB`. In a configuration: `#[serde(deserialize_with = "muster_text::size::deserialize")]`.
+//! Parses sizes with units, such as `64MiB`. In configuration types, use
+//! `#[serde(deserialize_with = "muster_text::size::deserialize")]`.
 
 use serde::Deserializer;
 

@@ -1,4 +1,4 @@
-//! A cluster's own authority: makes certificates for nodes and clients.
+//! The cluster's certificate authority, which issues node and client certificates.
 
 use std::net::IpAddr;
 use std::path::Path;

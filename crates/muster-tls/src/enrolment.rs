@@ -1,4 +1,4 @@
-//! How a node gets a certificate from a member: it makes the key itself, and the member signs.
+//! Certificate enrolment: a node generates its key, and a member signs the certificate.
 
 use muster_text::file::Readers;
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData, SignatureAlgorithm};

@@ -1,4 +1,4 @@
-//! Why certificates cannot be used or made.
+//! Errors in loading, using or issuing certificates.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! Files in PEM.
+//! Reads and writes PEM files.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! The first contact of a new node, which knows nothing of the cluster but what its token says.
+//! TLS for a new node's first connection, when its join token is its only source of trust.
 
 use std::sync::Arc;
 

@@ -1,7 +1,9 @@
-//! Certificates and what TLS is spoken with: who nodes and clients are to each other.
+//! Certificates, TLS configuration, and the identities of nodes and clients.
 //!
-//! A node's certificate has the DNS name `node-ID.DOMAIN`, and the domain stands for the cluster. So a node knows the others by
-//! their names, whoever signed them, and a cluster needs no id before it begins.
+//! This crate is internal to Muster and has no stable API.
+//!
+//! A node's certificate has the DNS name `node-ID.DOMAIN`, where the domain identifies the cluster. Nodes therefore
+//! recognise each other by name regardless of the issuer, even before the cluster has an id.
 
 mod authority;
 mod certificate;

@@ -1,4 +1,4 @@
-//! What the files of a node say, and the settings that follow from them.
+//! Loads a node's certificate files and builds the TLS configuration from them.
 
 use std::path::Path;
 use std::sync::Arc;

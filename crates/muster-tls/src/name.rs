@@ -1,4 +1,4 @@
-//! The name by which a certificate is that of a node.
+//! The DNS name that identifies a node in its certificate.
 
 use std::fmt;
 

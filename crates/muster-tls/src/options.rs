@@ -1,4 +1,4 @@
-//! The `[tls]` table.
+//! The `[tls]` table of `cluster.toml`.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! TLS of a running node. Its files are read again when they change.
+//! The TLS state of a running node, which is reloaded when its files change.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Workers at work.
+//! Runs the workers of a benchmark.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! The work that every system gets, and what is measured of it.
+//! The workload that every system receives, and its measurements.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};

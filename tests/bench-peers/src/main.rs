@@ -1,7 +1,7 @@
-//! The same work for Muster and for other systems, in turns on one machine, and how they compare.
+//! Runs the same workload against Muster and other systems on one machine, and compares the results.
 //!
-//! Every system runs as the processes that `scripts/bench-peers` unpacked, on loopback, with its data in one temporary directory, and is
-//! gone before the next one starts. One thread of this program is the load for all of them.
+//! Each system runs alone, on loopback and with a temporary data directory, from the binaries that
+//! `scripts/bench-peers` unpacked. One thread generates the load.
 
 mod args;
 mod crew;

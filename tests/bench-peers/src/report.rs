@@ -1,4 +1,4 @@
-//! What came out, for people and for programs.
+//! Reports the results as text and in machine-readable form.
 
 use std::fmt::Write;
 

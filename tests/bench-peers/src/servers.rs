@@ -1,4 +1,4 @@
-//! Processes of a system under test, and the directory that holds all of it.
+//! Manages the processes and the directory of a system under test.
 
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;

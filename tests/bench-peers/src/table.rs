@@ -1,4 +1,4 @@
-//! Tables that are read in a terminal as well as on a page.
+//! Formats tables that are readable both in a terminal and as Markdown.
 
 /// Cells of one row.
 pub type Row = Vec<String>;

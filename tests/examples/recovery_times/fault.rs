@@ -1,4 +1,4 @@
-//! The faults, what an operator does about each, and when the cluster is whole again.
+//! Each fault, the operator's response to it, and the condition for full recovery.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,5 @@
-//! What each fault costs: jobs lost, time without an acknowledgement, time until the cluster is whole again.
-//! `cargo run --release -p muster-tests --example recovery_times -- --times 20`. Prints a table; asserts only that nothing is lost.
+//! Measures lost jobs, unavailability and recovery time for each fault:
+//! `cargo run --release -p muster-tests --example recovery_times -- --times 20`. It asserts only that no job is lost.
 
 #![allow(clippy::expect_used, reason = "a measurement that cannot go on ends")]
 

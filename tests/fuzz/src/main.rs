@@ -1,6 +1,6 @@
-//! All targets in one program, under the fuzzer of LLVM. `MUSTER_FUZZ_TARGET` names the one to run; `list` shows all.
+//! Runs the fuzz targets under libFuzzer. `MUSTER_FUZZ_TARGET` selects a target, and `list` prints all of them.
 //!
-//! `scripts/fuzz` builds it with coverage and runs it. The targets lie with the decoders, in `fuzz.rs` of each crate.
+//! `scripts/fuzz` builds this binary with coverage instrumentation. The targets are in each crate's `fuzz.rs`.
 
 #![no_main]
 

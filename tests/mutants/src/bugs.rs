@@ -1,4 +1,4 @@
-//! The table of bugs that must be found, and the sources of the core with all of them in it, each behind a question.
+//! Reads the table of seeded bugs and inserts each into the core's source behind a run-time switch.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Builds the tests with all mutants in them, and drops the mutants that do not compile.
+//! Builds the tests with all mutants, and drops the mutants that do not compile.
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};

@@ -1,4 +1,4 @@
-//! Tries one mutant after the other, and remembers what became of each.
+//! Tests one mutant at a time and records each outcome.
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};

@@ -1,6 +1,5 @@
-//! `muster-mutants`: changes the queue core in small ways, one at a time, and looks whether its tests notice; or puts known bugs
-//! in, and looks whether the simulator's checkers do.
-//! `scripts/mutants` runs it.
+//! `muster-mutants`: checks that the core's tests detect small mutations, or that the simulator's checkers detect
+//! seeded bugs. `scripts/mutants` runs it.
 
 mod bugs;
 mod build;

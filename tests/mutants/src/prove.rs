@@ -1,4 +1,4 @@
-//! Proves the checkers: each bug that was put in must be found by the simulator, or by the property test of fair shares.
+//! Checks that the simulator or the property test of fair shares detects each seeded bug.
 
 use std::process::{Command, Stdio};
 

@@ -1,4 +1,4 @@
-//! What came of it: tables and the survivors.
+//! Prints the result tables and the surviving mutants.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

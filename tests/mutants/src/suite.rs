@@ -1,4 +1,4 @@
-//! The tests that may kill a mutant, and which mutants each of them reaches.
+//! The tests that can kill mutants, and the mutants that each test reaches.
 
 use std::collections::BTreeSet;
 use std::os::unix::process::ExitStatusExt;

@@ -1,4 +1,4 @@
-//! A small workspace of its own: the crate under test with all its mutants, and the simulator, which runs on it.
+//! Creates a separate workspace with the mutated crate and the simulator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};

@@ -1,4 +1,4 @@
-//! `muster-chaos`: a real cluster under faults, judged. `docs/internals/testing.md` says how.
+//! `muster-chaos`: runs a real cluster under faults and checks the history. See `docs/internals/testing.md`.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

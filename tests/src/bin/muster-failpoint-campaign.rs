@@ -1,4 +1,5 @@
-//! `muster-failpoint-campaign`: every failpoint on real nodes, judged. `docs/internals/testing.md` says how.
+//! `muster-failpoint-campaign`: triggers every failpoint on real nodes and checks the history. See
+//! `docs/internals/testing.md`.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

@@ -1,4 +1,4 @@
-//! What nodes recorded of the log they applied: asked for at their start, merged into the history at the end.
+//! Enables recording of applied entries on each node, and merges those records into the history.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! The end of a run: all work gets done, then everything is written down as it stands.
+//! Ends a run: waits for all work to finish and records the final state.
 
 use std::time::Duration;
 

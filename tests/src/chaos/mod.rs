@@ -1,5 +1,5 @@
-//! Real clusters under real faults: processes killed and frozen, links cut, held and slowed, workers that hang and lie,
-//! with real clients meanwhile. What everybody saw is written to a history, and the checkers of `muster-sim` judge it.
+//! Runs real clusters and clients under process, network and worker faults. All observations are recorded in a history,
+//! which the checkers of `muster-sim` examine.
 
 mod applied;
 mod end;

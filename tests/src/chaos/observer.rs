@@ -1,4 +1,4 @@
-//! Looks at all nodes all the time: who leads, and whether nodes at one index are in one state.
+//! Polls all nodes for the current leader, and checks that nodes at the same index have the same state.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,4 +1,4 @@
-//! What a run is to do.
+//! The options of a chaos run.
 
 use std::path::PathBuf;
 use std::time::Duration;

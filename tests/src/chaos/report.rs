@@ -1,4 +1,4 @@
-//! What came of a run.
+//! The report of a chaos run.
 
 use std::collections::BTreeMap;
 use std::fmt;

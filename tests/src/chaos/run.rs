@@ -1,4 +1,4 @@
-//! A run from its start to its report.
+//! Executes a chaos run from setup to report.
 
 use std::io::{IsTerminal, Write};
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! The last scan as a client makes it.
+//! Performs the final scan through the client API.
 
 use std::time::UNIX_EPOCH;
 

@@ -1,4 +1,4 @@
-//! What all parts of a run share.
+//! The state shared by all parts of a chaos run.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};

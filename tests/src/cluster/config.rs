@@ -1,4 +1,4 @@
-//! Ports and `cluster.toml` files.
+//! Allocates ports and writes `cluster.toml` files.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Nodes as processes: three, unless said otherwise.
+//! Runs a cluster of node processes, three by default.
 
 mod config;
 mod newcomer;

@@ -1,4 +1,4 @@
-//! Nodes that come later, and nodes that go.
+//! Adds nodes to a running cluster and removes them.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Administrative commands take effect once, however often they arrive.
+//! Tests that duplicate administrative commands take effect once.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

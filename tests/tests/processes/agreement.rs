@@ -1,4 +1,4 @@
-//! A replica whose state differs from the others' is found out and stopped.
+//! Tests that a replica with a divergent state is detected and stopped.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

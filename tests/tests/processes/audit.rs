@@ -1,4 +1,4 @@
-//! Who did what is recorded, found and verified.
+//! Tests recording, searching and verifying the audit log.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Backups of real clusters: made under load, through kills, restored into other clusters.
+//! Tests backups under load and node failures, and restores into new clusters.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

@@ -1,4 +1,4 @@
-//! Batches and children in a real cluster.
+//! Tests batches and child jobs.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

@@ -1,4 +1,4 @@
-//! What commands say and how they end, as people and scripts see it.
+//! Tests the output and exit codes of commands.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

@@ -1,4 +1,4 @@
-//! Damaged data directories of real nodes: found, refilled from the others, nothing lost.
+//! Tests that corrupt data directories are detected and refilled without data loss.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

@@ -1,4 +1,4 @@
-//! Dead jobs are grouped, and revived by the group while leaders change.
+//! Tests grouping and bulk redrives of dead jobs across leader changes.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

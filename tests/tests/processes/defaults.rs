@@ -1,4 +1,4 @@
-//! What queues and kinds give to jobs of a real cluster, through a kill of the leader.
+//! Tests queue and kind defaults across a leader failure.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

@@ -1,4 +1,4 @@
-//! Events in a real cluster.
+//! Tests events.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `muster job explain` on a real cluster: each answer is what an operator can act on, and still true after a kill of the leader.
+//! Tests that `muster job explain` gives actionable answers that remain correct after a leader failure.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

@@ -1,4 +1,4 @@
-//! Real processes, real kills: nothing acknowledged is lost, nothing runs twice that need not.
+//! Tests that killing nodes loses no acknowledged job and causes no unnecessary reruns.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

@@ -1,4 +1,4 @@
-//! Workers without a stream: they fetch jobs and report them by single calls over plain HTTP.
+//! Tests polling workers that fetch and report jobs over plain HTTP.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

@@ -1,4 +1,5 @@
-//! Disks that fill up: writes are refused in words, reads go on, and it ends by itself when there is room.
+//! Tests that a full disk causes clear write errors, that reads continue, and that the cluster recovers when space is
+//! freed.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

@@ -1,4 +1,4 @@
-//! A cluster that grows and shrinks, and nodes that are drained, while work goes on.
+//! Tests adding, removing and draining nodes under load.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

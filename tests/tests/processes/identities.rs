@@ -1,4 +1,4 @@
-//! Who calls: keys, tokens of an identity provider and certificates, on the command line.
+//! Tests API keys, identity provider tokens and client certificates through the command line.
 
 mod credentials;
 

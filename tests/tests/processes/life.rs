@@ -1,4 +1,4 @@
-//! The life of jobs through a real cluster, by way of any node.
+//! Tests the job lifecycle through each node of a cluster.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

@@ -1,4 +1,4 @@
-//! Jobs that take long, and what they say of themselves.
+//! Tests long-running jobs and their heartbeats, progress and checkpoints.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

@@ -1,4 +1,4 @@
-//! A cluster on machines that share nothing but a network: network namespaces, set up as `docs/operations/README.md` says.
+//! Tests a cluster whose nodes are in separate network namespaces, set up as described in `docs/operations/README.md`.
 
 #![allow(clippy::expect_used, reason = "helpers of tests")]
 

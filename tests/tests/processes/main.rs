@@ -1,4 +1,4 @@
-//! Tests with real `muster server` processes. One binary: each of its own would be compiled and linked for itself.
+//! Tests with real `muster server` processes. They share one binary to save compile and link time.
 
 mod addresses;
 mod admin;

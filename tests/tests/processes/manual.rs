@@ -1,4 +1,4 @@
-//! The commands of the manual, run as its readers type them. docs/internals/testing.md says how a page marks those that cannot be.
+//! Runs the commands in the manual. `docs/internals/testing.md` explains how to mark a block that cannot be run.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

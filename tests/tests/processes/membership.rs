@@ -1,4 +1,4 @@
-//! The procedures of `docs/operations/membership.md` that change the membership, by the commands that stand there.
+//! Tests the procedures in `docs/operations/membership.md` with the documented commands.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

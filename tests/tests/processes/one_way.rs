@@ -1,4 +1,4 @@
-//! Links that are cut in one direction, and stay so.
+//! Tests permanent one-way link failures.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

@@ -1,4 +1,4 @@
-//! What operators do by hand to single jobs and workers.
+//! Tests manual operations on jobs and workers.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

@@ -1,4 +1,4 @@
-//! Ordering keys of a real cluster.
+//! Tests ordering keys.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

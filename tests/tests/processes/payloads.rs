@@ -1,4 +1,4 @@
-//! Payloads that are too large for the log.
+//! Tests payloads that are too large for the log.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

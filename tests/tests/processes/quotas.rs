@@ -1,4 +1,4 @@
-//! Quotas of a real cluster: set by command, exact while leaders are killed, waited for by the client library.
+//! Tests setting quotas, their exactness across leader failures, and the client's waiting behaviour.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

@@ -1,4 +1,4 @@
-//! `muster cluster recover`: what `docs/operations/lost-majority.md` says to type when a majority is gone for good.
+//! Tests `muster cluster recover` as described in `docs/operations/lost-majority.md`.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

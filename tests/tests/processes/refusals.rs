@@ -1,4 +1,4 @@
-//! Bad input and bad surroundings: a clear error that names what is wrong, and nothing damaged.
+//! Tests that invalid input or a misconfigured environment produces a clear error and corrupts nothing.
 
 use std::net::TcpListener;
 

@@ -1,6 +1,7 @@
-//! What releases stored opens whole: after an orderly stop, after SIGKILL, and from a backup with its archived log.
+//! Tests that data from each release opens completely: after a clean shutdown, after SIGKILL, and from a backup with
+//! its log archive.
 //!
-//! `tests/released` has the data; `make.py` there made it with the program of each release.
+//! The data is in `tests/released`, where `make.py` generated it with each release's binary.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

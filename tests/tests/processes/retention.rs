@@ -1,4 +1,4 @@
-//! Ended jobs leave the history, are purged, and are found.
+//! Tests the expiry, purging and searching of finished jobs.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

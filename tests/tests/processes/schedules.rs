@@ -1,4 +1,4 @@
-//! Schedules tick once each, also while leaders die on the tick.
+//! Tests that each tick fires once, even if the leader fails at that moment.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

@@ -1,4 +1,4 @@
-//! Who runs next on a real cluster: paused kinds, priorities that change, labels, slots, weights of queues, guarantees.
+//! Tests paused kinds, priority changes, labels, slots, queue weights and guarantees.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

@@ -1,4 +1,4 @@
-//! Reads that may be stale: from any node, without a leader, and never older than they say.
+//! Tests that stale reads work on any node without a leader, and are never older than their reported age.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

@@ -1,4 +1,4 @@
-//! What happened in the last day, and the cluster live at a terminal.
+//! Tests job statistics and the live terminal view.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

@@ -1,4 +1,4 @@
-//! What happened to a job, how its cancel came out, and what its next attempt need not do again.
+//! Tests attempt histories, cancellation outcomes and durable steps.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

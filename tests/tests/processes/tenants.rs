@@ -1,4 +1,4 @@
-//! A tenant is suspended, written down, purged, and begins anew.
+//! Tests suspending, exporting, purging and recreating a tenant.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

@@ -1,4 +1,4 @@
-//! Unique jobs of a real cluster.
+//! Tests unique jobs.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

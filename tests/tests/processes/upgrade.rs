@@ -1,7 +1,7 @@
-//! A rolling upgrade under load: node by node to a program that understands more, then the switch.
+//! Tests a rolling upgrade under load, followed by raising the feature level.
 //!
-//! The older program is the same one, held to an older feature level by `--level-max`: whatever a level changes is asked of
-//! the replicated state, so it then runs the very paths of its predecessor, and refuses what its predecessor would refuse.
+//! The older version is the current binary restricted by `--level-max`. All level-dependent behaviour checks the
+//! replicated level, so it runs the same code paths as its predecessor.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

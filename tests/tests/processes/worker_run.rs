@@ -1,4 +1,4 @@
-//! `muster worker run`: a command per job.
+//! Tests `muster worker run`, which runs a command for each job.
 
 #![allow(clippy::unwrap_used, reason = "test helpers")]
 

@@ -1,4 +1,4 @@
-//! Workflows of a real cluster.
+//! Tests workflows.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

@@ -1,4 +1,4 @@
-//! What is done before the log for jobs of one tenant that come with something else, all or none: with a workflow, a report, a batch, an event.
+//! Admission checks for a tenant's jobs that are accepted atomically with a workflow, report, batch or event.
 
 use muster_backup::Payloads;
 use muster_core::{JobSpec, TenantView};

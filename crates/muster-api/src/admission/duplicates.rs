@@ -1,7 +1,7 @@
-//! Looking for a client's id or key among the jobs that ended.
+//! Searches the history for a caller-supplied job id or idempotency key.
 //!
-//! The core remembers live and lately ended jobs alone. Who proposes a job under an id or key that was used before must
-//! therefore have looked here, up to an applied index read before looking.
+//! The core remembers only live and recently finished jobs. A node must therefore search here before it proposes a job
+//! whose id or key may have been used, and must read the applied index before the search.
 
 use muster_core::{Core, Enqueued, JobId, JobSpec, KEPT_KEYS, Refusal, TenantId, Timestamp};
 use muster_raft::blocking;

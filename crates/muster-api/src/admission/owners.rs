@@ -1,4 +1,4 @@
-//! Whose the jobs of one call are: it may bring some for many tenants.
+//! Resolves the tenant of each job in a call, which can contain jobs for several tenants.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! What a tenant may bring in, before the log: what its quota or the memory that is left does not admit as this node knows it
-//! need not be proposed. What is let through is judged exactly when it is applied, as far as quotas go.
+//! Rejects jobs before they are proposed if this node's state shows that they exceed the tenant's quota or the
+//! available memory. `apply` performs the exact quota check.
 
 use muster_core::{Core, Refusal, Timestamp};
 use muster_raft::MemoryUse;

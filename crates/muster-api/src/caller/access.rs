@@ -1,4 +1,4 @@
-//! What the caller of one call may do.
+//! The permissions of the caller of a request.
 
 use std::net::IpAddr;
 use std::sync::Arc;

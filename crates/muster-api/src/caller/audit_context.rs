@@ -1,4 +1,4 @@
-//! The call under way, as the audit log will have it.
+//! The details of a call in progress that the audit log will record.
 
 use std::future::Future;
 use std::sync::Arc;

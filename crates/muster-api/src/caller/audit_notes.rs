@@ -1,7 +1,7 @@
-//! Calls that are recorded after they were answered.
+//! Audit records for calls that are logged after the response has been sent.
 //!
-//! The first of a caller is written within a second. Further ones alike are gathered, the longer the more there are, so that a flood of calls
-//! becomes a few records.
+//! A caller's first such call is recorded within a second. Similar calls are aggregated over increasing intervals, so a
+//! flood of calls produces only a few records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! How long a call may take: what its client allows, capped by the server.
+//! The deadline of a call: the client's timeout, capped by the server's maximum.
 
 use std::time::Duration;
 

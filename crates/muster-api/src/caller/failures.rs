@@ -1,4 +1,4 @@
-//! Calls without a good key, by address: who fails again and again waits for the next answer.
+//! Throttles repeated authentication failures from one address by delaying the response.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};

@@ -1,4 +1,4 @@
-//! Decides who is let in: by a key in the replicated state, or because somebody else vouches for the caller.
+//! Authenticates callers by an API key in the replicated state or by an external identity.
 
 use std::collections::HashMap;
 use std::net::IpAddr;

@@ -1,4 +1,4 @@
-//! API keys as text: `mst_<id>_<secret><check>`.
+//! The text format of API keys: `mst_<id>_<secret><check>`.
 
 use std::fmt;
 

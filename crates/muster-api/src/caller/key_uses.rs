@@ -1,4 +1,4 @@
-//! When keys were last used, by the hour.
+//! Tracks when each API key was last used, with a resolution of one hour.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

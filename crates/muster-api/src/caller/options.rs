@@ -1,4 +1,4 @@
-//! Who may call besides those with a key: the `[identity]` table of `cluster.toml`.
+//! The `[identity]` table of `cluster.toml`, which configures authentication methods other than API keys.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};

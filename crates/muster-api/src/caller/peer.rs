@@ -1,4 +1,4 @@
-//! Who is at the other end of a connection.
+//! Identifies the remote end of a connection.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Callers for whom others vouch: an identity provider with a token, the authority of the cluster with a certificate. The configuration
-//! says what they are.
+//! External identities: tokens from an identity provider, and client certificates. The configuration maps them to
+//! roles.
 
 use std::sync::Arc;
 use std::time::SystemTime;

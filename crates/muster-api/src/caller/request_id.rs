@@ -1,4 +1,5 @@
-//! The id of an administrative request: given by the caller, so that a repeat is recognised, or made here.
+//! The id of an administrative request. The caller supplies it so that retries are recognised; otherwise it is
+//! generated here.
 
 use muster_core::RequestId;
 use tonic::metadata::MetadataMap;

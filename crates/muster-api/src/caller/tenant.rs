@@ -1,4 +1,4 @@
-//! The tenant of a call.
+//! Resolves the tenant of a call.
 
 use muster_core::Name;
 use tonic::codegen::http::HeaderMap;

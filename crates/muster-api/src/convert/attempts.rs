@@ -1,4 +1,4 @@
-//! What happened to a job, attempt by attempt.
+//! Converts a job's attempt history to protobuf.
 
 use muster_core::{Attempt, AttemptEnd, CancelOutcome, JobError, JobRow, JobState, LeaseId, LogLine};
 use muster_proto::v1;

@@ -1,4 +1,4 @@
-//! Names of dead-job groups.
+//! The public identifiers of dead-job groups.
 
 use muster_core::{GroupId, OTHER_GROUP};
 

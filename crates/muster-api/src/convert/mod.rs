@@ -1,5 +1,5 @@
-//! From the core's types to those of the proto. The other way is `validate`, since what comes from outside must be
-//! looked at first.
+//! Converts core types to protobuf messages. The opposite direction is in `validate`, because input must be checked
+//! first.
 
 pub(crate) mod attempts;
 pub(crate) mod events;

@@ -1,4 +1,4 @@
-//! Options of a job, as they are shown.
+//! Converts a job's options to protobuf.
 
 use muster_core::{Backoff, JobDefaults, JobSpec, OnConflict, OptionSet, Start, Unique, Until};
 use muster_proto::v1;

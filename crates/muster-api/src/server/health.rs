@@ -1,5 +1,5 @@
-//! Health as gRPC defines it: serving while a leader answers that a majority follows, so that a balancer sends calls where they can be
-//! done.
+//! The gRPC health service. It reports `SERVING` while a leader has a quorum, so that load balancers avoid nodes that
+//! cannot serve calls.
 
 use std::time::Duration;
 

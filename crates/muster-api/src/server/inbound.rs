@@ -1,5 +1,5 @@
-//! Requests on their way in. A message is decoded when all of it is here; what is here of those that are not whole yet is bounded, so
-//! that many large calls at once do not fill the memory before anybody can judge them.
+//! Limits the memory held by partially received requests, so that many concurrent large calls cannot exhaust memory
+//! before they are decoded and checked.
 
 use std::future::Future;
 use std::pin::Pin;

@@ -1,4 +1,4 @@
-//! How the services of `muster.v1` are served.
+//! Assembles the services of `muster.v1` and their middleware into a server.
 
 pub(crate) mod auth;
 mod decoded_size;

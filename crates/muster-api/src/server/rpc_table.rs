@@ -1,4 +1,4 @@
-//! The calls of `muster.v1`, a line each. What right a call needs stands at its declaration in `proto/`.
+//! The table that maps each RPC of `muster.v1` to its handler. The required right is declared in `proto/`.
 
 use muster_proto::v1;
 use muster_proto::v1::audit_service_server::AuditService;

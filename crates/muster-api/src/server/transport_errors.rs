@@ -1,5 +1,5 @@
-//! What the gRPC library refuses before a call reaches this crate. It gets a reason like every other error, by which clients tell it
-//! from what a proxy on the way says.
+//! Adds a reason to requests that the gRPC library rejects before they reach a handler, so that clients can distinguish
+//! these errors from those of a proxy.
 
 use std::task::{Context, Poll};
 

@@ -1,4 +1,4 @@
-//! Backups: made on the node that is asked, reported while they are made.
+//! Creates a backup on the node that receives the call, and streams its progress.
 
 use std::time::Duration;
 

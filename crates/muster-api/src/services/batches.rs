@@ -1,4 +1,4 @@
-//! Batches: open, seal, extend, look, cancel, retry.
+//! `BatchService`: opens, seals, extends, reads, cancels and retries batches.
 
 use muster_core::{
     BatchCommand, BatchRow, Core, Entrance, JobId, JobSpec, LeaseId, NewBatch, Occasion, Origin, Refusal, Reply,

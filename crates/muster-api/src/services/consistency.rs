@@ -1,4 +1,4 @@
-//! How fresh the answer to a read is: linearizable, or stale with a statement of its age.
+//! Read consistency: linearizable, or stale with a reported age.
 
 use muster_core::{Name, TenantId, Timestamp};
 use muster_proto::v1;

@@ -1,4 +1,4 @@
-//! API keys: create, list, revoke.
+//! `KeyService`: creates, lists and revokes API keys.
 
 use std::sync::Arc;
 

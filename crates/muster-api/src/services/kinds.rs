@@ -1,4 +1,4 @@
-//! Kinds: list, pause, resume; and jobs that no worker accepts.
+//! `KindService`: lists, pauses and resumes kinds, and lists unroutable jobs.
 
 use std::collections::BTreeMap;
 

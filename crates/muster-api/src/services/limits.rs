@@ -1,4 +1,4 @@
-//! The rule book of limits: set, delete, list, explain; and keys that workers reported as throttled.
+//! `LimitService`: sets, deletes, lists and explains limit rules, and reopens keys that workers reported as throttled.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What happened in the last day.
+//! `StatsService`: job statistics for the last 24 hours.
 
 use muster_core::{CHART_MAX, CHART_MIN, ChartPoint, Right};
 use muster_proto::v1;

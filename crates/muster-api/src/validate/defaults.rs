@@ -1,4 +1,4 @@
-//! What queues and kinds give to jobs, and which options a job names itself.
+//! Validates the defaults of queues and kinds, and determines which options a job sets explicitly.
 
 use muster_core::{JobDefaults, OptionSet};
 use muster_proto::v1;

@@ -1,4 +1,4 @@
-//! Single fields.
+//! Validates individual fields.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! Where jobs come from, in answers and in filters.
+//! Validates job filters, and converts job origins for filters and responses.
 
 use muster_core::{JobFilter, Origin};
 use muster_proto::v1;

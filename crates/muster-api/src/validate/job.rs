@@ -1,4 +1,4 @@
-//! Jobs to be accepted.
+//! Validates new jobs.
 
 use muster_core::ranges::{DEADLINE, JITTER_PERCENT, LEASE_FOR};
 use muster_core::{

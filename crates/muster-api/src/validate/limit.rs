@@ -1,4 +1,4 @@
-//! Rules of the rule book, and names that they are for.
+//! Validates limit rules and the names that they apply to.
 
 use muster_core::ranges::RATE_PERIOD;
 use muster_core::{LimitLevel, LimitRule, LimitSelector, Name, RateLimit, is_name};

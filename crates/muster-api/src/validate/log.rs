@@ -1,4 +1,4 @@
-//! The lines that handlers log, as they come in a note.
+//! Validates the log lines that handlers send.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -1,7 +1,7 @@
-//! What comes from outside is checked here, before anything is logged, and leaves as the core's types.
+//! Validates all input before it reaches the log, and converts it to core types.
 //!
-//! Each function names the field as the proto does, and its bound. A path like `jobs[3]` is put before it only when
-//! there is an error, so that good input costs no text.
+//! Errors name the protobuf field and its limit. A path such as `jobs[3]` is added only on failure, so valid input
+//! needs no string formatting.
 
 mod defaults;
 mod field;

@@ -1,4 +1,4 @@
-//! Settings of tenants.
+//! Validates tenant settings.
 
 use muster_core::{AGING_STRICT, Millis, Name, Quota, RateLimit, TenantChanges, TenantSettings};
 use muster_proto::v1;

@@ -1,4 +1,4 @@
-//! Unique keys.
+//! Validates unique keys.
 
 use muster_core::ranges::{UNIQUE_FOR, UNIQUE_KEY_BYTES};
 use muster_core::{OnConflict, Start, Timestamp, Unique, Until};

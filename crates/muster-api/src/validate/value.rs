@@ -1,4 +1,4 @@
-//! JSON that came as a message.
+//! Handles JSON values that arrive as protobuf messages.
 
 use prost_types::value::Kind;
 use serde_json::{Number, Value};

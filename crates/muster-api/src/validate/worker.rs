@@ -1,4 +1,4 @@
-//! What workers say.
+//! Validates messages from workers.
 
 use bytes::Bytes;
 use muster_core::{

@@ -1,4 +1,4 @@
-//! Bech32 (BIP 173): the text of keys, with a prefix that names what it is and a checksum that tells mistyped ones.
+//! Bech32 (BIP 173), the text encoding of keys. It has a type prefix and a checksum that detects typing errors.
 
 const LETTERS: &[u8; 32] = b"qpzry9x8gf2tvdw0s3jn54khce6mua7l";
 const GENERATOR: [u32; 5] = [0x3b6a_57b2, 0x2650_8e6d, 0x1ea1_19fa, 0x3d42_33dd, 0x2a14_62b3];

@@ -1,4 +1,4 @@
-//! The beginning of an encrypted file: the key of its content, encrypted to whoever may read it.
+//! The header of an encrypted file, which contains the file key encrypted to the recipient.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;

@@ -1,4 +1,4 @@
-//! To whom backups are encrypted, and who can read them.
+//! The public and private keys for backup encryption.
 
 use std::fmt;
 use std::io::Write;

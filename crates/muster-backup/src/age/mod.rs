@@ -1,7 +1,7 @@
-//! Encryption of what backups hold, in the format of `age` (<https://age-encryption.org/v1>), so that its tools read it too.
+//! Encrypts backups in the `age` format (<https://age-encryption.org/v1>), so that standard tools can decrypt them.
 //!
-//! The crate `age` brings a hundred others, for pass phrases, plugins and translated messages. This is the part with one X25519 key, over
-//! ring's ciphers.
+//! This module implements only a single X25519 recipient, using ring. The `age` crate would add about a hundred
+//! dependencies.
 
 mod bech32;
 mod head;

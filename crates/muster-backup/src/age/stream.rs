@@ -1,5 +1,5 @@
-//! The content of an encrypted file: pieces of 64 KiB, each with a mark of its own, so that a file of any size passes through little memory
-//! and none of it is believed unseen. The last piece is told from the others, so that a file that was cut is noticed.
+//! The body of an encrypted file: individually authenticated 64 KiB chunks, so that any file can be processed in
+//! constant memory. The last chunk is flagged, so truncation is detected.
 
 use ring::aead::{Aad, LessSafeKey, NONCE_LEN, Nonce};
 

@@ -1,5 +1,4 @@
-//! Payloads of jobs that are too large for the log. Each has an object of its own, by tenant, content, time and job:
-//! `payloads-CLUSTER/TENANT/HASH-TIME-JOB`.
+//! Stores payloads that are too large for the log, each as the object `payloads-CLUSTER/TENANT/HASH-TIME-JOB`.
 
 mod loss;
 mod sweep;

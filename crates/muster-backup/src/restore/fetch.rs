@@ -1,4 +1,4 @@
-//! Fetching the files of a backup, each proved to be the one that was sent.
+//! Downloads the files of a backup and verifies their hashes.
 
 use std::fs::File;
 use std::io::Write;

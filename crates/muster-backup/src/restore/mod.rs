@@ -1,4 +1,4 @@
-//! Making data directories of a new cluster from a backup and the archived log.
+//! Creates the data directories of a new cluster from a backup and the log archive.
 
 mod fetch;
 mod plan;

@@ -1,4 +1,4 @@
-//! Which backup and which stretches of log lead to the point that is wanted.
+//! Selects the backup and the log segments needed to reach the requested point.
 
 use muster_core::LogIndex;
 

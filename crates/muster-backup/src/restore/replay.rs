@@ -1,4 +1,4 @@
-//! Applying archived log to a restored state.
+//! Applies archived log entries to a restored state.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The archive of the log: what becomes of it when it cannot be written for long, or when somebody else writes to it.
+//! Tests the log archive during long outages and with a concurrent writer.
 
 use muster_backup::{At, Backups, Error};
 

@@ -1,4 +1,4 @@
-//! One node that is a cluster, and a place for its backups.
+//! A test harness with a single-node cluster and a backup location.
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Making backups: only what is new is sent, and what was interrupted is not there.
+//! Tests that backups are incremental and that an interrupted backup is not listed.
 
 use std::time::Duration;
 

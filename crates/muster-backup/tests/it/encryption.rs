@@ -1,4 +1,4 @@
-//! Encrypted backups: whoever has the private key reads them, and nobody else.
+//! Tests that only the private key can read an encrypted backup.
 
 use muster_backup::{BackupOptions, DecryptKey, Error, restore, silent, verify};
 

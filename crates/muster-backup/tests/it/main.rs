@@ -1,4 +1,4 @@
-//! Backups of a real node in this process, over real stores and real locations.
+//! Tests of backups, using an in-process node with real stores and locations.
 
 #![allow(missing_docs, clippy::unwrap_used, clippy::expect_used)]
 

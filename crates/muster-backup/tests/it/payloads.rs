@@ -1,4 +1,4 @@
-//! Large payloads stay as long as their jobs are known.
+//! Tests that a large payload is retained as long as its job exists.
 
 use bytes::Bytes;
 use muster_backup::{Error, Location, PayloadOptions, Payloads, Retention, Trust, create, prune, silent, verify};

@@ -1,4 +1,4 @@
-//! Whatever is wrong is refused with a reason, and nothing is left of the attempt.
+//! Tests that invalid operations fail with a reason and leave nothing behind.
 
 use std::path::Path;
 

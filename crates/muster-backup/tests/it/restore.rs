@@ -1,4 +1,4 @@
-//! What comes back is exactly what was there.
+//! Tests that a restore reproduces the original state exactly.
 
 use jiff::Timestamp;
 use muster_backup::{At, Jobs, restore, silent, verify};

@@ -1,4 +1,4 @@
-//! A job succeeds and enqueues others: both, or neither.
+//! Completes a job and enqueues its children atomically.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! The time of day, by which jobs start that were given one.
+//! The time of day, which determines when jobs with an absolute start time become available.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Nodes: join tokens, joins, changes of the membership, drains.
+//! Applies commands for join tokens, joins, membership changes and node drains.
 
 use super::{Core, Refusal, Reply, out_of_range};
 use crate::cluster::{

@@ -1,4 +1,4 @@
-//! Rules about nodes, and about administrative requests that come twice.
+//! Tests of node commands and of duplicate administrative requests.
 
 use crate::testing::*;
 use crate::*;

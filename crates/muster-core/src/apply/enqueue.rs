@@ -1,4 +1,4 @@
-//! Accepting jobs, each once.
+//! Accepts new jobs and detects duplicates.
 
 use std::collections::HashMap;
 use std::sync::Arc;

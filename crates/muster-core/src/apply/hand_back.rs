@@ -1,5 +1,5 @@
-//! Attempts that end without a result: the worker hands the job back, or its handler puts it off. They do not count, so nothing but a wait
-//! keeps a job from going round for ever.
+//! Attempts that end without a result, because the worker returns the job or the handler postpones it. They do not
+//! count as attempts, so only a delay prevents the job from looping continuously.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! Pausing kinds of jobs.
+//! Pauses and resumes job kinds.
 
 use super::out_of_range;
 use crate::core::Core;

@@ -1,4 +1,4 @@
-//! The feature level rises, and what it means for the hash.
+//! Raises the feature level and adjusts the state hash accordingly.
 
 use crate::command::Command;
 use crate::core::Core;

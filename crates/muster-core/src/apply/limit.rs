@@ -1,4 +1,4 @@
-//! The rule book, and keys that workers reported as throttled.
+//! Applies changes to limit rules and to keys that workers reported as throttled.
 
 use super::out_of_range;
 use crate::core::Core;

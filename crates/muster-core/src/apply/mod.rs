@@ -1,4 +1,4 @@
-//! The one way in which the state changes.
+//! Applies a log entry. This is the only way to change the replicated state.
 
 mod children;
 mod clock;

@@ -1,4 +1,4 @@
-//! Administrative commands under a request id: done once, however often they arrive.
+//! Applies an administrative command at most once per request id.
 
 use super::{Core, Refusal, Reply};
 use crate::command::Command;

@@ -1,4 +1,4 @@
-//! Letting the jobs of an ordering key go on that wait for a dead one.
+//! Releases an ordering key that is held by a dead job.
 
 use crate::core::Core;
 use crate::hash::{Effect, text};

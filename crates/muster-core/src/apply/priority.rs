@@ -1,4 +1,4 @@
-//! Other priorities for jobs that wait.
+//! Changes the priority of waiting jobs.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Settings of queues: pauses and weights.
+//! Applies queue pauses and weights.
 
 use super::out_of_range;
 use crate::core::Core;

@@ -1,4 +1,4 @@
-//! What a tenant may bring in.
+//! Enforces tenant quotas.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! Reviving jobs that ended without success.
+//! Redrives jobs that finished unsuccessfully.
 
 use super::out_of_range;
 use crate::core::Core;

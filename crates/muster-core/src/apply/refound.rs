@@ -1,4 +1,5 @@
-//! The state of one cluster as the beginning of another: after a restore, or when a majority was lost for good.
+//! Turns one cluster's state into the initial state of a new cluster, after a restore or the permanent loss of a
+//! quorum.
 
 use crate::cluster::Member;
 use crate::core::Core;

@@ -1,4 +1,4 @@
-//! Ends of attempts: reported, timed out, or their worker gone.
+//! Ends attempts on a report, a timeout or the loss of the worker.
 
 use bytes::Bytes;
 

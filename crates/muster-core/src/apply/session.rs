@@ -1,4 +1,4 @@
-//! Sessions: opening, credits, closing, losing.
+//! Opens, closes and expires worker sessions, and updates their credits.
 
 use crate::command::SessionSpec;
 use crate::core::Core;

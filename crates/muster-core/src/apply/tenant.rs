@@ -1,4 +1,4 @@
-//! Settings of tenants.
+//! Applies tenant settings.
 
 use super::quota::converted;
 use crate::command::{TenantChanges, TenantSettings};

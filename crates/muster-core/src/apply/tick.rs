@@ -1,4 +1,4 @@
-//! Time: timers that are due.
+//! Fires the timers that are due.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! Keeping the attempts that end.
+//! Records attempts when they end.
 
 use super::row::{Attempt, AttemptEnd};
 use crate::core::Core;

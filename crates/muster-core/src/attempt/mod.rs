@@ -1,6 +1,7 @@
-//! What happened to a job: each attempt with its worker, its times and how it ended.
+//! A job's attempt history: the worker, timestamps and outcome of each attempt.
 //!
-//! An attempt is kept when it ends. A first attempt that succeeds is not: the job's row says all of it, so most jobs cost nothing here.
+//! A successful first attempt is not stored, because the job's row already describes it. Most jobs therefore cost
+//! nothing here.
 
 mod apply;
 mod row;

@@ -1,4 +1,4 @@
-//! Attempts as they are stored with their job.
+//! The stored form of attempts.
 
 use serde::{Deserialize, Serialize};
 

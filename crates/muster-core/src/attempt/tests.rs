@@ -1,4 +1,4 @@
-//! Attempts that are kept.
+//! Tests of the attempt history.
 
 use crate::testing::*;
 use crate::*;

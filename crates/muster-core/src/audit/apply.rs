@@ -1,4 +1,4 @@
-//! Making records.
+//! Creates audit records.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Commands about the audit log.
+//! Commands for the audit log.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,8 +1,8 @@
-//! Who did what: a record of each call that changes settings, ends jobs or shows a payload, chained by hashes.
+//! The audit log: a hash-chained record of each call that changes settings, finishes jobs or reads a payload.
 //!
-//! The record of a command is made where the command is applied, in the same log entry, so there is none without the other. What is not
-//! done by a command is noted by the node that served it, right after. The records themselves are the shell's: the core keeps the end of the
-//! chain, and where its parts begin, by which the oldest ones leave.
+//! A command and its record share one log entry, so neither exists without the other. Actions without a command are
+//! reported afterwards by the node that served them. The store holds the records. The core keeps only the end of the
+//! chain and the boundaries of its parts, which are the unit of expiry.
 
 mod apply;
 mod command;

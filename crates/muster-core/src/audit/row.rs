@@ -1,4 +1,4 @@
-//! Records of calls, and what the core keeps of them.
+//! Audit records and the stored state of the hash chain.
 
 use serde::{Deserialize, Serialize};
 

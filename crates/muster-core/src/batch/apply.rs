@@ -1,4 +1,4 @@
-//! Opening, sealing, cancelling and ending batches.
+//! Opens, seals, cancels and finishes batches.
 
 use std::sync::Arc;
 

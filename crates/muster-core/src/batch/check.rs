@@ -1,4 +1,4 @@
-//! Recounts what batches wait for.
+//! Verifies the counters of batches by recomputing them.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Commands about batches, and what is told of them.
+//! Batch commands and their replies.
 
 use serde::{Deserialize, Serialize};
 

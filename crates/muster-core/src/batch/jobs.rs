@@ -1,4 +1,4 @@
-//! Jobs that come into batches, and end there.
+//! Updates a batch when a job joins it or finishes.
 
 use std::sync::Arc;
 

@@ -1,7 +1,8 @@
-//! Batches: any number of jobs that are counted together, and jobs that follow when they have ended.
+//! Batches: groups of jobs with shared counters and callbacks.
 //!
-//! A batch is one row of counters. It has no list of its jobs, which name it themselves, so a job costs the same in a batch of any size. Whether
-//! a batch ends or calls back is decided at the end of the log entry: the children of its last job are in by then.
+//! A batch is one row of counters. Jobs refer to their batch and not the reverse, so the cost per job is independent of
+//! the batch size. Completion and callbacks are decided at the end of the log entry, after the last job's children have
+//! been added.
 
 mod apply;
 mod check;

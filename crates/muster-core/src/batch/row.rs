@@ -1,4 +1,4 @@
-//! What is stored of batches.
+//! The stored form of batches.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Batches: what they count, when they end, and that each callback comes once.
+//! Tests of batch counters, completion and exactly-once callbacks.
 
 use crate::Occasion::{Complete, Failure, Success};
 use crate::ranges::{BATCH_DEPTH_MAX, BATCHES_MAX};

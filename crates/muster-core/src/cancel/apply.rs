@@ -1,4 +1,4 @@
-//! Cancelling jobs.
+//! Cancels jobs.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! Commands about cancelling, besides [`Command::Cancel`].
+//! Cancellation commands other than [`Command::Cancel`].
 
 use serde::{Deserialize, Serialize};
 

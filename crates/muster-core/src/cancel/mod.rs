@@ -1,5 +1,5 @@
-//! Cancelling: who waits ends at once, who runs is told and may have a grace, after which it loses its lease. A job can name another one that
-//! is enqueued when it ends so.
+//! Cancellation. A waiting job finishes immediately. A running job is notified, and loses its lease after an optional
+//! grace period. A job can specify another job to enqueue when it is cancelled.
 
 mod apply;
 mod command;

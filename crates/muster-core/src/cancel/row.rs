@@ -1,4 +1,4 @@
-//! What is stored about cancelling, and how a cancel came out.
+//! Stored cancellation settings and outcomes.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! Graces, outcomes, and the jobs that cancels bring.
+//! Tests of grace periods, cancellation outcomes and follow-up jobs.
 
 use bytes::Bytes;
 

@@ -1,6 +1,7 @@
-//! What happened in the last day, counted by minutes of replicated time: charts for people who run no other system for them.
+//! Job statistics for the last 24 hours of replicated time, for the built-in charts.
 //!
-//! Each event adds to one minute, of all tenants and of its own. Minutes that are an hour old become steps of ten, and leave after a day.
+//! Each event is counted in a one-minute interval, both for its tenant and for the cluster. After an hour, the
+//! intervals are merged into ten-minute intervals, which expire after a day.
 
 mod row;
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! A step of time as it is stored.
+//! The stored form of one interval.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Reading charts.
+//! Queries for chart data.
 
 use super::row::ChartCounts;
 use super::{FINE_FOR, MINUTE, TEN_MINUTES};

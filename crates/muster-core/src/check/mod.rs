@@ -1,4 +1,4 @@
-//! Recounts everything that is kept incrementally, from what it follows from.
+//! Verifies every incrementally maintained value by recomputing it from its source.
 
 mod orders;
 

@@ -1,4 +1,4 @@
-//! Ordering keys.
+//! Verifies the state of ordering keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Commands about nodes.
+//! Commands that manage nodes.
 
 use std::fmt;
 

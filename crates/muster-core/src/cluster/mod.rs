@@ -1,7 +1,7 @@
-//! What is replicated about nodes: who is or was a member, who may join, and the one change of the membership under way.
+//! The replicated state of nodes: current and former members, join tokens, and the membership change in progress.
 //!
-//! The membership itself is Raft's. The core hears of each change of it in log order ([`Core::set_members`]) and
-//! remembers every id that was ever used, so that none is used twice.
+//! Raft owns the membership itself. The core is notified of each change in log order ([`Core::set_members`]) and
+//! remembers every node id, so that none is reused.
 
 mod command;
 mod refusal;

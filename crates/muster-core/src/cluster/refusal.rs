@@ -1,4 +1,4 @@
-//! Why a command about nodes was refused.
+//! The reasons for rejecting a node command.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! What is persisted about nodes.
+//! The stored form of nodes, join tokens and membership changes.
 
 use serde::{Deserialize, Serialize};
 

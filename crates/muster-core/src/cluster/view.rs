@@ -1,4 +1,4 @@
-//! What can be asked about nodes.
+//! Queries about nodes.
 
 use super::row::{ChangesRow, JoinTokenRow, NodeRow};
 use crate::core::Core;

@@ -1,4 +1,4 @@
-//! Commands about dead jobs.
+//! Commands for dead jobs.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,7 @@
-//! What messages of the same failure have in common.
+//! Normalises error messages, so that failures with the same cause compare equal.
 //!
-//! Only ASCII is looked at: what Unicode calls a digit or a space differs between versions of the standard library, and this decides replicated
-//! state.
+//! Only ASCII is considered. Unicode character classes differ between versions of the standard library, and the result
+//! affects replicated state.
 
 /// Begins a message that a client encrypted. The id of its key, `;` and base64 follow.
 const ENCRYPTED: &str = "encrypted;key=";

@@ -1,7 +1,7 @@
-//! Dead jobs, grouped by what went wrong.
+//! Groups dead jobs by cause.
 //!
-//! A job gets its group when it dies: a hash of its kind, the class of its last failure, and that failure's message without what differs from job
-//! to job. It stands in the job's row until another job revives this one. The jobs of a group are counted where they lie, in the history.
+//! When a job dies, its group is the hash of its kind, its last error class and the normalised error message. The job's
+//! row holds the group until the job is redriven. The history store counts the jobs in each group.
 
 mod command;
 mod message;

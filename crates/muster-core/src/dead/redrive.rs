@@ -1,5 +1,5 @@
-//! Redrives of many jobs. The leader reads the history and proposes the new jobs, some at a time; what is replicated says how far it has come, so
-//! that the next leader goes on there. Each job is revived once, since the id of the new one follows from the old one's.
+//! Bulk redrives. The leader reads the history and proposes new jobs in parts, and a replicated cursor lets the next
+//! leader resume. Each job is redriven once, because the new id is derived from the old one.
 
 use super::{DeadCommand, Redrive, RedriveId, RedriveRow, RedriveStep, Seen};
 use crate::apply::out_of_range;

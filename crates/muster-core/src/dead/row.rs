@@ -1,4 +1,4 @@
-//! What is persisted about dead jobs, beside the history.
+//! The stored state of dead jobs outside the history.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Setting defaults.
+//! Sets the defaults of a queue or kind.
 
 use super::{DefaultsRow, JobDefaults, SetDefaults};
 use crate::apply::out_of_range;

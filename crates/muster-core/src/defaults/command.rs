@@ -1,4 +1,4 @@
-//! The command about defaults.
+//! The command that sets defaults.
 
 use serde::{Deserialize, Serialize};
 

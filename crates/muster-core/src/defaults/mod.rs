@@ -1,8 +1,9 @@
-//! Options that queues and kinds give to jobs which leave them open: the job's own come first, then those of its kind, then those of its queue,
-//! then the built-in ones.
+//! Default job options. In order of precedence, an option comes from the job, its kind, its queue, or the built-in
+//! value.
 //!
-//! They are settled when the job is accepted, here and not in the API: so jobs of schedules and cancels get them too, and all nodes agree on
-//! them. What tells a repeat of a call from another one does not cover options, so a repeat is known whatever the defaults are by then.
+//! Defaults are resolved here when the job is accepted, not in the API, so that all nodes agree and jobs created by
+//! schedules and cancellations receive them too. Duplicate detection ignores options, so a retry is recognised even if
+//! the defaults have changed.
 
 mod apply;
 mod command;

@@ -1,4 +1,4 @@
-//! Defaults as they are stored, and how a job takes them.
+//! The stored form of defaults, and how they are applied to a job.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! What jobs get from their kinds and queues.
+//! Tests of queue and kind defaults.
 
 use crate::testing::*;
 use crate::*;

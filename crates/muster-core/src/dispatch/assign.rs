@@ -1,4 +1,4 @@
-//! Giving jobs to sessions that have room, at the end of each entry.
+//! Leases jobs to sessions with free slots at the end of each log entry.
 
 use std::cmp::Reverse;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The rule book: for every level and name the most specific rule.
+//! The set of limit rules, with a lookup of the most specific rule for a level and name.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Recounts lanes, sessions, worker classes, and the tenants' shares in their fleets.
+//! Verifies lanes, sessions, worker classes and tenant shares by recomputing them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

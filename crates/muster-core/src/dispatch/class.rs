@@ -1,4 +1,5 @@
-//! Worker classes: for each interned subscription, who waits for it and who is ready to work.
+//! Worker classes. For each interned subscription, a class tracks the tenants with ready jobs and the sessions with
+//! free slots.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,15 +1,15 @@
-//! Fair sharing of workers among tenants: start-time fair queueing, within each fleet.
+//! Shares each fleet among tenants with start-time fair queueing.
 //!
-//! A tenant's tag in a fleet is the run time it has used there, times slots, over its weight. The tenant with the least tag is served
-//! next. A start is charged the kind's mean run time in advance, the end corrects it to the true one. The fleet's virtual
-//! time is the tag of the start made last; a tenant whose tag lies behind it was idle or held up by limits, and starts
-//! from there, so nobody saves up credit. Only what was charged too much in advance may still lie behind.
-//! Who is brought up to the virtual time while attempts run longer than was charged pays for that use by it, and not again
-//! when they end.
-//! Tenants below their guarantees come first: see `guarantee.rs`.
+//! A tenant's tag in a fleet is its run time multiplied by slots and divided by its weight. The tenant with the
+//! smallest tag is served next. A start is charged the kind's mean run time, which is corrected when the attempt ends.
 //!
-//! All of it follows from persisted fields and from what is available, never from which lanes happen to wait at which
-//! gate: a restored core shares as the one that it was taken from.
+//! The fleet's virtual time is the tag of the latest start. A tenant with a smaller tag was idle or limited and resumes
+//! from the virtual time, so it accumulates no credit apart from refunded overcharges. If a tag is raised while
+//! attempts exceed their charge, the increase pays for that usage, and it is not charged again. Tenants below their
+//! guarantees take precedence (`guarantee.rs`).
+//!
+//! All decisions depend on persisted fields and available jobs, never on which lanes are parked, so a restored core
+//! behaves like the original.
 
 use super::fleets::FleetId;
 use super::tags;

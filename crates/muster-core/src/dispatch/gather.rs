@@ -1,12 +1,11 @@
-//! Gathering: how a job that takes more slots than any session has free comes to its start.
+//! Accumulates free slots for a job that is wider than the free capacity of any session.
 //!
-//! When it is the turn of such a job, one session of the class that has room keeps what becomes free until it has as many
-//! slots as the job takes; then the tenant whose turn it was gets them. Meanwhile everything else goes on in the other
-//! sessions. Only one session of a class gathers at a time, so what may stand idle is bounded, and it ends when the attempts
-//! that this session ran have ended.
+//! When it is such a job's turn, one session of the class stops starting jobs until it has enough free slots, and then
+//! serves that tenant. Only one session per class gathers, so the idle capacity is limited, and gathering ends at the
+//! latest when the session's attempts have ended.
 //!
-//! Which session gathers, for whom and how much, is persisted with the session. Whether it still should follows from what
-//! waits, and is looked at in each entry.
+//! The session's row records the tenant and the number of slots. Each log entry checks whether gathering is still
+//! needed.
 
 use super::class::Gather;
 use super::fleets::FleetId;

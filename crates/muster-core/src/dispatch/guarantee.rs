@@ -1,17 +1,18 @@
-//! Guarantees: slots that a tenant has for sure, as long as it has jobs for them.
+//! Guaranteed slots.
 //!
-//! A tenant that runs jobs in fewer slots than it is guaranteed, over all fleets, is *below its guarantee*: before each class it
-//! stands before all that are not. What it does not use anybody else takes at once, and gives it back as attempts end.
+//! A tenant that uses fewer slots than its guarantee, across all fleets, is served before all other tenants. Unused
+//! slots are lent to others and return as attempts end.
 //!
-//! Among those below their guarantees the order is that of shares (`fair.rs`), by tags and a fleet's time of their own:
-//! `guarantee_tag` and `guarantee_time`, which such starts alone are charged to. What an attempt uses beyond its charge is added in
-//! full when it ends, also if the tag was raised meanwhile. The usual tag is charged for such a start as for any other, since a
-//! guarantee is a floor under a share and not something on top of it. But the fleet's virtual time does not follow: it was not the tenant's turn, and
-//! those whose turn it was would lose what they are behind. So the usual tag of a tenant whose guarantee is more than its share
-//! runs ahead of the fleet. It may be ahead by twice what its running attempts there and one more were charged: others save up nothing,
-//! and when the share becomes more than the guarantee, the tenant gets it in about the time that those attempts take.
+//! Tenants below their guarantees share as in `fair.rs`, but with `guarantee_tag` and `guarantee_time`, to which only
+//! guaranteed starts are charged. Usage beyond the charge is added in full when the attempt ends, even if the tag was
+//! raised in the meantime.
 //!
-//! Who is below follows from settings and running jobs; tags are persisted.
+//! The normal tag is also charged, because a guarantee is a minimum share and not an addition. The fleet's virtual time
+//! does not advance, because waiting tenants would lose their deficits. The normal tag can therefore lead the fleet, by
+//! at most twice the charge for the running attempts plus one more. Once the tenant's share exceeds its guarantee, it
+//! receives that share within about the duration of those attempts.
+//!
+//! Tags are persisted. Whether a tenant is below its guarantee is derived from its settings and running jobs.
 
 use super::class::Standing;
 use super::fair::share_of;

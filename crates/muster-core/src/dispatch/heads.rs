@@ -1,7 +1,7 @@
-//! Which lanes stand before which classes: the next job of a lane, and who is runnable for whom.
+//! Tracks the first job of each lane, and which tenants are runnable for each class.
 //!
-//! A lane with an available job is *shown* to the classes that serve it, or *parked* at a gate that refused it
-//! (`gates/`). A tenant is runnable for a class while a lane of it is shown there and its own gate is open.
+//! A lane with an available job is either *ready* for the classes that serve it or *parked* at a gate (`gates/`). A
+//! tenant is runnable for a class while it has a ready lane there and its own gate is open.
 
 use super::gates::CLUSTER;
 use super::lane::{Stand, Turn};

@@ -1,4 +1,4 @@
-//! Jobs that come and go: what their lanes, and the gates that these lead through, must know.
+//! Updates lanes and gates when a job is added, changes state or is removed.
 
 use crate::core::Core;
 use crate::ids::{JobId, Timestamp};

@@ -1,4 +1,4 @@
-//! Lanes: jobs alike for every scheduling question.
+//! A lane: the jobs that are equivalent for scheduling purposes.
 
 use smallvec::SmallVec;
 

@@ -1,4 +1,4 @@
-//! How long lanes and queues live, and how a job's lane is found.
+//! Finds a job's lane, and creates and removes lanes and queues.
 
 use super::lane::Lane;
 use super::route::matches;

@@ -1,11 +1,10 @@
-//! Lines: how queues share the time of their tenant.
+//! Divides a tenant's share among its queues.
 //!
-//! A queue with a weight is a line of its own; all others of the tenant stand in the common line. Within a fleet the lines of a
-//! tenant share what the tenant gets as tenants share the fleet: by start tags. A tenant without weights has the common line
-//! alone, and nothing of this costs it anything.
+//! Each weighted queue is a *line*, and all other queues share the common line. Lines use start tags in the same way as
+//! tenants do. A tenant without queue weights has only the common line and pays nothing for this feature.
 //!
-//! Tags of lines are kept while the tenant competes in the fleet. Then all start anew from the same tag. What an attempt used
-//! beyond its charge is charged to its line as a whole, though the line may have stood still meanwhile.
+//! The tags of lines are reset when the tenant stops competing in the fleet. Usage beyond an attempt's charge is
+//! charged to its line in full, even if the line was idle in the meantime.
 
 use super::fair::share_of;
 use super::fleets::FleetId;

@@ -1,25 +1,25 @@
-//! Dispatch: which job starts next, and in which session.
+//! Decides which job starts next, and in which session.
 //!
 //! ```text
-//! jobs alike stand in a LANE ──── its ROUTE says which CLASSES of sessions serve it
+//! equivalent jobs form a LANE ──── its ROUTE selects the CLASSES of sessions that serve it
 //!      │                                    │
-//!      │ must pass its GATES                │ classes of a FLEET share its time among tenants
+//!      │ must pass its GATES                │ the classes of a FLEET are shared among tenants
 //!      ▼                                    ▼
-//! parked at the gate that refuses it,  or  shown to its classes, where the tenant with the least tag is next
+//! parked at a gate that rejects it,   or   ready, and the tenant with the smallest tag is next
 //! ```
 //!
-//! Nothing outside of this folder changes what is in here. It says what has happened and asks for the next starts:
+//! Code outside this module does not modify dispatch state directly. It calls these functions:
 //!
-//! | | |
+//! | Event | Functions |
 //! |---|---|
-//! | a job came, left or changed its state | `lane_number`, `before_change`, `enter_state`, `leave_state`, `after_change`, `job_gone` |
-//! | an attempt ended | `attempt_ended` |
-//! | a session came, changed or went | `add_session`, `change_session`, `leave_class` |
-//! | settings changed | `settings.rs` |
-//! | time went on | `open_due_gate`, `forget_fleet` |
-//! | what starts now | `assign` |
+//! | A job was added, removed or changed state | `lane_number`, `before_change`, `enter_state`, `leave_state`, `after_change`, `job_gone` |
+//! | An attempt ended | `attempt_ended` |
+//! | A session opened, changed or closed | `add_session`, `change_session`, `leave_class` |
+//! | Settings changed | Those in `settings.rs` |
+//! | Time advanced | `open_due_gate`, `forget_fleet` |
+//! | The log entry is complete | `assign` |
 //!
-//! The rules, and why they are as they are: `docs/internals/scheduling.md`.
+//! `docs/internals/scheduling.md` explains the rules.
 
 mod assign;
 mod book;

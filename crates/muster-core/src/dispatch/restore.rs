@@ -1,4 +1,5 @@
-//! What is built again from stored rows: rules first, then tenants, gates and queues, fleets and sessions, and jobs last.
+//! Rebuilds dispatch state from stored rows, in this order: rules, tenants, gates and queues, fleets and sessions, and
+//! jobs.
 
 use super::gates::CLUSTER;
 use crate::core::Core;

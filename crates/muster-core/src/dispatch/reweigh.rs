@@ -1,15 +1,12 @@
-//! What was used already, when a weight changes.
+//! Rescales tags when a weight changes.
 //!
-//! Tags count run time over weight. How far somebody is ahead is what they used themselves, so with another weight it is converted: it stands
-//! for the same run time as before. How far they are behind is what others used, and stays. What a tenant's running attempts were charged
-//! for the time that is still to come is charged again at the new weight, since that is what their ends give back.
+//! A lead over the virtual time represents the tenant's own usage, so it is converted to the same run time at the new
+//! weight. A deficit represents the usage of others and is unchanged. The remaining charge of running attempts is
+//! recomputed at the new weight, because it is refunded at that weight. Otherwise a tenant would keep paying at the old
+//! weight, or be refunded more than it was charged.
 //!
-//! Without this a tenant whose weight is raised would go on paying at the old one, and one whose weight is lowered would get back more for
-//! what it runs than it was charged.
-//!
-//! Lines of queues, and tags of guarantees, do not tell which running attempts they were charged for: they are forgotten and begin anew
-//! while attempts go on. So all that they are ahead is converted, and an attempt that ends early gives back what it did not use at the new weight,
-//! whatever it was charged at. Lower the weight of a queue and cancel its long jobs, and it may start about as many ahead of its turn.
+//! Line tags and guarantee tags do not track individual attempts, so their whole lead is converted. Lowering a queue's
+//! weight and then cancelling its long jobs can therefore let about as many jobs start ahead of their turn.
 
 use super::fair::share_of;
 use crate::core::Core;

@@ -1,4 +1,4 @@
-//! Routes: what a worker must match. Interned, so that matching is done once per route and class.
+//! Routes: the requirements that a worker must match. They are interned, so matching runs once per route and class.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! Sessions before dispatch: classes of those that accept the same jobs, and who of them has free slots.
+//! Groups sessions into classes and tracks which sessions have free slots.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What follows from settings of tenants, queues and kinds, and from rules.
+//! Updates dispatch state when limit rules or the settings of a tenant, queue or kind change.
 
 use super::book::is_for;
 use super::lane::Stand;

@@ -1,8 +1,7 @@
-//! Start tags, by which those who share something take turns (start-time fair queueing): tenants share a fleet, lines their tenant's
-//! part of it, and tenants below their guarantees what is left to them.
+//! Start tags for start-time fair queueing, used for tenants, queue lines and guarantees.
 //!
-//! A tag is the run time that somebody has used over their weight, and the least one is next. The time of all is the tag of the start made
-//! last. A start is charged in advance, and its end replaces the charge by what was used.
+//! A tag is the used run time divided by the weight, and the smallest tag is served next. The virtual time is the tag
+//! of the latest start. A start is charged an estimate, which is replaced by the actual usage when it ends.
 
 use crate::row::{LineRow, ShareRow};
 

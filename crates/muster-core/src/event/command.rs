@@ -1,4 +1,4 @@
-//! Commands about events, and what is told of them.
+//! Event commands and their replies.
 
 use serde::{Deserialize, Serialize};
 

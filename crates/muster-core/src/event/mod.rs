@@ -1,6 +1,6 @@
-//! Events of the tenants' applications: rules make jobs of them, and jobs wait for them.
+//! Application events, which create jobs through rules and release waiting jobs.
 //!
-//! All that an event brings about is done by its one command, so the rules and the waiting jobs of one event are bounded.
+//! One command performs all effects of an event, so the rules and waiting jobs per event are limited.
 
 mod command;
 mod row;

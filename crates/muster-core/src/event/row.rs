@@ -1,4 +1,4 @@
-//! What is stored of events.
+//! The stored form of events and event rules.
 
 use std::sync::Arc;
 

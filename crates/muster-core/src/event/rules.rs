@@ -1,4 +1,4 @@
-//! Rules that make jobs of events.
+//! Rules that create jobs from events.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Events: which jobs they make, which they let go on, and that they do so once.
+//! Tests that an event creates and releases the correct jobs exactly once.
 
 use crate::ranges::{RULES_OF_EVENT_MAX, WAITERS_MAX};
 use crate::testing::*;

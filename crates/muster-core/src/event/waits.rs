@@ -1,4 +1,4 @@
-//! Jobs that wait for events, and events that are kept for jobs to come.
+//! Jobs that wait for events, and events retained for jobs that arrive later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Commands about the history.
+//! Commands for retention and purging.
 
 use serde::{Deserialize, Serialize};
 

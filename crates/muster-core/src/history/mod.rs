@@ -1,7 +1,7 @@
-//! How long ended jobs are kept.
+//! Retention of finished jobs.
 //!
-//! A job's row says when it leaves the history: that is decided at its end, by the rules in force then. Who reads the history hides what has
-//! left by [`Core::history_time`], so every node answers the same, whenever it frees its disk.
+//! A job's expiry is fixed when it finishes, by the rules that apply then. Readers hide expired jobs according to
+//! [`Core::history_time`], so all nodes return the same results regardless of when they reclaim disk space.
 
 mod command;
 mod removal;

@@ -1,4 +1,4 @@
-//! Jobs that are taken out of the history before their time.
+//! Removes jobs from the history before they expire.
 
 use serde::{Deserialize, Serialize};
 

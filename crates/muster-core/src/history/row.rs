@@ -1,4 +1,4 @@
-//! The settings of the history, as they are stored.
+//! The stored retention settings.
 
 use serde::{Deserialize, Serialize};
 

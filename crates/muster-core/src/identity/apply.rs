@@ -1,4 +1,4 @@
-//! Decisions about keys.
+//! Applies commands for API keys.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Commands about callers.
+//! Commands for API keys.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What is replicated about callers: API keys, and what their holders may do.
+//! The replicated state of API keys and their roles.
 
 mod apply;
 mod command;

@@ -1,4 +1,4 @@
-//! Who may do what: the one table of roles and rights.
+//! The table of roles and their rights.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! What is persisted about callers.
+//! The stored form of API keys.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Deadlines of whole jobs.
+//! Deadlines that cover all attempts of a job.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! Leases that end without a sign of life, and such as belong to no session.
+//! Leases with a heartbeat timeout, and leases without a session.
 
 use serde::{Deserialize, Serialize};
 

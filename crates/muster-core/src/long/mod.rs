@@ -1,8 +1,8 @@
-//! Jobs that run for long: leases that end without a sign of life, leases that belong to no session, a deadline for the whole life of a job,
-//! and attempts that take so long that they may be stuck.
+//! Support for long-running jobs: heartbeat timeouts, leases without a session, job deadlines and detection of stuck
+//! attempts.
 //!
-//! A lease lasts as long as its worker's session, and at most as long as an attempt may take. Few jobs have more to it: that lies in rows of its
-//! own, so that a sign of life does not write a job anew with its payload.
+//! An ordinary lease lasts until its session ends or its attempt times out. Additional lease state has its own rows, so
+//! a heartbeat does not rewrite the job and its payload.
 
 mod command;
 mod deadline;

@@ -1,4 +1,4 @@
-//! What is stored of leases besides their jobs.
+//! Lease state that is stored separately from the job.
 
 use serde::{Deserialize, Serialize};
 

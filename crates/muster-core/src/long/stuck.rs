@@ -1,4 +1,4 @@
-//! Attempts that take far longer than others of their kind.
+//! Detects attempts that run much longer than is usual for their kind.
 
 use crate::core::Core;
 use crate::ids::{JobId, Millis, Timestamp};

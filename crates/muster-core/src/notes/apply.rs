@@ -1,4 +1,4 @@
-//! Taking what running attempts say.
+//! Applies notes from running attempts.
 
 use bytes::Bytes;
 

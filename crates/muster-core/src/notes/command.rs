@@ -1,4 +1,4 @@
-//! What a running attempt can say.
+//! The notes that a running attempt can send.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

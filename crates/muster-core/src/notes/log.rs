@@ -1,4 +1,4 @@
-//! The lines that a handler logs: the latest of each attempt.
+//! The most recent log lines of each attempt.
 
 use serde::{Deserialize, Serialize};
 

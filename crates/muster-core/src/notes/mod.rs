@@ -1,7 +1,7 @@
-//! What running jobs say of themselves: signs of life, how far they are, lines of their log, and what the next attempt is to receive.
+//! Notes from running jobs: heartbeats, progress, log lines and checkpoints.
 //!
-//! It lies in rows of its own, so that a job that says something each second is not written anew with its payload each time. Jobs that never
-//! say anything have none of it.
+//! They have their own rows, so frequent notes do not rewrite the job and its payload. Jobs that send no notes have no
+//! such rows.
 
 mod apply;
 mod command;

@@ -1,4 +1,4 @@
-//! What is persisted of what running jobs say.
+//! The stored form of notes.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

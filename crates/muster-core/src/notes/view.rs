@@ -1,4 +1,4 @@
-//! How far jobs are, and when they may end.
+//! Queries for a job's progress and estimated completion.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! Commands about single jobs and workers.
+//! Commands for manual operations on jobs and workers.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! What operators do by hand to single jobs and workers: start a job before its time, drain a worker.
+//! Manual operations: running a job early and draining a worker.
 
 mod command;
 #[cfg(test)]

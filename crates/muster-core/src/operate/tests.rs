@@ -1,4 +1,4 @@
-//! Jobs that start before their time, and drained workers.
+//! Tests of running jobs early and draining workers.
 
 use super::JOBS_MAX;
 use crate::testing::*;

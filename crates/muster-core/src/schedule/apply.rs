@@ -1,4 +1,4 @@
-//! What people do with schedules.
+//! Applies the commands that manage schedules.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;

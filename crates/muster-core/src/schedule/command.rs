@@ -1,4 +1,4 @@
-//! Commands about schedules.
+//! Commands for schedules.
 
 use std::sync::Arc;
 

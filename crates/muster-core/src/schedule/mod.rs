@@ -1,7 +1,8 @@
-//! Schedules: jobs that are made again and again.
+//! Schedules, which create recurring jobs.
 //!
-//! The state has the next instant of each schedule as a number. When it has come, the leader proposes what is to run and the instant after
-//! that ([`ScheduleCommand::Advance`]); the entry that takes it also makes the job. Patterns and zones are never worked out here.
+//! The state stores each schedule's next tick as a timestamp. When it is due, the leader proposes the ticks to run and
+//! the following tick ([`ScheduleCommand::Advance`]), and the same entry creates the jobs. The core never evaluates
+//! cron patterns or time zones.
 
 mod apply;
 mod command;

@@ -1,4 +1,4 @@
-//! Schedules, as they are stored and as people describe them.
+//! Schedule specifications and their stored form.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

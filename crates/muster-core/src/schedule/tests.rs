@@ -1,4 +1,4 @@
-//! Schedules without clocks and patterns: each test is the leader, and says which instants there are.
+//! Tests of schedules. Each test acts as the leader and supplies the tick times.
 
 use super::*;
 use crate::command::{AttemptOutcome, Command, TenantChanges};

@@ -1,4 +1,4 @@
-//! Ticks: what is run for them, what is skipped, and what waits.
+//! Decides whether a tick runs, is skipped or waits.
 
 use std::sync::Arc;
 

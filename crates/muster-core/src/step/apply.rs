@@ -1,4 +1,4 @@
-//! Keeping steps.
+//! Records completed steps.
 
 use super::row::{STEPS_BYTES_MAX, STEPS_MAX, Step, StepReport};
 use crate::apply::out_of_range;

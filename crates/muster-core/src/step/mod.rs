@@ -1,4 +1,4 @@
-//! Steps: what a handler has done and must not do again. Their results are kept with the job, so that its next attempt goes on after the last.
+//! Durable steps. Their results are stored with the job, so the next attempt resumes after the last completed step.
 
 mod apply;
 mod row;

@@ -1,4 +1,4 @@
-//! Steps as they are stored and reported.
+//! The stored and reported forms of steps.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

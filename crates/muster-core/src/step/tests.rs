@@ -1,4 +1,4 @@
-//! Steps that are kept.
+//! Tests of durable steps.
 
 use bytes::Bytes;
 

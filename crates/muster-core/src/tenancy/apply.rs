@@ -1,4 +1,4 @@
-//! Suspending, emptying and removing tenants.
+//! Suspends, purges and removes tenants.
 
 use bytes::Bytes;
 

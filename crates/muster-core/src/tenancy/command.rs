@@ -1,4 +1,4 @@
-//! Commands that stop and end tenants.
+//! Commands that suspend and purge tenants.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,7 @@
-//! How a tenant stops and ends.
+//! Suspension and purging of tenants.
 //!
-//! A suspended tenant has a closed gate, as a paused kind has: nothing of it starts, and nothing is accepted for it. One that is purged leaves
-//! an empty shell under a name that nobody can call, so its id is never given to another: who takes its old name begins with nothing.
+//! A suspended tenant's gate is closed, so none of its jobs start, and new jobs are rejected. A purged tenant leaves an
+//! empty record under an unusable name, so its id is never reused and a new tenant with the old name starts empty.
 
 mod apply;
 mod command;

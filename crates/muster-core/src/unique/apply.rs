@@ -1,4 +1,4 @@
-//! What becomes of a job whose unique key is taken.
+//! Resolves a conflict on a unique key.
 
 use std::sync::Arc;
 

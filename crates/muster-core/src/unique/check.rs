@@ -1,4 +1,4 @@
-//! Recounts who has which unique key.
+//! Verifies the holders of unique keys by recomputing them.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,8 @@
-//! Unique jobs: of the jobs of a tenant and kind that carry one key, one *holds* it, and one more may wait for it.
+//! Unique jobs. For each tenant, kind and key, one job *holds* the key and at most one more waits for it.
 //!
-//! A key is free in the log entry that ends its job, or starts it, if it was taken until then: whoever ends it and however. So nothing has to
-//! unlock it, and nothing can forget to. All of that follows from the jobs that live. Only a key that is taken for a length of time, and so
-//! beyond the end of its job, has a row.
+//! The key is released in the log entry that finishes or starts its holder, depending on the job's setting, so there is
+//! no lock that could leak. This state is derived from the live jobs. Only a key that is held for a fixed period has
+//! its own row.
 
 mod apply;
 mod check;

@@ -1,4 +1,4 @@
-//! How a job is unique.
+//! The stored uniqueness settings of a job.
 
 use serde::{Deserialize, Serialize};
 

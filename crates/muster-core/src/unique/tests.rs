@@ -1,4 +1,4 @@
-//! What becomes of jobs that find their unique key taken, and when keys are free.
+//! Tests of conflicts on unique keys and of their release.
 
 use bytes::Bytes;
 

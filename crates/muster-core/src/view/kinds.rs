@@ -1,4 +1,4 @@
-//! What can be asked of kinds, and of jobs that no worker accepts.
+//! Queries about kinds and unroutable jobs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};

@@ -1,4 +1,4 @@
-//! What can be asked of limits.
+//! Queries about limits.
 
 use std::collections::{BTreeMap, BTreeSet};
 

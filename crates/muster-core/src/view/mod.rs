@@ -1,4 +1,4 @@
-//! What can be asked of the state.
+//! Read-only queries of the state.
 
 mod explain;
 mod kinds;

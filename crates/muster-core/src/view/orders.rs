@@ -1,4 +1,4 @@
-//! What can be asked of ordering keys.
+//! Queries about ordering keys.
 
 use crate::core::Core;
 use crate::ids::{Name, TenantId};

@@ -1,4 +1,4 @@
-//! Accepting workflows, and what the end of a job means for its children.
+//! Accepts workflows and resolves the dependants of finished jobs.
 
 use std::sync::Arc;
 

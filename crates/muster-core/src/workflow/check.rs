@@ -1,4 +1,4 @@
-//! Recounts who waits for whom, and what is kept for it.
+//! Verifies workflow dependencies and retained results by recomputing them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Commands about workflows.
+//! Commands for workflows.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,11 +1,11 @@
-//! Workflows: jobs that wait for the ends of others.
+//! Workflows: jobs with dependencies.
 //!
-//! All jobs of a workflow are accepted in one log entry. One with parents is `Blocked` until each of them has ended as it demands; if one ends
-//! otherwise, it is cancelled. Who waits for whom is told by the jobs themselves ([`WorkflowJob`]), so a workflow has a row of its own only for its
-//! name and its counts, and one for each ended parent whose children still need its result.
+//! All jobs of a workflow are accepted in one log entry. A job is `Blocked` until each parent has finished with the
+//! required outcome, and is cancelled if one finishes differently. The jobs store the graph ([`WorkflowJob`]), so a
+//! workflow needs only one row for its name and counts, and one for each result that a child still needs.
 //!
-//! What the end of a job means for its children is decided at the end of the log entry, one job after the other: a chain of ten thousand
-//! cancelled jobs must not be ten thousand calls deep.
+//! Dependants are resolved iteratively at the end of the entry, so a long chain of cancellations cannot overflow the
+//! stack.
 
 mod apply;
 mod check;

@@ -1,4 +1,4 @@
-//! What is stored of workflows.
+//! The stored form of workflows.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Graphs of jobs: who goes on, who is cancelled, what they get, and what is left.
+//! Tests of dependency resolution, cancellation, result passing and cleanup in workflows.
 
 use bytes::Bytes;
 

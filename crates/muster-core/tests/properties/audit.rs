@@ -1,4 +1,4 @@
-//! Calls that leave records, and the chain of these.
+//! Property tests of audit records and their hash chain.
 
 use muster_core::{Applied, AuditedCall, Command, Core, Event};
 

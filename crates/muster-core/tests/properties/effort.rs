@@ -1,4 +1,4 @@
-//! A history in which nothing happens agrees with every model, so what the scripts bring about is counted.
+//! Counts the events that the scripts cause, because an empty history would satisfy any model.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Shares of worker time between tenants.
+//! Property tests of the sharing of worker time between tenants.
 
 use std::collections::BTreeMap;
 

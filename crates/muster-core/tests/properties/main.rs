@@ -1,10 +1,10 @@
-//! The core against a naive model, on random histories.
+//! Property tests that compare the core with a naive model on random histories.
 //!
-//! Each history is judged entry by entry: replies and states against the model ([`model`]), the core's own recount, a second core on the same
-//! log, and a third one restored from checkpointed rows in the middle. The invariants of the queue are stated in `muster-sim`.
+//! After each entry, replies and state are checked against the [`model`], the core's own invariant checks, a replica,
+//! and a core restored from a checkpoint. `muster-sim` defines the queue's invariants.
 //!
-//! `MUSTER_CASES` sets the number of histories. A failure prints a shrunk script and stores its seed beside this file,
-//! from where it is tried first in every later run.
+//! `MUSTER_CASES` sets the number of histories. A failure prints a minimised script and saves its seed next to this
+//! file, and later runs try that seed first.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

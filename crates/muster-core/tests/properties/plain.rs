@@ -1,4 +1,4 @@
-//! A worker and jobs with nothing special, for tests that look at one thing.
+//! A plain worker and plain jobs, for tests of a single feature.
 
 use muster_core::{
     JobId, JobOptions, JobSpec, KindVersions, Origin, Payload, Priority, SessionId, SessionSpec, WorkerClass,

@@ -1,9 +1,8 @@
-//! The bound of priorities: how much may start before a job.
+//! Tests the bound on how many jobs can overtake a job.
 //!
-//! With aging `a`, a job of level `l` that became available at `t` starts before every job of its tenant of level `m` that
-//! became available after `t + (l - m) × a`, if both could start. So of all that comes later than `t + 4a`, whatever its level,
-//! nothing starts before it; what comes in that time is finite, so nothing starves. Strict and first-come orders have bounds
-//! of their own.
+//! With aging `a`, a job of level `l` that became available at `t` starts before every startable job of its tenant with
+//! level `m` that became available after `t + (l - m) × a`. No job that arrives after `t + 4a` can overtake it, so no
+//! job starves. The strict and FIFO orders have their own bounds.
 
 use std::collections::BTreeMap;
 

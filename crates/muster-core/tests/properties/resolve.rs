@@ -1,4 +1,4 @@
-//! Turns the acts of a script into commands that make sense in the state at hand.
+//! Converts a script's actions to commands that are meaningful in the current state.
 
 use bytes::Bytes;
 use muster_core::{

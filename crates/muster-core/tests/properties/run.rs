@@ -1,4 +1,4 @@
-//! One run: the core, a replica and the model side by side, checked after every entry.
+//! Runs the core, a replica and the model together, and compares them after every entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 

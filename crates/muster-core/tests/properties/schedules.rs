@@ -1,5 +1,5 @@
-//! Schedules on random histories: several who take themselves for the leader find instants, in time, late or twice, while people change
-//! everything. Each instant is decided once, and none is passed over.
+//! Tests that each tick is decided exactly once while schedules change and competing leaders propose ticks on time,
+//! late or twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

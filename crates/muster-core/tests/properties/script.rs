@@ -1,7 +1,7 @@
-//! Random scripts: what a test does, in terms that make sense whatever the core answered so far.
+//! Generates random test scripts.
 //!
-//! A script names things by number ("the third of the running jobs"), so that it stays meaningful while proptest
-//! shrinks it. The driver turns it into commands.
+//! A script refers to objects by position, such as the third running job, so it remains valid while proptest shrinks
+//! it.
 
 use muster_core::LEVEL_MAX;
 use proptest::collection::vec;

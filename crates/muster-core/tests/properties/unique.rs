@@ -1,7 +1,7 @@
-//! Unique keys on random histories: calls under all policies, jobs that end in all ways, and a naive account of who holds what.
+//! Compares unique keys with a naive model, under all conflict policies and job outcomes.
 //!
-//! After each entry: at most one job holds a key and at most one waits for it, each call got the answer that the account predicts, each job has the
-//! payload of the last call that it stands for, and a core that is restored from rows now and then agrees.
+//! After each entry, a key has at most one holder and one waiter, each reply matches the model, each job has the
+//! payload of the last call merged into it, and a restored core agrees.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
-//! Which addresses an `http` worker may call: those of the public internet, unless private ones are allowed.
+//! Restricts `http` workers to public addresses, unless private addresses are allowed.
 //!
-//! A URL of a tenant must not reach what only this machine can reach. Names are resolved here and the very addresses
-//! that were checked are connected to, so a name that answers differently the second time gains nothing.
+//! A tenant's URL must not reach services that only this machine can reach. Names are resolved here and the connection
+//! uses the checked addresses, which prevents DNS rebinding.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 

@@ -1,4 +1,4 @@
-//! One call of an `http` worker: sends the request, reads the answer, says what went wrong.
+//! Sends one request for an `http` worker, reads the response and describes any failure.
 
 use std::time::{Duration, SystemTime};
 

@@ -1,4 +1,5 @@
-//! Kept connections of an `http` worker. An application may close one just as a job is sent on it, and then has not seen the job.
+//! The persistent connections of an `http` worker. An application can close one just as a job is sent, in which case it
+//! has not received the job.
 
 use std::collections::HashSet;
 use std::error::Error;

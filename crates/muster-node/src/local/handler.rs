@@ -1,4 +1,4 @@
-//! Handlers: what a local worker runs for a job.
+//! The handlers that a local worker runs for jobs.
 
 use std::collections::BTreeMap;
 use std::future::Future;

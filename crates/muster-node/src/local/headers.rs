@@ -1,4 +1,4 @@
-//! What the headers of a request say of its job.
+//! The request headers that describe a job.
 
 use std::fmt::Write;
 

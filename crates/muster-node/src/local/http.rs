@@ -1,4 +1,4 @@
-//! `http` workers: each job is a signed POST to a URL.
+//! `http` workers, which deliver each job as a signed POST request.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Workers inside the node: sessions like any other, but without a stream.
+//! Workers that run inside the node. They use ordinary sessions, without a stream.
 
 mod address;
 mod call;

@@ -1,4 +1,4 @@
-//! What an HTTP answer means for the attempt.
+//! Maps an HTTP response to the outcome of an attempt.
 
 use std::time::{Duration, SystemTime};
 

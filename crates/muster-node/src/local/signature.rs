@@ -1,4 +1,4 @@
-//! Signatures of the requests of `http` workers: our own, and that of Standard Webhooks.
+//! Signs the requests of `http` workers, in Muster's format and the Standard Webhooks format.
 
 use std::fmt::Write;
 

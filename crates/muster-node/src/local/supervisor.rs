@@ -1,4 +1,4 @@
-//! Supervisor of the local workers.
+//! Supervises the local workers.
 
 use std::collections::HashMap;
 use std::sync::Arc;

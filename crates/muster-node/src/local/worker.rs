@@ -1,4 +1,4 @@
-//! A local worker: takes jobs from its session, runs each in a task, reports.
+//! A local worker, which receives jobs from its session, runs each in a task and reports the outcome.
 
 use std::collections::HashMap;
 use std::convert::Infallible;

@@ -1,4 +1,4 @@
-//! The actor that drives the proposals of one session.
+//! The actor that proposes the commands of one session.
 
 use std::sync::Arc;
 

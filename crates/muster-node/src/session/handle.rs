@@ -1,4 +1,4 @@
-//! The worker stream's ends of a session.
+//! The channel endpoints through which a worker's stream uses its session.
 
 use std::sync::Arc;
 use std::time::Duration;

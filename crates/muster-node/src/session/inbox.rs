@@ -1,6 +1,6 @@
-//! What a worker said and the log does not know yet.
+//! Messages from a worker that have not been committed yet.
 //!
-//! Kept beside the actor, not in it: a new actor after a crash finds everything here and goes on.
+//! They are stored outside the actor, so a restarted actor can continue with them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Worker sessions of this node: from the worker's frames to proposals, from applied entries to the worker's frames.
+//! Worker sessions on this node. They turn worker frames into proposals, and applied entries into frames for the
+//! worker.
 
 mod actor;
 mod handle;

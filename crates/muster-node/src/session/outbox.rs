@@ -1,7 +1,7 @@
-//! What a worker is to be told and has not taken yet, and the leases it holds.
+//! Undelivered messages for a worker, and the leases that it holds.
 //!
-//! Bounded without a limit of its own: jobs by the credits the worker gave, acknowledgements by the reports that were let
-//! in, stops by the leases held.
+//! The outbox needs no limit of its own: jobs are limited by credits, acknowledgements by admitted reports, and stop
+//! requests by leases.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 

@@ -1,4 +1,4 @@
-//! Payloads that are too large for the log: the node fetches them before it hands their jobs out, so workers notice nothing.
+//! Downloads large payloads before their jobs are delivered, so that workers need no access to the object store.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! After the state was replaced as a whole, no events say what changed: sessions are compared with the state.
+//! Reconciles sessions with the state after a snapshot has replaced it, because no events describe that change.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;

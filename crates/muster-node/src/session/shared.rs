@@ -1,7 +1,7 @@
-//! A session as all who deal with it share it: the worker's stream, the apply path, and the actor that proposes.
+//! The session state shared by the worker's stream, the apply path and the session actor.
 //!
-//! Jobs go from `apply` straight into the outbox: no actor lies on their way. The actor only drives proposals; when it
-//! crashes, its successor finds the whole session here.
+//! Jobs pass from `apply` directly to the outbox. The actor only proposes commands, and finds the whole session here
+//! after a restart.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};

@@ -1,5 +1,5 @@
-//! How large jobs are in messages to workers. A gRPC library takes messages up to a limit; a larger one ends the whole stream,
-//! with all jobs of its worker.
+//! Computes the size of jobs in messages to workers. A message above the gRPC limit would terminate the stream and all
+//! of the worker's attempts.
 
 use muster_core::{Assignment, AttemptOutcome, AttemptReport, EventWait, JobError, ParentEnd};
 

@@ -1,4 +1,4 @@
-//! What crosses the border between a worker's stream and its session.
+//! The messages between a worker's stream and its session.
 
 use muster_core::{Assignment, AttemptReport, JobId, LeaseId, Millis, Name, Note, ReportReply, WorkerClass};
 

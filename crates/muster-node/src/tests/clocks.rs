@@ -1,4 +1,4 @@
-//! Three nodes, of which one has a wrong clock for a while.
+//! Tests three nodes of which one temporarily has a wrong clock.
 
 use std::net::TcpListener;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Every kind of actor crashes and is started again.
+//! Tests that each kind of actor is restarted after a crash.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A node that is drained hands its workers over and takes no new ones.
+//! Tests that a drained node releases its workers and accepts no new ones.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `http` workers against a small server.
+//! Tests `http` workers against a local server.
 
 use std::sync::Arc;
 use std::time::Duration;

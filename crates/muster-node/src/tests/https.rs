@@ -1,4 +1,4 @@
-//! `http` workers against an endpoint whose certificate is from an authority of its own.
+//! Tests `http` workers against an endpoint with a private certificate authority.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Sessions in good weather.
+//! Tests the normal lifecycle of sessions.
 
 use bytes::Bytes;
 use muster_core::{AttemptOutcome, AttemptReport, Command, JobState, ReportReply};

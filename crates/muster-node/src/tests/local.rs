@@ -1,4 +1,4 @@
-//! Handlers embedded in the process of the node.
+//! Tests handlers that are embedded in the node's process.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,4 +1,4 @@
-//! The node as a whole, over a stand-in for Raft and over Raft itself.
+//! Tests of the whole node, with fake and real consensus.
 
 mod clocks;
 mod crash;

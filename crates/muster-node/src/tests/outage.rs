@@ -1,4 +1,4 @@
-//! Sessions while there is no leader, answers get lost, or the state is replaced.
+//! Tests sessions during leader outages, lost responses and snapshot installs.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

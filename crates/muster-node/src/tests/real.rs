@@ -1,4 +1,4 @@
-//! The node over a real Raft of one member.
+//! Tests the node with a real single-member Raft cluster.
 
 use std::net::TcpListener;
 use std::time::Duration;

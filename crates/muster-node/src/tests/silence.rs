@@ -1,4 +1,4 @@
-//! Workers, nodes and streams that vanish.
+//! Tests workers, nodes and streams that stop responding.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The leader's task that brings the membership to where it should be.
+//! The leader's task that carries out membership changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

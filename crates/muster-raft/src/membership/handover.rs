@@ -1,4 +1,4 @@
-//! Handing the lead to another voter.
+//! Transfers leadership to another voter.
 
 use muster_core::NodeId;
 use muster_failpoint::failpoint;

@@ -1,9 +1,9 @@
-//! Changes of the membership while the cluster runs.
+//! Online membership changes.
 //!
-//! What is to change is replicated state ([`muster_core::ChangesRow`]); what the membership is, is Raft's. The leader
-//! compares the two and takes one step after the other ([`driver`], [`step`]); a new leader finds both and goes on, so a
-//! change that a leader left half-way is completed, or undone if it was given up. A joint membership is always completed.
-//! Every node looks after its own place: [`place`] ends a node that was removed and keeps a drained one from leading.
+//! The planned change is replicated state ([`muster_core::ChangesRow`]), and Raft holds the actual membership. The
+//! leader compares them and performs one step at a time ([`driver`], [`step`]), so a new leader can complete or undo a
+//! partial change. A joint membership is always completed. On every node, [`place`] stops a removed node and prevents a
+//! drained node from leading.
 
 mod driver;
 mod handover;

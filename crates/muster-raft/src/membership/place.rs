@@ -1,4 +1,4 @@
-//! A node's own place in the cluster: whether it still has one, and whether it may lead.
+//! Monitors whether this node is still a member and whether it may be the leader.
 
 use std::time::Duration;
 

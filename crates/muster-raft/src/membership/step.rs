@@ -1,4 +1,4 @@
-//! What a leader does next, from what is to change and what the membership is. Pure.
+//! A pure function that selects the next step from the planned change and the current membership.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

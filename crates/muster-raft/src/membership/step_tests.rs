@@ -1,4 +1,4 @@
-//! One line per situation.
+//! Tests of the next membership step in each situation.
 
 use super::*;
 

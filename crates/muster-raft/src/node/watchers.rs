@@ -1,4 +1,4 @@
-//! The tasks that watch a running node: disks, memory, clocks, the log, the history and the other nodes.
+//! Background tasks that monitor disk space, memory, clocks, the log, the history and peers.
 
 use tokio_util::sync::CancellationToken;
 

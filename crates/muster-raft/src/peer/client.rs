@@ -1,4 +1,4 @@
-//! Sending Raft's messages.
+//! Sends Raft messages to peers.
 
 use std::future::Future;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! On the leader: commands that other nodes forward.
+//! Handles commands that followers forward to the leader.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Who may call this node over its peer port: the nodes of its cluster, by their certificates.
+//! Restricts the peer port to nodes of this cluster, identified by their certificates.
 
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};

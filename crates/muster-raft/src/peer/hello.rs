@@ -1,4 +1,4 @@
-//! Asking a node who it is, and what it knows of the one that asks.
+//! Asks a peer for its identity and for what it knows about the calling node.
 
 use std::time::Duration;
 

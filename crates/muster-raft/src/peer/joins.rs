@@ -1,4 +1,4 @@
-//! Calls about the membership: a new node's join, the members' progress, another leader.
+//! Peer calls for joining, member progress and leadership transfer.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! The transport between nodes.
 //!
-//! No message has a time within which all of it must arrive: links are slow, and entries and snapshots are large. A connection is
-//! given up when nothing moves on it (`muster-net`), and with it end the streams that it carries. Deadlines are for short questions.
+//! Transfers have no overall deadline, because links can be slow and entries and snapshots large. `muster-net` closes a
+//! connection when no data moves, which ends its streams. Only short requests have deadlines.
 
 mod channels;
 mod client;

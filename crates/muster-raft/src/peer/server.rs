@@ -1,4 +1,4 @@
-//! Answering the other nodes.
+//! Handles calls from other nodes.
 
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};

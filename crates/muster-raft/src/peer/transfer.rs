@@ -1,4 +1,4 @@
-//! A snapshot on its way between nodes: parts of bounded size, each with a checksum, from any offset on.
+//! Transfers snapshots in checksummed parts of limited size. A transfer can resume at any offset.
 
 use std::io::{self, Write};
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! The bound on what waits. New jobs leave some of it to the reports, cancels and settings that make room again, and each tenant some to
-//! the others.
+//! Limits the commands waiting to be proposed. Part of the capacity is reserved for reports, cancellations and
+//! settings, and no tenant can take all of the rest.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,4 +1,4 @@
-//! Commands of one caller on their way to a reply.
+//! One caller's commands while they await a reply.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};

@@ -1,5 +1,5 @@
-//! When new jobs are refused before they are in the log, so that they certainly have no effect: without room on disks, without memory
-//! for live jobs, and when what waits has waited too long already.
+//! Rejects new jobs when disk space or memory is low or the proposal queue lags. Rejection happens before the log, so
+//! the jobs have no effect.
 
 use std::time::Duration;
 

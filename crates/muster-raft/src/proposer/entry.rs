@@ -1,4 +1,4 @@
-//! On the leader: a group of calls becomes one log entry.
+//! Combines a group of calls into one log entry on the leader.
 
 use std::time::Instant;
 

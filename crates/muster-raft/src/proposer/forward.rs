@@ -1,6 +1,6 @@
-//! On a follower: groups of calls travel to the leader, new jobs over one stream and all else over another.
+//! Forwards groups of calls from a follower to the leader.
 //!
-//! They share a connection, which takes turns between them: so reports do not wait until a large job has arrived.
+//! New jobs and other commands use separate streams on one connection, so reports do not wait behind a large job.
 
 use std::collections::HashMap;
 

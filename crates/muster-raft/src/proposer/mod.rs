@@ -1,8 +1,8 @@
-//! The way of commands into the log.
+//! Proposes commands to the log.
 //!
-//! On the leader everything that waits becomes one entry, encoded once; there is no linger: the sync of the entry in
-//! flight is what forms the next batch. On a follower the same gathering sends groups to the leader. A group that comes
-//! back is repeated as long as its callers wait, which is safe since every command is idempotent.
+//! The leader encodes all waiting commands as one entry. There is no linger delay: the next batch forms while the
+//! current entry is synced. A follower forwards groups in the same way. A failed group is retried while its callers
+//! wait, which is safe because all commands are idempotent.
 
 mod admission;
 mod call;

@@ -1,4 +1,4 @@
-//! Commands of entries that this node proposed, for when they are applied here: what was encoded need not be decoded again.
+//! Caches the commands of entries that this node proposed, so that it can apply them without decoding.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Where callers meet the proposer.
+//! The interface through which callers submit commands to the proposer.
 
 use std::sync::Arc;
 

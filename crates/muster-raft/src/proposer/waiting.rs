@@ -1,8 +1,8 @@
-//! What waits for its turn on this node, and whose turn it is.
+//! The fair queue of calls waiting to be proposed.
 //!
-//! Start-time fair queueing (Goyal, Vin, Cheng, 1996) over the bytes of calls: first between those that bring new jobs and all others,
-//! then between the lines of new jobs, one for each tenant. So a tenant with a thousand callers holds up itself, and neither
-//! its neighbours nor the reports and cancels that make room again. `docs/internals/adr/027-overload.md`.
+//! It applies start-time fair queueing (Goyal, Vin and Cheng, 1996) to bytes: first between new jobs and all other
+//! commands, and then between tenants. A tenant with many callers therefore delays neither other tenants nor reports
+//! and cancellations. See `docs/internals/adr/027-overload.md`.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 

@@ -1,4 +1,4 @@
-//! Writing the applied state back to the store.
+//! Writes checkpoints of the applied state to the store.
 
 use std::path::PathBuf;
 use std::sync::Arc;

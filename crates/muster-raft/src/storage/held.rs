@@ -1,4 +1,5 @@
-//! Who else holds the applied state, and for how long: `muster_state_held_seconds`. Entries wait meanwhile.
+//! Measures how long each user holds the state lock (`muster_state_held_seconds`). No entries are applied during that
+//! time.
 
 use metrics::Histogram;
 

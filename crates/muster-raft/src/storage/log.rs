@@ -1,4 +1,4 @@
-//! The log.
+//! Implements openraft's log storage on top of the store.
 
 use std::fmt::Debug;
 use std::io;

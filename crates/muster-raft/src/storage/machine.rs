@@ -1,4 +1,4 @@
-//! Applying committed entries.
+//! Applies committed entries to the state machine.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! openraft's storage traits over the store, and the applied state.
+//! Implements openraft's storage traits and holds the applied state.
 
 mod checkpoint;
 mod held;

@@ -1,4 +1,4 @@
-//! Snapshots as openraft sees them.
+//! Adapts the store's snapshots to openraft.
 
 use std::io;
 use std::path::PathBuf;

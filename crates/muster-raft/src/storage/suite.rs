@@ -1,8 +1,7 @@
-//! openraft's own tests of storage, over the real store.
+//! Runs openraft's storage test suite against the real store.
 //!
-//! The suite lets some logs begin at index 1 and reads them from 0, or purges below their beginning. A real log begins at 0, with the membership that
-//! `initialize` writes, or after what was purged; the store calls anything else damage. [`FromFirst`] keeps the suite's
-//! reads and purges above what it appended first and changes nothing else.
+//! The suite sometimes reads or purges below the start of a log, which the store treats as corruption. [`FromFirst`]
+//! clamps those operations to the first appended index and changes nothing else.
 
 use std::fmt::Debug;
 use std::io;

@@ -1,4 +1,4 @@
-//! How clusters begin, and what is refused.
+//! Tests of cluster bootstrap and the cases that it rejects.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 

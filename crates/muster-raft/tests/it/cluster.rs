@@ -1,4 +1,4 @@
-//! Three nodes over loopback: proposals, elections, restarts, reads.
+//! Tests of proposals, elections, restarts and reads with three nodes on loopback.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 

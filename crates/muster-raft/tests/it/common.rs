@@ -1,4 +1,4 @@
-//! Clusters of nodes in this process, over loopback, with real stores in a temporary directory.
+//! Starts in-process clusters on loopback, with real stores in a temporary directory.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

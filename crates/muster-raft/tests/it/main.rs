@@ -1,4 +1,4 @@
-//! Tests of whole nodes of the consensus layer, in one binary: each of its own would be compiled and linked for itself.
+//! Integration tests of the consensus layer. They share one binary to save compile and link time.
 
 mod bootstrap;
 mod cluster;

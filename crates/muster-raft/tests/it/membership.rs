@@ -1,4 +1,4 @@
-//! The membership changes while the cluster runs: nodes join, leave, are replaced, move; others lead.
+//! Tests of joining, removing, replacing and moving nodes, and of leadership transfer.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 

@@ -1,4 +1,4 @@
-//! Who fills the cluster waits for himself: neither reports nor the jobs of other tenants wait behind him.
+//! Tests that a tenant that floods the cluster delays neither reports nor other tenants.
 
 use std::pin::pin;
 

@@ -1,4 +1,4 @@
-//! Payloads of a long queue lie in files, also after a restart, and nobody notices.
+//! Tests that payload paging is transparent, including after a restart.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

@@ -1,4 +1,4 @@
-//! Nodes that lost data come back, and do no harm meanwhile.
+//! Tests that nodes recover safely from data loss.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 

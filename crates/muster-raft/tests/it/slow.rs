@@ -1,4 +1,4 @@
-//! Links that carry little.
+//! Tests with low-bandwidth links.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 

@@ -1,4 +1,4 @@
-//! Encrypted connections: between nodes, of new ones, and of those that are none.
+//! Tests of TLS between members, with joining nodes and with unauthorised peers.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,4 @@
-//! Snapshots on their way between nodes.
+//! Tests of snapshot transfers.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 

@@ -1,4 +1,4 @@
-//! Three nodes in this process, and a worker that speaks the raw protocol.
+//! An in-process three-node cluster, and a worker that uses the raw protocol.
 
 use std::fmt::Write as _;
 use std::net::TcpListener;

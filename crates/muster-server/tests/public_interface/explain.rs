@@ -1,4 +1,4 @@
-//! Why a job does not run.
+//! Tests of job explanations.
 
 use muster_proto::v1;
 use muster_proto::v1::JobState;

@@ -1,4 +1,4 @@
-//! Keys: the first one, what it lets its holder do, and its end.
+//! Tests of the first API key, its permissions and its revocation.
 
 use muster_proto::v1;
 use muster_proto::v1::attempt_report::Outcome;

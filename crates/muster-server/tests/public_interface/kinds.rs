@@ -1,4 +1,4 @@
-//! Kinds, priorities, and jobs that no worker accepts.
+//! Tests of kinds, priorities and unroutable jobs.
 
 use muster_proto::v1;
 use muster_proto::v1::kind_service_client::KindServiceClient;

@@ -1,4 +1,4 @@
-//! Limits, throttling and ordering keys.
+//! Tests of limits, throttling and ordering keys.
 
 use muster_proto::v1;
 use muster_proto::v1::explain_limit_response::State;

@@ -1,4 +1,4 @@
-//! The public interface of three nodes in one process, through plain gRPC clients.
+//! Tests the public API of an in-process cluster through plain gRPC clients.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,5 +1,5 @@
-//! Who may call what: every role tries every call, in its own tenant and in another one. Calls, rights and fields come from the declarations,
-//! so a new call is tried as soon as it exists.
+//! Tests every RPC with every role, in the caller's own tenant and in another. The RPCs and rights come from the
+//! declarations, so new RPCs are covered automatically.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Memory for live jobs that runs out: who is refused, and how it is told.
+//! Tests which tenants are rejected when memory is low, and the resulting errors.
 
 use std::time::Duration;
 

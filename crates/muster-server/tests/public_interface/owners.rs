@@ -1,4 +1,4 @@
-//! One call with jobs of several tenants.
+//! Tests calls that contain jobs for several tenants.
 
 use muster_proto::v1;
 use tonic::{Code, Request};

@@ -1,4 +1,4 @@
-//! Quotas of tenants: set, shown, refused over.
+//! Tests of setting, reading and exceeding quotas.
 
 use std::time::Duration;
 

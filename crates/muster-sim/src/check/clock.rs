@@ -1,4 +1,4 @@
-//! When the log's own time had come so far.
+//! Relates the log's replicated time to the recording clock.
 
 use crate::facts::{Entry, Facts};
 

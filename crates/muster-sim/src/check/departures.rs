@@ -1,6 +1,6 @@
-//! When ended jobs leave the history, worked out a second time: from the rules of their tenants and from purges.
+//! Independently computes when finished jobs leave the history, from tenant retention rules and purges.
 //!
-//! The rules of the cluster keep a job for a day at least, which is longer than any run.
+//! The cluster's own retention is at least a day, which exceeds the length of any run.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! What a checker found.
+//! The results of a checker.
 
 use serde::Serialize;
 

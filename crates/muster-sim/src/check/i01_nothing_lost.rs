@@ -1,5 +1,5 @@
-//! I1: an acknowledged job is in the last scan, once, with its owner. From inside: it is in the applied log, and all that
-//! the log accepted is in the last scan. Jobs that may have left the history are for I22.
+//! I1: every acknowledged job appears exactly once in the final scan, with its tenant. The log check also requires the
+//! job to be in the applied log, and every accepted job to be in the final scan. I22 covers jobs that may have expired.
 
 use crate::check::Findings;
 use crate::check::departures::Departures;

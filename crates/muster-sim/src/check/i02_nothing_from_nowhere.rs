@@ -1,6 +1,5 @@
-//! I2: every job that is seen was asked for before, by a call that did not certainly fail. From
-//! inside: so was every job that the log accepted. What is to be accepted together or not at all
-//! is not accepted in part.
+//! I2: every job that is observed or in the log was requested by a call that did not definitely fail. An atomic call is
+//! never accepted in part.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,4 @@
-//! I3: one id and one idempotency key make one job, however often they are sent. From outside.
+//! I3: one id or idempotency key creates one job, regardless of retries. Checked externally.
 
 use std::collections::HashMap;
 

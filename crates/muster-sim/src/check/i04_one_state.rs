@@ -1,4 +1,4 @@
-//! I4: a job is in one state at each index and moves along legal edges only. From inside.
+//! I4: a job has one state at each log index and makes only legal transitions. Checked against the log.
 
 use std::collections::HashMap;
 

@@ -1,5 +1,5 @@
-//! I5: accepted jobs are live or ended, and all counters equal a recount. From outside by the last scan; from inside
-//! wherever a node recorded its own count.
+//! I5: every accepted job is live or finished, and all counters equal a recount. Checked against the final scan and
+//! against the counts that nodes recorded.
 
 use std::collections::BTreeMap;
 

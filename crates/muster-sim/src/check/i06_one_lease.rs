@@ -1,5 +1,5 @@
-//! I6: a job has at most one lease in force, fences grow, and no fence is given twice. From outside by what workers
-//! began; from inside by grants and ends, and what workers began was granted.
+//! I6: a job has at most one active lease, and fencing tokens are unique and increasing. Checked against the attempts
+//! that workers started, and against the log, which must have granted each of them.
 
 use std::collections::HashMap;
 

@@ -1,6 +1,6 @@
-//! I7: a report is taken only from the holder of the lease in force. From outside: never when a later attempt had
-//! begun before the report was first sent, and one success per job; from inside by the lease at that index, and what
-//! workers were told is what the log decided.
+//! I7: only the holder of the active lease can report. Externally, a job succeeds at most once, and a report first sent
+//! after a later attempt started is never accepted. In the log, the lease must be active, and the worker must receive
+//! the logged decision.
 
 use std::collections::{HashMap, HashSet};
 

@@ -1,5 +1,5 @@
-//! I8: two attempts of a job run at once only when the earlier one's lease was lost, and a fenced resource is used in
-//! the order of fences. From outside.
+//! I8: two attempts of a job overlap only if the earlier one lost its lease, and a fenced resource is used in token
+//! order. Checked externally.
 
 use crate::check::{Findings, order};
 use crate::facts::Facts;

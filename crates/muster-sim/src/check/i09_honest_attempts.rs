@@ -1,5 +1,5 @@
-//! I9: attempts are those that began and count, budgets hold, and a job dies exactly when a budget is used up or its
-//! handler said so. From outside by the last scan; from inside by grants and ends.
+//! I9: attempt counts are accurate, attempt limits hold, and a job dies exactly when it reaches a limit or fails
+//! permanently. Checked against the final scan and the log.
 
 use std::collections::HashMap;
 

@@ -1,5 +1,5 @@
-//! I10: a job that ended stays as it ended. From outside: what was reported, cancelled or read as ended is so in the
-//! last scan; from inside: nothing happens to a job after its end, and the last scan shows the end that the log has.
+//! I10: a finished job never changes. The final scan must agree with every observed outcome and with the log, and the
+//! log has no later effect on the job.
 
 use std::collections::HashMap;
 

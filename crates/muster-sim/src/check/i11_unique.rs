@@ -1,5 +1,5 @@
-//! I11: a unique key has one holder. One more job may wait for it, if its call asked for that, and does not start before the key is free.
-//! From inside, after each entry.
+//! I11: a unique key has one holder. One more job can wait for it on request, and does not start before the key is
+//! free. Checked against the log after each entry.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

@@ -1,5 +1,5 @@
-//! I12: jobs of an ordering key run in the order of their acceptance, one at a time. From outside by attempts whose reports
-//! were taken; from inside at every grant, where also the death of a strict job must hold up the others.
+//! I12: jobs with one ordering key run one at a time, in order of acceptance. Checked against accepted reports and at
+//! every grant in the log, where a dead strict job must also block its successors.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 

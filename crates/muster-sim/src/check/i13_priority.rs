@@ -1,6 +1,6 @@
-//! I13: of the available jobs for which all the same decides who may start them, the one whose turn it is starts: least
-//! `available_at + level × aging`, then first accepted. From inside, at every start. Jobs with an ordering key are left
-//! out: one that was revived may have the place of a dead one.
+//! I13: among equivalent available jobs, the one with the smallest `available_at + level × aging` starts first, and
+//! ties go to the one accepted first. Checked at every start in the log. Jobs with an ordering key are excluded,
+//! because a redriven job can take a dead job's position.
 
 use std::collections::{BTreeSet, HashMap};
 

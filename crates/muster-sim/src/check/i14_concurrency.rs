@@ -1,5 +1,5 @@
-//! I14: no more jobs run at once behind a limiter than its rule allows. From outside by attempts whose reports were taken,
-//! where one rule applied all along; from inside at every grant.
+//! I14: concurrency limits are never exceeded. Checked at every grant in the log, and against accepted reports if the
+//! rule never changed.
 
 use std::collections::HashMap;
 

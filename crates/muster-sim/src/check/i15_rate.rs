@@ -1,6 +1,5 @@
-//! I15: over every window of length L no more than `burst + rate × L` tokens of a limiter are taken. A token bucket, filled
-//! by replicated time (from inside) and by the recording clock with some slack (from outside). And nothing starts behind a
-//! key that a worker reported as throttled.
+//! I15: a limiter issues at most `burst + rate × L` tokens in any window of length L, and no job starts while its key
+//! is throttled. Checked with a token bucket, exactly in replicated time and with a tolerance on the recording clock.
 
 use std::collections::HashMap;
 

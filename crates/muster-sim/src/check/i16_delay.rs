@@ -1,4 +1,4 @@
-//! I16: nothing starts before its time. By replicated time from inside, by the recording clock with slack from outside.
+//! I16: no job starts early. Checked exactly in replicated time and with a tolerance on the recording clock.
 
 use std::collections::HashMap;
 

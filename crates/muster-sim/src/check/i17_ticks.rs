@@ -1,6 +1,6 @@
-//! I17: each tick of a schedule is decided once, whoever leads, and none is passed over. From inside.
+//! I17: each tick of a schedule is decided exactly once, across leader changes. Checked against the log.
 //!
-//! It needs no pattern: the schedules of runs that are judged tick evenly, so an instant that is missing shows as a longer step.
+//! Test schedules tick at fixed intervals, so a missing tick appears as a longer interval.
 
 use std::collections::{BTreeMap, HashMap};
 

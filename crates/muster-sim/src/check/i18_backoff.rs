@@ -1,5 +1,5 @@
-//! I18: the wait after a failure is what the job's policy allows. From inside by the instants the nodes computed; from
-//! outside the next attempt does not begin before the shortest wait allowed.
+//! I18: the delay after a failure follows the job's backoff policy. Checked against the times in the log; externally,
+//! the next attempt must not start before the minimum delay.
 
 use std::collections::HashMap;
 

@@ -1,5 +1,5 @@
-//! I19: a job of a workflow goes on in the entry in which the last of its parents ends as it demands, never before, and learns how they
-//! ended. It is cancelled in the entry in which one ends otherwise. From inside.
+//! I19: a workflow job is released, with its parents' outcomes, in the entry in which its last parent finishes as
+//! required. It is cancelled in the entry in which a parent finishes differently. Checked against the log.
 
 use std::collections::HashMap;
 

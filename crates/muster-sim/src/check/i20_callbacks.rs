@@ -1,5 +1,5 @@
-//! I20: each callback of a batch is enqueued once, in the entry that makes it due. Nothing comes into a sealed batch from outside, and its counts
-//! equal a recount. From inside; and a seal that was acknowledged is in the log.
+//! I20: each batch callback is enqueued once, in the entry that makes it due. A sealed batch accepts no external jobs,
+//! its counters equal a recount, and an acknowledged seal is in the log. Checked against the log.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 

@@ -1,5 +1,5 @@
-//! I21: a job whose cancel was answered with `cancelled` has ended as cancelled and does not start any more. A start after it is
-//! told by the fence, which holds the log index of its grant; the index of the cancel by its answer, or by what nodes applied.
+//! I21: a job whose cancellation returned `cancelled` has finished as cancelled and never starts again. A fencing token
+//! contains the log index of its grant, which is compared with the index of the cancellation.
 
 use std::collections::HashMap;
 

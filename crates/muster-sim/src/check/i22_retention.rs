@@ -1,5 +1,5 @@
-//! I22: retention and purges take no live job, no dead one that others wait for, and none before its time; what they took stays away. What
-//! readers and the last scan find is held against the log.
+//! I22: retention and purges never remove a live job, a dead job that others wait for, or a job that is not due, and
+//! removed jobs never reappear. Reads and the final scan are checked against the log.
 
 use std::collections::HashMap;
 

@@ -1,5 +1,5 @@
-//! I23: nothing starts in a stopped queue, or of a stopped kind. From outside by fences between the log indexes at which a stop and the next
-//! resume took effect; from inside at every grant.
+//! I23: no job starts while its queue or kind is paused. Checked at every grant in the log, and externally by comparing
+//! fencing tokens with the log indexes of the pause and resume.
 
 use std::collections::{HashMap, HashSet};
 

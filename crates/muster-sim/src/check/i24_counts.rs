@@ -1,5 +1,5 @@
-//! The part of I24 about counts: what a client is told of a queue or a tenant is what the log says up to the index as of which it was
-//! answered, and that is no earlier than anything which the cluster had told before the call began.
+//! I24 for counts: the counts of a queue or tenant match the log at the index of the response, and that index is not
+//! older than any response completed before the call started.
 
 use std::collections::BTreeMap;
 

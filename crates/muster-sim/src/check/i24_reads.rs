@@ -1,6 +1,6 @@
-//! I24: reads are linearizable. Each job is a register whose versions are log indexes: a read that begins after
-//! something was known to have happened sees it or something later. From outside in n log n; with server records a
-//! version must also have the state that the log gave it. Counts: `i24_counts.rs`.
+//! I24: reads are linearizable. Each job is a register versioned by log index, and a read must see at least every
+//! version known before it started. With server records, each version must also have the state in the log.
+//! `i24_counts.rs` covers counts.
 
 use crate::check::departures::Departures;
 use crate::check::timeline::Timelines;

@@ -1,4 +1,5 @@
-//! I25: each client sees its own writes, and what it sees never goes back, whichever node answers. From outside.
+//! I25: a client sees its own writes and its reads are monotonic, regardless of which node responds. Checked
+//! externally.
 
 use std::collections::HashMap;
 

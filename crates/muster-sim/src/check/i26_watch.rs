@@ -1,6 +1,6 @@
-//! I26: a watch delivers changes in the order of the log, each once, and its progress marks are true. One that promises
-//! every change leaves none out; one that promises the latest ends with the job's end. From outside: indexes never go
-//! back, and states follow each other as a job's life allows; with server records nothing is missing or invented.
+//! I26: a watch delivers changes once and in log order, with correct progress markers. A watch of all changes omits
+//! none, and a watch of the latest state ends when the job finishes. Externally, indexes and state transitions are
+//! checked; server records also reveal missing or invented changes.
 
 use std::collections::{BTreeMap, HashMap};
 

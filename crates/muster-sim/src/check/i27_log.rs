@@ -1,8 +1,8 @@
-//! I27, as far as a history shows it: one leader at a time, one entry per index and none left out, terms and applied
-//! indexes never go back. From inside.
+//! I27: there is one leader at a time and one entry per index, without gaps, and terms and applied indexes never
+//! decrease. Checked against the log.
 //!
-//! Votes are ordered by term and then by node, so a node that has voted for one in a term may yet vote for another of a greater
-//! number. Both can come to lead in that term, then, one after the other; never the other way round.
+//! Votes are ordered by term and then by node id, so two nodes can lead in succession within one term, but only in
+//! increasing order of id.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

@@ -1,5 +1,4 @@
-//! I28: nodes that applied the same index have the same state and saw the same effects. From inside, and by the last
-//! scan.
+//! I28: nodes at the same log index have the same state and effects. Checked against the log and the final scan.
 
 use std::collections::HashMap;
 

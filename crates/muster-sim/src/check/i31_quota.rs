@@ -1,5 +1,5 @@
-//! I31: a tenant never has more jobs and bytes than its quota allows when one comes in, nor do jobs come in faster. From inside at
-//! every acceptance, against a recount.
+//! I31: an accepted job never exceeds its tenant's quota of jobs, bytes or enqueue rate. Checked against a recount at
+//! every acceptance in the log.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,5 @@
-//! I32: after the last fault all work gets done within a bound, and all nodes come to the same index. From outside.
+//! I32: after the last fault, all work finishes within a time limit and all nodes reach the same index. Checked
+//! externally.
 
 use crate::check::Findings;
 use crate::facts::Facts;

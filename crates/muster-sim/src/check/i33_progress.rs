@@ -1,5 +1,5 @@
-//! I33: the run did something: calls of each kind asked for went well, and each kind of fault that was asked for, or injected
-//! more than now and then, took effect. From outside.
+//! I33: the run was not vacuous. Each required kind of call succeeded, and each required or frequently injected fault
+//! took effect. Checked externally.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! I34: a job expires when it was not started within its time, never earlier, never after a start, and those whose time is
-//! over first expire first. An attempt without a result is no start. From outside by the last scan, from inside by replicated time.
+//! I34: a job expires only if it has not started in time, and jobs expire in deadline order. An attempt without a
+//! result does not count as a start. Checked against the final scan and in replicated time.
 
 use std::collections::{BTreeSet, HashMap};
 

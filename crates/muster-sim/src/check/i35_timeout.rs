@@ -1,5 +1,5 @@
-//! I35: an attempt is ended by its timeout when its time is over, never earlier, and those whose time is over first end
-//! first. From outside by attempts whose reports were taken, from inside by replicated time.
+//! I35: an attempt times out when its time limit passes, never earlier, and attempts time out in deadline order.
+//! Checked against accepted reports and in replicated time.
 
 use std::collections::{BTreeSet, HashMap};
 

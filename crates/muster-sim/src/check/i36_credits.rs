@@ -1,5 +1,5 @@
-//! I36: no session holds attempts of more slots than it has made room for, and none gets one after it asked for no more or
-//! was over. From inside, at every grant.
+//! I36: a session never holds more slots than it has offered, and receives no job after it has stopped accepting work
+//! or closed. Checked at every grant in the log.
 
 use std::collections::HashMap;
 

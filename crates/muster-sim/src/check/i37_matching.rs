@@ -1,5 +1,5 @@
-//! I37: a job goes to a worker that accepts its tenant, queue, kind and version and carries its required labels. From inside,
-//! at every grant.
+//! I37: a job goes only to a worker that accepts its tenant, queue, kind and version and has its required labels.
+//! Checked at every grant in the log.
 
 use std::collections::HashMap;
 

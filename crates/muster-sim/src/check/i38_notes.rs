@@ -1,5 +1,5 @@
-//! I38: the progress of an attempt never goes back, and the next attempt receives the latest checkpoint and all steps. Only the holder of the
-//! lease writes them. From inside; and the progress that readers see is that of the version which they read.
+//! I38: an attempt's progress never decreases, the next attempt receives the latest checkpoint and all steps, and only
+//! the lease holder writes them. Checked against the log. Readers must see the progress of the version that they read.
 
 use std::collections::HashMap;
 

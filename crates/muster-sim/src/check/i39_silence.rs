@@ -1,5 +1,5 @@
-//! I39: a lease that needs signs of life ends when there was none for its time, and never earlier. That time is the heartbeat timeout of the job,
-//! or what a worker without a session asked for. From inside, by replicated time.
+//! I39: a lease that requires heartbeats ends when they stop for its timeout, and never earlier. The timeout is the
+//! job's heartbeat timeout or the lease duration that a polling worker requested. Checked in replicated time.
 
 use std::collections::BTreeMap;
 

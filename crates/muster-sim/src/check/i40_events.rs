@@ -1,7 +1,8 @@
-//! I40: an event counts once for its id. In its entry each rule that fits gets a job, no other does, and all jobs go on that wait for it; none
-//! goes on without it before its time is over. From inside; and an event that was acknowledged is in the log.
+//! I40: an event takes effect once per id. Its entry creates a job for exactly the matching rules and releases all jobs
+//! that wait for it. Those jobs are not released otherwise before their timeout, and an acknowledged event is in the
+//! log.
 //!
-//! Jobs of runs that are judged wait for nothing else while they wait for an event.
+//! In test runs, a job that waits for an event waits for nothing else.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 

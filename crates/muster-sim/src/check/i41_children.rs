@@ -1,5 +1,6 @@
-//! I41: the children of a report are accepted in the entry in which their parent succeeds, into its batch; none is if it does not succeed or its
-//! batch is cancelled. From inside. Children of runs that are judged have no keys and name no batch.
+//! I41: child jobs join their parent's batch in the entry in which the parent succeeds. None is accepted if the parent
+//! does not succeed or its batch is cancelled. Checked against the log. In test runs, children have no keys and name no
+//! batch.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 

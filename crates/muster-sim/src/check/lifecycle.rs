@@ -1,4 +1,4 @@
-//! The edges of a job's life, written down a second time, from the documentation.
+//! The legal job state transitions, written from the documentation independently of the core.
 
 use crate::history::JobState;
 use crate::history::JobState::{Available, Blocked, Cancelled, Dead, Expired, Retrying, Running, Scheduled, Succeeded};

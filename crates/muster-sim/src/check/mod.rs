@@ -1,8 +1,7 @@
-//! One checker per invariant. A checker reads facts and says what contradicts the invariant; it knows neither the core
-//! nor the simulator.
+//! One checker per invariant. Checkers read facts and report violations, independently of the core and the simulator.
 //!
-//! Each is linear or n log n. Those that look from outside need calls, attempts and the last scan only; those that
-//! look inside say that they did not judge when the history has no server side.
+//! Each runs in O(n log n) time or better. External checks need only calls, attempts and the final scan. Checks against
+//! the log are reported as skipped if the history has no server records.
 
 mod clock;
 mod departures;

@@ -1,4 +1,4 @@
-//! Attempts of each job in the order of their fences.
+//! Orders each job's attempts by fencing token.
 
 use crate::facts::{Attempt, Facts};
 

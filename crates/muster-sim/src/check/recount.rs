@@ -1,4 +1,4 @@
-//! Live jobs by tenant, queue and state, counted anew from the effects of log entries.
+//! Recounts live jobs by tenant, queue and state from the effects of log entries.
 
 use std::collections::HashMap;
 

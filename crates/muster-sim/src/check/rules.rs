@@ -1,4 +1,4 @@
-//! The rule book of limits as a history tells it, and the limiters that a job must pass.
+//! Reconstructs the limit rules from a history, and finds the limiters that apply to a job.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! What the applied log says of each job: its states with the log indexes at which it entered them.
+//! Reconstructs each job's states, with their log indexes, from the applied log.
 
 use std::collections::HashMap;
 

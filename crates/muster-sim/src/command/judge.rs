@@ -1,4 +1,4 @@
-//! `judge` and `generate`.
+//! The `judge` and `generate` subcommands.
 
 use std::fs::File;
 use std::io::{BufWriter, Write};

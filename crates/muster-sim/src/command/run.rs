@@ -1,4 +1,4 @@
-//! `run`.
+//! The `run` subcommand.
 
 use std::fs::File;
 use std::io::{BufWriter, IsTerminal, Write};

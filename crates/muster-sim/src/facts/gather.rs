@@ -1,4 +1,4 @@
-//! From records to tables.
+//! Builds the fact tables from records.
 
 use crate::facts::*;
 use crate::history::*;

@@ -1,4 +1,4 @@
-//! Small numbers for what is named again and again.
+//! Interns repeated names as small integers.
 
 use std::borrow::Borrow;
 use std::collections::HashMap;

@@ -1,7 +1,7 @@
-//! The facts of one history in tables, as checkers use them.
+//! The facts of one history, in tables shared by all checkers.
 //!
-//! Names and job ids become small numbers, calls and their completions one row, repeats of a report one attempt: a
-//! history of a million operations fits into a few hundred megabytes, once, for all checkers.
+//! Names and ids are interned, a call and its completion share a row, and duplicate reports are merged, so a million
+//! operations fit in a few hundred megabytes.
 
 mod gather;
 mod intern;

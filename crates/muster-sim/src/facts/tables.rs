@@ -1,4 +1,4 @@
-//! Rows of the tables.
+//! The row types of the fact tables.
 
 use crate::history::*;
 

@@ -1,4 +1,4 @@
-//! Calls about batches. Many clients share a few, so that jobs race with seals and cancels.
+//! Simulated batch calls. Clients share a few batches, so that enqueues race with seals and cancellations.
 
 use muster_core::{BatchCommand, Entrance, JobId, NewBatch, Occasion};
 

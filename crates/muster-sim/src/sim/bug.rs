@@ -1,4 +1,5 @@
-//! Bugs of the modelled log, which stands for what the store and Raft promise: a checker must find each of them.
+//! Deliberate bugs in the simulated log, which models the guarantees of the store and Raft. A checker must detect each
+//! one.
 
 /// A bug of the replicated log, of reads or of restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

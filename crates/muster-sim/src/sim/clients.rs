@@ -1,4 +1,4 @@
-//! Scripted clients. A client makes one call at a time and repeats one of unknown outcome with the same ids.
+//! Scripted clients. Each makes one call at a time, and retries with the same ids if the outcome is unknown.
 
 use std::collections::VecDeque;
 

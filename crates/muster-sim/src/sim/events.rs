@@ -1,4 +1,4 @@
-//! Calls about events: rules that change while events come, repeats under one id, and jobs that wait.
+//! Simulated event calls, including concurrent rule changes, duplicate events and waiting jobs.
 
 use muster_core::{EventCommand, EventRule, EventWait, JobId, JobSpec, NewEvent};
 

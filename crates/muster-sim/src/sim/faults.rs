@@ -1,4 +1,4 @@
-//! Faults: begun, over, and whether they did anything.
+//! Starts and heals faults, and records whether they took effect.
 
 use crate::history::{Fault, FaultKind, Record};
 use crate::sim::rng::Rng;

@@ -1,4 +1,4 @@
-//! The history of ended jobs: it hides what the core says is to leave, as the store of a node does.
+//! The simulated history of finished jobs. Like the real store, it hides jobs that the core has expired.
 
 use muster_core::{Core, HistoryCommand, JobFilter, JobRow, JobState, Keep, Removed};
 

@@ -1,4 +1,4 @@
-//! Rules that the clients of the simulator set and delete.
+//! The limit rules that simulated clients set and delete.
 
 use muster_core::{Command, LimitLevel, LimitRule, LimitSelector, RateLimit};
 

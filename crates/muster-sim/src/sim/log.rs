@@ -1,7 +1,7 @@
-//! The modelled replicated log: one leader, entries committed by a majority, the tail lost when the lead moves.
+//! The simulated replicated log, with one leader and majority commit.
 //!
-//! All nodes hold prefixes of one log. When the lead moves, what the new leader lacks is cut off everywhere at once;
-//! the votes guarantee that nothing committed is among it.
+//! All nodes hold prefixes of one log. On a leader change, entries that the new leader lacks are truncated everywhere
+//! at once. The election rules guarantee that none of them is committed.
 
 use std::rc::Rc;
 

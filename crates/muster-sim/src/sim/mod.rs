@@ -1,5 +1,5 @@
-//! The simulator: the queue core on a modelled replicated log, in one thread, under faults. The seed decides
-//! everything.
+//! A single-threaded, deterministic simulator that runs the core on a simulated log with faults. The seed determines
+//! the whole run.
 
 mod batches;
 mod bug;

@@ -1,4 +1,4 @@
-//! A node: a core, the rows it has written, and how much of the log it holds.
+//! A simulated node: a core, its stored rows and its prefix of the log.
 
 use std::collections::HashMap;
 

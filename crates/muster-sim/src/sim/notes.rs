@@ -1,4 +1,4 @@
-//! What attempts say while they run: signs of life, progress, checkpoints and steps.
+//! Simulated heartbeats, progress, checkpoints and steps.
 
 use bytes::Bytes;
 use muster_core::{Command, JobId, LeaseId, Name, Note, Progress, Step, StepReport};

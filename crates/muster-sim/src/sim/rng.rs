@@ -1,4 +1,4 @@
-//! Random numbers that are the same on every machine and in every version: SplitMix64.
+//! SplitMix64, which produces the same random numbers on every machine and in every version.
 
 /// A stream of numbers.
 #[derive(Clone, Debug)]

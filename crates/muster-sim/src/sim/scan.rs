@@ -1,4 +1,4 @@
-//! The last scan.
+//! The final scan of a simulated run.
 
 use muster_core::{JobFilter, JobRow};
 

@@ -1,4 +1,4 @@
-//! Schedules in the simulated world: there from the first entry on, and gone before a run drains.
+//! Simulated schedules. They exist from the first entry and are deleted before the run drains.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! What will be done to the cluster: calls of clients and faults, drawn from the seed before the run. Each item has a
-//! seed of its own, so that the others stay what they are when a shrinker leaves some out.
+//! The calls and faults of a run, generated from the seed in advance. Each item has its own seed, so removing one
+//! during shrinking does not change the others.
 
 use crate::history::{FaultKind, Micros};
 use crate::sim::rng::Rng;

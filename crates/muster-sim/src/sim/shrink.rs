@@ -1,4 +1,4 @@
-//! Makes a failing script smaller: leaves out faults and calls by halves, as long as the same checker still fails.
+//! Minimises a failing script by bisecting its faults and calls while the same checker still fails.
 
 use crate::sim::bug::LogBug;
 use crate::sim::script::{Options, Script};

@@ -1,4 +1,4 @@
-//! Workers: they open sessions, run what they are given for a time and with an end that the fence decides, and report.
+//! Simulated workers. An attempt's duration and outcome are derived from its fencing token.
 
 use std::collections::BTreeMap;
 

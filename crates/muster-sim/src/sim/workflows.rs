@@ -1,4 +1,4 @@
-//! Calls about workflows: small graphs of any shape.
+//! Simulated workflow calls with small random graphs.
 
 use muster_core::{JobId, JobSpec, Need, Parent, Start, WorkflowCommand, WorkflowJob};
 

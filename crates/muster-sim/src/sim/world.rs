@@ -1,4 +1,4 @@
-//! The simulated world: one clock, one queue of what is to happen, everything that lives in it.
+//! The state of a simulation: its clock, event queue and participants.
 
 use std::collections::{BTreeMap, BinaryHeap, HashMap};
 use std::io::Write;

@@ -1,4 +1,5 @@
-//! Bugs of the modelled log are found by checkers of the history, or stop the run. Those of the core: `scripts/mutants --bugs`.
+//! Tests that each bug in the simulated log is detected by a checker or stops the run. `scripts/mutants --bugs` covers
+//! bugs in the core.
 
 use muster_sim::sim::{self, LogBug, Mode, Options, shrink};
 

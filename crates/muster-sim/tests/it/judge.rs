@@ -1,4 +1,4 @@
-//! The judge as a program: its exit status and what it says.
+//! Tests the output and exit status of `muster-sim judge`.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

@@ -1,4 +1,4 @@
-//! Judge, recorder and simulator, in one program: each more would have to be linked.
+//! Integration tests of the checkers, recorder and simulator. They share one binary to save link time.
 
 mod bugs;
 mod judge;

@@ -1,4 +1,4 @@
-//! The recorder under many threads.
+//! Tests the recorder with many threads.
 
 use muster_sim::history::{
     Answer, Backoff, Claims, Enqueued, FaultKind, Header, How, Id, JobArgs, Operation, Reader, Record, Recorder,

@@ -1,4 +1,4 @@
-//! The simulator on fixed seeds.
+//! Runs the simulator with fixed seeds.
 
 use std::collections::{BTreeMap, BTreeSet};
 

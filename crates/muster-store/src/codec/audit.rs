@@ -1,4 +1,4 @@
-//! Values of the audit log.
+//! Encodes audit records.
 
 use muster_core::AuditRecord;
 

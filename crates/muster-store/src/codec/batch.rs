@@ -1,7 +1,7 @@
-//! A batch of commands: the data of a log entry.
+//! Encodes a batch of commands as the data of a log entry.
 //!
-//! `version, packing, body`. Packing 0: the body is the encoded batch. Packing 1: its length (u32, little endian), then its
-//! LZ4 block.
+//! The layout is `version, packing, body`. With packing 0, the body is the encoded batch. With packing 1, it is the
+//! batch's length (little-endian u32) followed by an LZ4 block.
 
 use std::borrow::Cow;
 

@@ -1,7 +1,7 @@
-//! Format 1, that of release 0.1: how many fields its types had. It is read and never written.
+//! The field counts of format 1 (release 0.1), which is read but never written.
 //!
-//! Its bytes are those of `muster-encoding` without the number of a struct's fields. This table stands in for those numbers and never
-//! changes: a field that was added since is zero in what format 1 stored.
+//! Format 1 is `muster-encoding` without the field count before each struct. This table supplies those counts and must
+//! never change. Fields added later decode as zero.
 
 /// Struct or enum, variant with named fields or "", fields. Sorted.
 const FIELDS: &[(&str, &str, u8)] = &[

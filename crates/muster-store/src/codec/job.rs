@@ -1,4 +1,4 @@
-//! Values of the history.
+//! Encodes the values of the job history: rows, id records, removals, postings and group counts.
 
 use muster_core::{JobRow, Removal};
 

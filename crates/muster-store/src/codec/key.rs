@@ -1,4 +1,4 @@
-//! Keys of state rows.
+//! Encodes the keys of state rows.
 
 use muster_core::RowKey;
 

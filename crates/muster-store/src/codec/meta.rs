@@ -1,4 +1,4 @@
-//! What a checkpoint and a snapshot say of themselves.
+//! Encodes the metadata of checkpoints and snapshots.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

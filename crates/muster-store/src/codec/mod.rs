@@ -1,6 +1,6 @@
-//! Bytes of commands and rows: a version byte, then the fields by `muster-encoding`, so that types grow by a line.
+//! Encodes commands and rows as a version byte followed by `muster-encoding` data.
 //!
-//! Old bytes stay readable: `fixtures/` keeps some of each released format.
+//! Old data must remain readable. `fixtures/` contains samples of each released format.
 
 mod audit;
 mod batch;

@@ -1,4 +1,4 @@
-//! Replies to a batch, on their way from the leader to the node that forwarded it.
+//! Encodes the replies that the leader returns for a forwarded batch.
 
 use bytes::Bytes;
 use muster_core::Reply;

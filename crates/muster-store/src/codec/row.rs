@@ -1,4 +1,4 @@
-//! Values of state rows.
+//! Encodes the values of state rows.
 
 use muster_core::Row;
 

@@ -1,4 +1,4 @@
-//! Round trips, versions, hostile bytes.
+//! Tests of round trips, format versions and malformed input.
 
 use muster_core::*;
 use proptest::prelude::*;

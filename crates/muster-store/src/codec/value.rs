@@ -1,4 +1,4 @@
-//! What all stored values have in common: a version byte, then the bytes of `muster-encoding`.
+//! The common framing of stored values: a version byte followed by `muster-encoding` data.
 
 use muster_encoding::{FieldCounts, encode_into};
 use serde::Serialize;

@@ -1,4 +1,4 @@
-//! Reading entries from the database, verified.
+//! Reads and verifies log entries from the database.
 
 use std::path::Path;
 

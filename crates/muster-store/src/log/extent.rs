@@ -1,4 +1,4 @@
-//! How much the log holds, in strides: enough to say how far it may be purged.
+//! Tracks the log's size in coarse segments, to decide how far it can be purged.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Bytes of the log's records for the fixtures.
+//! Encoded log records for the fixtures.
 
 use super::mark::{Owner, Refill};
 use super::record::{Record, Vote, begin_at, decode_link, encode_link};

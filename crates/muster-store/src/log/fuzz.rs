@@ -1,4 +1,4 @@
-//! Targets for the fuzzer.
+//! Fuzz targets for the log's stored records.
 
 use super::mark::Mark;
 use super::record::{Record, Vote, decode_link, encode_link, seal};

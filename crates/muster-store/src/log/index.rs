@@ -1,4 +1,4 @@
-//! What is known of the log without asking the disk: its bounds and its newest entries.
+//! The in-memory index of the log: its bounds and most recent entries.
 
 use std::collections::VecDeque;
 use std::time::Instant;

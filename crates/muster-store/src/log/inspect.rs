@@ -1,4 +1,4 @@
-//! Reading the log of a stopped node, without changing a byte of it.
+//! Reads the log of a stopped node without modifying it.
 
 use std::ops::ControlFlow;
 use std::path::Path;

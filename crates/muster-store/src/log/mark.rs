@@ -1,19 +1,18 @@
-//! The high-water mark: who the directory belongs to, how far the log had been synced, and the last vote.
+//! The high-water mark: the directory's owner, the synced end of the log, and the last vote.
 //!
-//! RocksDB drops a damaged end of its write-ahead log silently. A node that comes back without entries it acknowledged,
-//! or without a vote it gave, could break the cluster's promises; the mark lets it notice. The vote itself stands in the
-//! mark, so that a node whose log is lost still knows how it voted and may be refilled by its peers.
+//! RocksDB silently drops a corrupt tail of its write-ahead log. The mark lets a node detect that it has lost
+//! acknowledged entries or a vote. It contains the vote itself, so a node that has lost its log can still be refilled.
 //!
-//! Two copies, in files of their own beside the database. What is written when:
-//! - after every sync of the log, copy A is overwritten without a sync: survives a crash of the process at once and a
-//!   power cut as soon as the kernel has written it (or with the next synced round);
-//! - at most once per [`crate::StoreOptions::mark_interval`] while entries arrive, and once after the last of them, both
-//!   copies are written and synced, A before B, so that one is whole at any moment;
-//! - before a vote is answered, before a truncation (which lowers the mark) is written, and for every step of a refill,
-//!   the same at once.
+//! Two copies are stored in files next to the database:
 //!
-//! So: loss of any vote, and of any entry synced longer ago than the interval, is detected always; loss of a younger entry
-//! is detected unless a power cut hits within the interval. A mark is never ahead of the log.
+//! - After every log sync, copy A is overwritten without a sync. It survives a process crash immediately, and a power
+//!   failure once the kernel has written it.
+//! - At most once per [`crate::StoreOptions::mark_interval`], and once after the last entry, both copies are written
+//!   and synced, A before B, so that one is always intact.
+//! - Both are also synced before a vote response, before a truncation, and at each step of a refill.
+//!
+//! The loss of a vote or of an entry older than the interval is therefore always detected. The loss of a newer entry is
+//! detected unless the power fails within the interval. The mark is never ahead of the log.
 
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;

@@ -1,12 +1,11 @@
-//! The Raft log.
+//! The Raft log, in its own RocksDB instance with one writer thread.
 //!
-//! An own RocksDB instance, written by one thread. Callers add entries to an index in memory and to a queue under one
-//! lock, so both agree on the order; the thread turns all that waits into one synced batch. Entries form a hash chain
-//! (`record`), and a high-water mark beside the database (`mark`) shows when its end is missing.
+//! Callers add entries to the in-memory index and the write queue under one lock, so both have the same order. The
+//! thread writes all queued entries as one synced batch. Entries form a hash chain, and a separate high-water mark
+//! reveals a missing tail.
 //!
-//! **A failed write or sync is fatal.** What is on disk then is unknown, and a repeated sync may report success for
-//! pages the kernel has dropped. The callers get the error, everything later fails with [`Error::Failed`], and the
-//! node must exit; on the next start it reads what is there.
+//! **A failed write or sync is fatal.** The contents of the disk are then unknown, and a second sync may report success
+//! for pages that the kernel has dropped. All later operations fail with [`Error::Failed`], and the node must exit.
 
 mod disk;
 mod extent;

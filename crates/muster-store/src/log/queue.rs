@@ -1,4 +1,4 @@
-//! What waits for the writer thread, in order and bounded by bytes.
+//! The ordered queue of operations for the writer thread, limited by size in bytes.
 
 use std::collections::VecDeque;
 use std::sync::mpsc::SyncSender;

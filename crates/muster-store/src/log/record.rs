@@ -1,9 +1,8 @@
-//! Bytes of log entries: a hash chain.
+//! The stored format of log entries, which form a hash chain.
 //!
-//! Key: `e`, index (big endian). Value, little endian: version, kind, term, node, hash of the predecessor, own hash,
-//! data. The own hash is XXH3-128 over all of the header before it, the index, and the XXH3-128 of the data. So it is
-//! checksum and chain in one: an entry alone shows damage of its bytes, two neighbours show whether one follows the
-//! other. It is meant against damage, not against forgery.
+//! The key is `e` and the big-endian index. The value is little-endian: version, kind, term, node, predecessor's hash,
+//! own hash and data. The own hash is XXH3-128 over the preceding header fields, the index and the XXH3-128 of the
+//! data, so it serves as both checksum and chain link. It detects corruption but not forgery.
 
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_128;

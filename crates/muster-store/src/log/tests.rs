@@ -1,4 +1,4 @@
-//! The log against a model, against damage, and against cut files.
+//! Tests the log against a model, and with corrupt and truncated files.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;

@@ -1,4 +1,4 @@
-//! What the log holds.
+//! The types stored in the log.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! The one thread that writes the log: everything that waits becomes one write batch and one sync.
+//! The log's writer thread, which combines all queued operations into one batch and one sync.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

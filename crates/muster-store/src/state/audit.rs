@@ -1,5 +1,5 @@
-//! Records of calls: in the family of the position, under `audit` and their number. They come and go with the checkpoint whose row of the
-//! audit log tells of them, so what is on the disk is always one whole chain.
+//! Stores audit records under the prefix `audit` and their number, in the column family of the applied position. They
+//! are added and removed with the checkpoint that describes them, so the disk always holds one complete chain.
 
 use std::ops::Range;
 use std::sync::Arc;

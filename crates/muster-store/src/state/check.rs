@@ -1,5 +1,4 @@
-//! Reading everything of a state: every checksum is looked at, every record must decode and lie under its own key, every
-//! index entry must lead to what it names.
+//! Verifies the whole state database: checksums, decoding, record keys and index entries.
 
 use std::ops::ControlFlow;
 

@@ -1,4 +1,4 @@
-//! Targets for the fuzzer.
+//! Fuzz targets for the state store.
 
 #![allow(clippy::expect_used, reason = "a failure is what the fuzzer looks for")]
 

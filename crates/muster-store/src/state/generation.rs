@@ -1,4 +1,4 @@
-//! One state database and its directory. A snapshot install makes a new generation and drops the old one.
+//! One state database and its directory. Installing a snapshot creates a new generation and deletes the old one.
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};

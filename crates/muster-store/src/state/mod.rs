@@ -1,8 +1,8 @@
-//! The state as of a checkpoint, and the history of ended jobs.
+//! The checkpointed state and the history of finished jobs.
 //!
-//! A RocksDB instance of its own without a write-ahead log: what a crash takes is replayed from the Raft log, which is
-//! purged only below [`StateStore::durable_applied`]. Every checkpoint is one batch over all column families and carries
-//! its applied position; families are flushed together, so what is on disk is always exactly one checkpoint.
+//! This RocksDB instance has no write-ahead log. Data lost in a crash is replayed from the Raft log, which is purged
+//! only below [`StateStore::durable_applied`]. Each checkpoint is one batch with its applied position, and all column
+//! families are flushed together, so the disk always holds exactly one checkpoint.
 
 mod audit;
 mod check;

@@ -1,4 +1,4 @@
-//! Ended jobs and records of calls that no checkpoint has written yet. As large as the time between checkpoints makes it.
+//! Holds finished jobs and audit records in memory until a checkpoint writes them.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;

@@ -1,8 +1,8 @@
-//! The packed form of a snapshot: a database directory as one stream.
+//! Packs a snapshot's database directory into one stream.
 //!
-//! `MUSTSNAP`, then parts: length of the body (u32), CRC-32 of the body, body; little endian. A body begins with its tag:
-//! `h` the meta (first part), `f` a file's size and name, `d` data of that file, `e` the CRC-32 over the CRCs of all parts
-//! (last part). Nothing follows the end.
+//! The stream is `MUSTSNAP` followed by parts. A part is the body's length (u32), its CRC-32 and the body, all
+//! little-endian. The body starts with a tag: `h` for the metadata (first part), `f` for a file's size and name, `d`
+//! for its data, and `e` for the CRC-32 of all CRCs (last part). No data may follow the last part.
 
 #[cfg(any(test, fuzzing))]
 pub(super) mod fuzz;

@@ -1,8 +1,8 @@
-//! Payloads of a long queue lie in files, not in memory.
+//! Moves the payloads of a large backlog to mapped files.
 //!
-//! As long as payloads of live jobs take little memory, all of them stay there. Above that, those of waiting jobs go into files when a
-//! checkpoint has written their rows: they came last, so they start last. What lies in files is in the state on disk as well, and is gone with
-//! the process; a state that is loaded puts it there anew.
+//! Above a memory threshold, the payloads of waiting jobs are paged out after a checkpoint has written their rows,
+//! because the newest jobs start last. The files are temporary copies of the stored state and are recreated when it is
+//! loaded.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The snapshots of a node: pinned ones, read by the node that sends them, and files received from peers.
+//! Manages snapshots: pinned ones that this node sends, and files received from peers.
 
 use std::ffi::OsString;
 use std::io::Write;

@@ -1,4 +1,4 @@
-//! Checkpoints, history, snapshots.
+//! Tests of checkpoints, history and snapshots.
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What is given to and got from the state store.
+//! The input and output types of the state store.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A data directory with everything in it, and what it holds.
+//! Builds a data directory with every kind of data, and records its expected contents.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Kinds of damage, and the directories they are done to.
+//! The kinds of corruption, and the directory images that they are applied to.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Reading a damaged directory back: found out, harmless, or taken for good.
+//! Reads a corrupted directory and classifies the corruption as detected, harmless or missed.
 
 use std::fmt::Debug;
 use std::panic::{AssertUnwindSafe, catch_unwind};

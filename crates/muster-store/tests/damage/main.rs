@@ -1,6 +1,6 @@
-//! Damage to every kind of file of a data directory: what is read back is right, or the damage is found.
+//! Corrupts every kind of file in a data directory, and checks that reads are either correct or detect the corruption.
 //!
-//! A sample runs with the other tests. The whole, with totals:
+//! A sample runs with the other tests. To run all cases:
 //!
 //! ```text
 //! MUSTER_DAMAGE_ROUNDS=20 cargo nextest run --release -p muster-store --test damage --run-ignored only --no-capture

@@ -1,4 +1,4 @@
-//! What the load sees of a system.
+//! The interface between the workload and a system under test.
 
 mod muster;
 mod nats;

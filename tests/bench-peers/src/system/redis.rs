@@ -1,4 +1,4 @@
-//! Redis: a stream with a consumer group, on one node whose log is synced before each answer.
+//! Redis: a stream with a consumer group, on one node that syncs its log before each response.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! Finds the places that can be changed.
+//! Finds the mutation sites in a source file.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -1,7 +1,7 @@
-//! Finds what can be changed in a source file, and writes the file with all the changes in it, each behind a question.
+//! Rewrites a source file to contain all its mutants, each behind a run-time switch.
 //!
-//! `a < b` becomes `if on(7) { a <= b } else { a < b }`: so one build has all mutants, and an environment variable
-//! chooses one (Untch, Offutt, Harrold: Mutation analysis using mutant schemata, 1993).
+//! `a < b` becomes `if on(7) { a <= b } else { a < b }`, so one build contains all mutants and an environment variable
+//! selects one (Untch, Offutt and Harrold, *Mutation analysis using mutant schemata*, 1993).
 
 mod find;
 mod values;

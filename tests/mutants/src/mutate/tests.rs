@@ -1,4 +1,4 @@
-//! What mutants look like, and which there are.
+//! Tests of the generated mutants.
 
 use super::{Kind, find, write};
 

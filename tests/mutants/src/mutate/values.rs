@@ -1,4 +1,4 @@
-//! Values that a function may return at once, by its return type.
+//! The values that can replace a function's body, by return type.
 
 use syn::{GenericArgument, PathArguments, ReturnType, Type, TypePath};
 

@@ -1,4 +1,4 @@
-//! All trials, one after the other, on a few clusters.
+//! Runs all failpoint trials in sequence on a few clusters.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

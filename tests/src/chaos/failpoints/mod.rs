@@ -1,5 +1,4 @@
-//! A campaign over all failpoints: each is armed on a node of a real cluster under load, to die there, to fail, to pause.
-//! `docs/internals/testing.md` says how.
+//! Arms each failpoint on a real cluster under load, to crash, fail or pause. See `docs/internals/testing.md`.
 
 mod campaign;
 mod outcome;

@@ -1,4 +1,4 @@
-//! What came of a campaign.
+//! The results of a failpoint campaign.
 
 use std::collections::BTreeMap;
 use std::fmt;

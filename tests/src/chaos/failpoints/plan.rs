@@ -1,4 +1,4 @@
-//! What is tried: each point, with each action that it can do, on the nodes that pass it.
+//! Plans the trials: each failpoint, with each of its actions, on the nodes that reach it.
 
 use std::fmt;
 

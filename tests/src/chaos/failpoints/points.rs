@@ -1,4 +1,4 @@
-//! Which failpoints there are, by the source code.
+//! Finds the failpoints by scanning the source code.
 
 use std::fmt::Write as _;
 use std::fs;

@@ -1,4 +1,4 @@
-//! One trial: points are armed on a node, something brings it to pass them, and everything comes to rest again.
+//! Runs one trial: arms failpoints on a node, triggers them and waits for recovery.
 
 use std::io::{Read, Seek, SeekFrom};
 use std::path::PathBuf;

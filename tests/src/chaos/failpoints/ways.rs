@@ -1,4 +1,4 @@
-//! What brings a node to pass a point. Each goes on until it is told to stop, and leaves nothing half-done.
+//! Activities that make a node reach a failpoint. Each runs until it is stopped and leaves no operation incomplete.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

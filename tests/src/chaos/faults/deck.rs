@@ -1,4 +1,4 @@
-//! The order in which faults come: like cards of a deck, so that each comes early and about as often as it should.
+//! Draws faults like cards from a shuffled deck, so that each occurs early and at about its intended frequency.
 
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;

@@ -1,7 +1,7 @@
-//! Data directories on file systems of their own, so that they can be filled up and lose what was not synced.
+//! Puts data directories on separate file systems, so that they can be filled or lose unsynced writes.
 //!
-//! Each is an ext4 image on a loop device. A power cut is a forced shutdown of the file system, which forgets what was
-//! written and not synced, and then the end of the process; mounting it again replays its journal, as after a real one.
+//! Each is an ext4 image on a loop device. A simulated power failure forces the file system to shut down and then kills
+//! the process. Remounting replays the journal, as after a real failure.
 
 use std::fs;
 use std::io;

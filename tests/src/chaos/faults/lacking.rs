@@ -1,4 +1,4 @@
-//! What faults need that not every machine has.
+//! Detects missing system requirements for faults.
 
 use super::Fault;
 use crate::chaos::net;

@@ -1,5 +1,4 @@
-//! What of a node's machine faults can trouble: its disk, its clock, its syncs. Prepared before the first start of a node, also of one that
-//! joins later.
+//! Prepares a node's disk, clock and syncs for fault injection before its first start, including nodes that join later.
 
 use std::collections::BTreeMap;
 use std::fs;

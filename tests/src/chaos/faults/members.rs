@@ -1,4 +1,4 @@
-//! Nodes that come and go while everything else happens, and a lead that is handed over.
+//! Membership changes and leadership transfers during a run.
 
 use std::future::Future;
 use std::sync::atomic::Ordering;

@@ -1,4 +1,4 @@
-//! Faults: which there are, when they come, and whether they did anything.
+//! Defines and schedules faults, and records whether they took effect.
 
 mod deck;
 mod disk;

@@ -1,4 +1,4 @@
-//! Links between nodes cut, held, delayed, slowed.
+//! Faults that cut, hold, delay or throttle links between nodes.
 
 use std::sync::atomic::AtomicU32;
 use std::time::Duration;

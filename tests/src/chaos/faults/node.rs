@@ -1,4 +1,4 @@
-//! Processes of nodes killed, frozen, restarted.
+//! Faults that kill, freeze or restart nodes.
 
 use std::time::Duration;
 

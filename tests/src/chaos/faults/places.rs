@@ -1,4 +1,4 @@
-//! Which nodes there are, and which of them may be down.
+//! Tracks the cluster's nodes and which of them may be down.
 
 use std::collections::{HashMap, HashSet};
 use std::process::ExitStatus;

@@ -1,4 +1,4 @@
-//! Workers that die, hang and lie.
+//! Faults that make workers crash, hang or send false reports.
 
 use std::time::Duration;
 

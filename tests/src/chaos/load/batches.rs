@@ -1,4 +1,4 @@
-//! Batches with all callbacks, one within another.
+//! Generates nested batches with all callbacks.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Events: rules make jobs of them, and jobs wait for them.
+//! Generates events, event rules and jobs that wait for events.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Clients: tenants, producers, readers, operators.
+//! The client workload: tenants, producers, readers and operators.
 
 mod batches;
 mod events;

@@ -1,9 +1,8 @@
-//! Someone who stops queues and kinds and resumes them, gives queues weights, and purges the history.
+//! An operator that pauses and resumes queues and kinds, sets queue weights and purges the history.
 //!
-//! A reply does not tell the log index at which a stop took effect, so bounds are found with a probe: a job that waits
-//! for an hour, whose index of acceptance is read back. One accepted after a stop was acknowledged has a higher index
-//! than the stop, one accepted before a resume was asked for a lower one than the resume. Between the two nothing may
-//! be granted.
+//! A response does not contain the log index of a pause, so delayed probe jobs provide bounds. A probe accepted after
+//! the pause has a higher index than the pause, and one accepted before the resume has a lower index than the resume.
+//! No lease may be granted between the two.
 
 use std::sync::Arc;
 use std::time::Duration;

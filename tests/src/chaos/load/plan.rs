@@ -1,4 +1,4 @@
-//! Jobs as they are to be enqueued: decided once, sent as often as needed.
+//! Plans jobs once, so that retries send identical requests.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

@@ -1,4 +1,4 @@
-//! A client: one call after another, mostly enqueues, some looks and interventions.
+//! A client that makes sequential calls: mostly enqueues, with some reads and changes.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;

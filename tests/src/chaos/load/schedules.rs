@@ -1,4 +1,4 @@
-//! Schedules that tick each second from the start of a run to its end.
+//! Schedules that tick every second throughout a run.
 
 use std::sync::Arc;
 

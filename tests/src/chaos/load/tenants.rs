@@ -1,4 +1,4 @@
-//! The tenants, their settings, and the rules of the rule book.
+//! The tenants of a run, with their settings and limit rules.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Those who follow single jobs: watches, and waits for the end.
+//! Clients that watch individual jobs or wait for them to finish.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Workflows: small graphs of any shape.
+//! Generates workflows with small random graphs.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What happens to bytes on their way from one node to another.
+//! The faults applied to traffic in one direction between two nodes.
 
 use std::iter::Sum;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};

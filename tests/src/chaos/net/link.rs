@@ -1,4 +1,4 @@
-//! A proxy: one listener, and for each connection two pumps.
+//! A TCP proxy with one listener and two copy tasks per connection.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,11 +1,10 @@
-//! The network between the nodes: a TCP proxy for each ordered pair, all in this process.
+//! The network between nodes, with an in-process TCP proxy for each ordered pair.
 //!
-//! A node's configuration says that it reaches the others at the proxies. Bytes from node `a` to node `b` pass one [`Flow`],
-//! whichever of the two opened the connection, so that a one-way cut is one: requests of `a` and answers of `a` stay away
-//! from `b`, and `b` still reaches `a`.
+//! Each node is configured to reach its peers through the proxies. All bytes from node `a` to node `b` pass through one
+//! [`Flow`], regardless of which node opened the connection, so a one-way cut blocks both requests and responses from
+//! `a`.
 //!
-//! Where a proxy listens follows from its pair alone, so that a node knows from its start on how to reach those that join
-//! later. All of 127.0.0.0/8 is this machine.
+//! A proxy's address in 127.0.0.0/8 is derived from its pair, so nodes can reach members that join later.
 
 mod flow;
 mod link;

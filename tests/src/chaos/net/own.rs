@@ -1,5 +1,4 @@
-//! A network that the nodes and this process have for themselves: a network namespace with nothing in it but loopback. In it packets can be
-//! lost without troubling anybody else on the machine.
+//! A private network namespace with only loopback, in which packets can be dropped without affecting other processes.
 
 use std::env;
 use std::io;

@@ -1,5 +1,6 @@
-//! Packets that the kernel loses. A proxy cannot do that: it holds back what arrives, but the sender's system hears that it did. With packets
-//! lost a new connection gets no answer, an old one repeats itself ever more rarely, and neither end learns that the other is gone.
+//! Drops packets in the kernel. A proxy cannot simulate this, because the sender's TCP stack still receives
+//! acknowledgements. With real loss, connection attempts get no response, retransmissions back off, and neither end
+//! learns that the other is gone.
 
 use std::fmt::Write as _;
 use std::io::{self, Write};

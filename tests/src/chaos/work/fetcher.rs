@@ -1,4 +1,4 @@
-//! A worker without a session: it fetches a few jobs, keeps them with heartbeats, and forgets some.
+//! A polling worker that fetches jobs, sends heartbeats and abandons some jobs.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What jobs do.
+//! The job handlers of a chaos run.
 
 use std::future::Future;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A worker that writes down the answers to its reports, and on order dies, hangs, repeats itself and is late.
+//! A worker that records the responses to its reports, and on request crashes, hangs, or reports twice or late.
 
 use std::collections::HashMap;
 use std::sync::Arc;

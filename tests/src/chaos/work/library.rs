@@ -1,4 +1,4 @@
-//! A worker of the client library.
+//! A worker that uses the client library.
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Workers: some of the client library, some without a session, some that are made to hang and lie.
+//! The workers of a chaos run: client library workers, polling workers and faulty workers.
 
 mod fetcher;
 mod handler;

@@ -1,4 +1,4 @@
-//! A worker's stream without the client library.
+//! A worker stream that uses the raw protocol.
 
 use std::time::Duration;
 

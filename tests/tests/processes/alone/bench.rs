@@ -1,4 +1,4 @@
-//! `muster bench` as operators call it: with a cluster of its own, and a report.
+//! Tests `muster bench` with its own cluster and report.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

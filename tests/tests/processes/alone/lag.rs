@@ -1,4 +1,4 @@
-//! A leader whose commands wait too long takes no new jobs, says so, and takes them again when its majority keeps up.
+//! Tests that a lagging leader rejects new jobs, and accepts them again when replication catches up.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

@@ -1,4 +1,4 @@
-//! Limits of a real cluster: exact while leaders are killed and workers come and go.
+//! Tests that limits remain exact while leaders are killed and workers reconnect.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

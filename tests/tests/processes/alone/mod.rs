@@ -1,5 +1,4 @@
-//! Tests that judge time, or what the machine can bear. Each runs alone (`.config/nextest.toml`); those in other modules run side by
-//! side.
+//! Tests that depend on timing or machine capacity. Each runs alone (`.config/nextest.toml`).
 
 mod bench;
 mod lag;

@@ -1,5 +1,5 @@
-//! Overload of a real cluster: memory stays below its bound, the greedy tenant is refused and not the modest one, workers go on
-//! reporting, and all of it ends by itself.
+//! Tests overload: memory stays within its limit, only the flooding tenant is rejected, workers keep reporting, and the
+//! cluster recovers.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

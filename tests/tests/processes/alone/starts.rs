@@ -1,4 +1,4 @@
-//! When jobs start: at the time that was told, and as often as weights say.
+//! Tests that jobs start at their scheduled time and in proportion to their weights.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

@@ -1,4 +1,5 @@
-//! Every sync fails once: the node ends within a second, acknowledges nothing more, and comes back with all it acknowledged.
+//! Fails each kind of sync once. The node must exit within a second, acknowledge nothing more, and restart with all
+//! acknowledged data.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 

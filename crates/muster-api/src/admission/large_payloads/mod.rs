@@ -1,4 +1,4 @@
-//! Payloads that are too large for the log: they go through the node into an object store, and their jobs say where they lie.
+//! Uploads payloads that are too large for the log to the object store. The job then carries only a reference.
 
 mod sweep;
 

@@ -1,4 +1,4 @@
-//! Has payloads removed whose jobs are forgotten.
+//! Triggers the deletion of large payloads whose jobs no longer exist.
 
 use std::time::Duration;
 

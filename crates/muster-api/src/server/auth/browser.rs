@@ -1,5 +1,5 @@
-//! The steps by which a page gets a token of the identity provider. They come before anybody is known, so they lie outside the door, and give
-//! nothing that the provider would not give the caller itself.
+//! The endpoints through which the dashboard obtains a token from the identity provider. They are unauthenticated, and
+//! return nothing that the provider would not give the caller directly.
 
 use std::sync::Arc;
 use std::time::Duration;

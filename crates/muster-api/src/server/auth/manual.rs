@@ -1,4 +1,4 @@
-//! The table of roles in the manual, made from the declarations of the calls and the rights of the roles.
+//! Generates the manual's table of roles from the RPC declarations and the rights of each role.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;

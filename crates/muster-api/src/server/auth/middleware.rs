@@ -1,4 +1,4 @@
-//! The outermost layer: a call is let in, or refused, before anything of it is read.
+//! The outermost middleware, which authenticates a call before its body is read.
 
 use std::convert::Infallible;
 use std::sync::Arc;

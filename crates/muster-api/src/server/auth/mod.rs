@@ -1,4 +1,4 @@
-//! Who calls, and what they may do: keys are checked here, before anything of a call is read.
+//! Authentication and authorisation of incoming calls.
 
 mod browser;
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The socket in a node's data directory, for administrators on its machine.
+//! The Unix socket in a node's data directory, for local administrators.
 
 use std::fs::Permissions;
 use std::io;

@@ -1,4 +1,4 @@
-//! The answer to a call that has one.
+//! Converts the response of a unary call to JSON.
 
 use axum::body::Body;
 use http_body_util::BodyExt;

@@ -1,4 +1,4 @@
-//! A request on its way in.
+//! Reads a JSON request and converts it to a gRPC request.
 
 use axum::body::Body;
 use bytes::{BufMut, Bytes, BytesMut};

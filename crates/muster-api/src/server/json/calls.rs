@@ -1,4 +1,4 @@
-//! What the descriptors say of the calls.
+//! The table of calls, derived from the protobuf descriptors.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::OnceLock;

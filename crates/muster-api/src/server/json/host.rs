@@ -1,7 +1,7 @@
-//! Pages of other sites are kept out.
+//! Checks the `Host` header to prevent DNS rebinding.
 //!
-//! A site can let its own name point to this machine, and its pages then call this node as if it were theirs. Without identities nothing
-//! else tells them from the people here. Their browser says which name it called.
+//! A site can point its own name at this machine, which lets its pages call the node. Without authentication, the host
+//! name that the browser sends is the only way to recognise such calls.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 

@@ -1,8 +1,7 @@
-//! The calls of `muster.v1` as JSON over HTTP, on the port of gRPC: for `curl`, browsers and programs without a gRPC library.
+//! Serves `muster.v1` as JSON over HTTP on the gRPC port, for `curl`, browsers and clients without a gRPC library.
 //!
-//! It speaks the Connect protocol, derived from the descriptors: a call is a POST of its request to its path, e.g.
-//! `/muster.v1.JobService/Enqueue`. It becomes a call of gRPC, and the answer of that becomes JSON, so that both ways lead to the same
-//! handlers, with the same checks and bounds.
+//! It implements the Connect protocol: a call is a POST to a path such as `/muster.v1.JobService/Enqueue`. Each request
+//! is translated to gRPC, so both protocols use the same handlers, checks and limits.
 
 mod answer;
 mod ask;

@@ -1,4 +1,4 @@
-//! The description of all calls for tools that read OpenAPI, made from the same descriptors and their comments.
+//! Generates the OpenAPI description from the protobuf descriptors and their comments.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

@@ -1,4 +1,4 @@
-//! Reads the JSON of a message, and says in which field it went wrong.
+//! Parses a JSON message, with errors that name the offending field.
 
 use prost_reflect::{DynamicMessage, Kind, MessageDescriptor};
 use serde_json::Value;

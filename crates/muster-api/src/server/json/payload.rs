@@ -1,6 +1,6 @@
-//! Payloads and results as plain JSON.
+//! Represents payloads and results as inline JSON.
 //!
-//! Their text is moved as it stands, so that no digit changes, large numbers stay whole, and a large payload is never taken apart.
+//! The text is copied verbatim, so numbers keep their precision and large payloads are never parsed into a tree.
 
 use std::collections::HashSet;
 use std::fmt;

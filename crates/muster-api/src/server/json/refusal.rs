@@ -1,4 +1,4 @@
-//! Why a call was not done, in the form of the Connect protocol. The details are readable: reason, field and bound.
+//! Error responses in the Connect format, with the reason, field and limit as readable details.
 
 use axum::body::Body;
 use base64::Engine;

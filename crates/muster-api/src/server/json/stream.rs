@@ -1,4 +1,4 @@
-//! The answers to a call that has many, written as they come.
+//! Writes the responses of a server-streaming call as they arrive.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The JSON door before a service that answers with what it was asked.
+//! Tests of the JSON gateway against a service that echoes its requests.
 
 use http_body_util::BodyExt;
 use muster_proto::v1;

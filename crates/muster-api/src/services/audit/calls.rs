@@ -1,4 +1,4 @@
-//! Calls about the audit log.
+//! Handlers for the audit log's RPCs.
 
 use muster_core::ranges::AUDIT_KEPT;
 use muster_core::{AuditCommand, AuditOutcome, AuditRecord, AuditRow, Right, SetAudit};

@@ -1,8 +1,8 @@
-//! The audit log: who asked for what is written here, and read.
+//! Writes and reads the audit log.
 //!
-//! All calls pass [`crate::api::Api::call`], which knows caller, call and request. What such a call proposes carries that into the log, and
-//! the core makes the record in the same entry. Calls that propose nothing, payloads that are shown, and calls that were denied are noted here
-//! and follow within a second.
+//! Every call passes through [`crate::api::Api::call`], which knows the caller and the request. Proposed commands carry
+//! that context, and the core creates the record in the same log entry. Calls without a command, payload reads and
+//! denied calls are recorded separately within a second.
 
 mod calls;
 mod search;

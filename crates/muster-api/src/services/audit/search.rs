@@ -1,4 +1,4 @@
-//! Looking for records.
+//! Searches audit records.
 
 use std::sync::Arc;
 

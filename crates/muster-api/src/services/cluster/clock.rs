@@ -1,4 +1,4 @@
-//! Setting the cluster's time of day by the clocks of its nodes.
+//! Resets the cluster's time of day from the clocks of its nodes.
 
 use muster_core::{ClusterCommand, Timestamp};
 use muster_proto::v1;

@@ -1,4 +1,4 @@
-//! Changing the cluster: join tokens, the membership, drains, the lead.
+//! Join tokens, membership changes, node drains and leadership transfers.
 
 use muster_core::{ClusterCommand, ClusterRefusal, Command, MembershipChange, Name, NodeId, Refusal, Reply};
 use muster_proto::v1;

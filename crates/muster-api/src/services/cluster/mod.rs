@@ -1,4 +1,4 @@
-//! The cluster as the answering node sees it. These calls need no leader, so that they answer when there is none.
+//! Reports the cluster's status as seen by this node. These reads work without a leader.
 
 pub(crate) mod clock;
 pub(crate) mod membership;

@@ -1,4 +1,4 @@
-//! Which feature levels the members understand, and bringing one into force.
+//! Reports the feature levels that the members support, and activates a level.
 
 use muster_core::{Command, Reply};
 use muster_proto::v1;

@@ -1,4 +1,4 @@
-//! Dead jobs by group.
+//! Lists groups of dead jobs.
 
 use std::cmp::Reverse;
 

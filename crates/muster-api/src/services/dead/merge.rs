@@ -1,4 +1,4 @@
-//! Payloads merged with other JSON, as RFC 7396 describes. Text moves as it stands, so that no digit changes.
+//! Applies a JSON merge patch (RFC 7396) to a payload. Values are copied verbatim, so numbers keep their precision.
 
 use std::collections::{HashMap, HashSet};
 

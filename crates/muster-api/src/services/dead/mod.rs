@@ -1,4 +1,4 @@
-//! Dead jobs: by group, and revived many at once.
+//! `DeadJobService`: groups dead jobs and redrives them in bulk.
 
 mod driver;
 mod groups;

@@ -1,4 +1,4 @@
-//! Redrives of many jobs: begun, looked at, stopped.
+//! Starts, lists and stops bulk redrives.
 
 use bytes::Bytes;
 use muster_core::{DeadCommand, JobFilter, JobState, NewPayload, Redrive, RedriveId, RedriveRow, Skipped};

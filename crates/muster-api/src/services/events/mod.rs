@@ -1,4 +1,4 @@
-//! Publishing events, and showing those that jobs wait for.
+//! `EventService`: publishes events and reports the events that jobs wait for.
 
 mod rules;
 

@@ -1,4 +1,4 @@
-//! Rules that make jobs of events.
+//! Manages the rules that create jobs from events.
 
 use muster_core::{EventCommand, EventRule, EventRuleRow};
 use muster_proto::v1;

@@ -1,4 +1,4 @@
-//! Purging ended jobs.
+//! Purges finished jobs.
 
 use std::collections::HashSet;
 

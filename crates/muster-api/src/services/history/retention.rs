@@ -1,4 +1,4 @@
-//! How long ended jobs are kept.
+//! Reads and sets the retention of finished jobs.
 
 use muster_core::{HistoryCommand, SetHistory};
 use muster_proto::v1;

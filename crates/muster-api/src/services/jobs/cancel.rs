@@ -1,4 +1,4 @@
-//! Cancelling jobs, and how long they have after it.
+//! Cancels jobs and manages cancellation grace periods.
 
 use std::collections::HashMap;
 

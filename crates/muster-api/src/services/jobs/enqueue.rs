@@ -1,4 +1,4 @@
-//! Accepting jobs.
+//! Enqueues jobs.
 
 use std::ops::ControlFlow;
 

@@ -1,4 +1,4 @@
-//! The fast way in: frames of jobs, many under way at once.
+//! The streaming enqueue call, which pipelines frames of jobs.
 
 use futures::StreamExt;
 use muster_proto::v1;

@@ -1,4 +1,4 @@
-//! Why a job does not run now.
+//! Explains why a job is not running.
 
 use muster_core::{Explanation, Holder, LimitCause, LimitLevel, LimitWait, OrderWait, TenantId, WaitReason};
 use muster_proto::v1;

@@ -1,4 +1,4 @@
-//! One job, live or from history.
+//! Reads one job from the live state or the history.
 
 use std::sync::Arc;
 use std::time::Duration;

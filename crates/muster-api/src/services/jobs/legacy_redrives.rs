@@ -1,4 +1,5 @@
-//! Which dead jobs the first release revived. Their rows do not tell, but the job that revives one has an id that follows from its own.
+//! Identifies dead jobs that release 0.1 redrove. Their rows do not record it, but the new job's id is derived from the
+//! dead job's id.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What operators do by hand: start jobs before their time, delete ended ones, drain a worker.
+//! Manual operations: run jobs early, delete finished jobs and drain a worker.
 
 use std::collections::HashSet;
 

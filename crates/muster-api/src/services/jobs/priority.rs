@@ -1,4 +1,4 @@
-//! Other priorities for live jobs, by id or by filter.
+//! Changes the priority of live jobs, selected by id or by filter.
 
 use muster_core::{Command, JobId, Reply};
 use muster_proto::v1;

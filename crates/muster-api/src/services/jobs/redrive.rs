@@ -1,4 +1,4 @@
-//! Reviving a job that ended without success.
+//! Redrives a job that finished unsuccessfully.
 
 use muster_core::{Command, Core, Enqueued, JobId, LogIndex, Refusal, Reply};
 use muster_proto::v1;

@@ -1,4 +1,4 @@
-//! The live jobs that a call is about: by id, or by filter and page.
+//! Selects the live jobs that a call applies to, by id or by filter and page.
 
 use muster_core::{Acceptance, JobFilter, JobId, JobRow, TenantId};
 use muster_proto::v1;

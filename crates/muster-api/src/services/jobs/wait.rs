@@ -1,4 +1,4 @@
-//! Waiting for the end of a job, and watching it.
+//! Waits for a job to finish, or streams its changes.
 
 use muster_core::{JobId, JobState, TenantId};
 use muster_node::{JobChange, JobWatch};

@@ -1,4 +1,4 @@
-//! Following many jobs at once.
+//! Streams the changes of many jobs.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;

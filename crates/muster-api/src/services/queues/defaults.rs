@@ -1,4 +1,4 @@
-//! What queues and kinds give to jobs that leave options open; and one queue, or one kind, with all of its settings.
+//! Sets the default job options of queues and kinds, and reads the settings of one queue or kind.
 
 use muster_core::{LimitLevel, Name, Reply, SetDefaults};
 use muster_proto::v1;

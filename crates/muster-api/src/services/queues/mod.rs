@@ -1,4 +1,4 @@
-//! Queues: list, pause, resume, weights.
+//! `QueueService`: lists, pauses and resumes queues, and sets their weights.
 
 pub(crate) mod defaults;
 pub(crate) mod ordering_keys;

@@ -1,4 +1,4 @@
-//! Ordering keys whose jobs wait for a dead one: list, release.
+//! Lists and releases ordering keys that are held by a dead job.
 
 use muster_core::Command;
 use muster_proto::v1;

@@ -1,4 +1,4 @@
-//! Schedules as callers describe them.
+//! Validates and converts schedule definitions from requests.
 
 use muster_core::ranges::{CATCH_UP_WITHIN, EVERY, EXCEPT_MAX, JITTER};
 use muster_core::{CatchUp, JobId, JobSpec, Name, Overlap, Payload, ScheduleSpec, Timing};

@@ -1,4 +1,4 @@
-//! Schedules: make, change, pause, run, look ahead and back.
+//! `ScheduleService`: creates, updates, pauses, triggers, previews and backfills schedules.
 
 mod calendars;
 mod describe;

@@ -1,4 +1,4 @@
-//! Schedules as callers see them.
+//! Converts schedules to protobuf.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Suspending, resuming and purging tenants.
+//! Suspends, resumes and purges tenants.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Listing tenants: all of them, or a few out of very many with the sums of all.
+//! Lists tenants, either all of them or a selection with totals over all tenants.
 
 use std::cmp::Reverse;
 

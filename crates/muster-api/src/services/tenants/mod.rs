@@ -1,4 +1,4 @@
-//! Tenants: create, update, look up.
+//! `TenantService`: creates, updates and reads tenants.
 
 pub(crate) mod lifecycle;
 pub(crate) mod list;

@@ -1,4 +1,4 @@
-//! Jobs that a worker enqueues with the success of their parent.
+//! Child jobs, which a worker enqueues atomically with the success of their parent.
 
 use std::time::Duration;
 

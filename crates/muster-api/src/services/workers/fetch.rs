@@ -1,4 +1,4 @@
-//! Workers without a stream: they fetch jobs and report how these ended by calls of their own.
+//! Unary calls with which a polling worker fetches jobs and reports their outcomes.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What a running job says of itself, by a call of its own.
+//! The unary heartbeat call, which carries a running job's progress, checkpoint and log lines.
 
 use muster_core::NoteReply;
 use muster_proto::v1;

@@ -1,4 +1,4 @@
-//! Steps of running jobs.
+//! Records the completed steps of running jobs.
 
 use muster_core::{Command, LeaseId, Step, StepReport};
 use muster_proto::v1;

@@ -1,4 +1,4 @@
-//! The worker's stream: a bridge between its frames and the session on this node.
+//! Connects a worker's stream to its session on this node.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Graphs of jobs as callers describe them.
+//! Validates and converts the job graph of a workflow request.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};

@@ -1,4 +1,4 @@
-//! Workflows: run, look, cancel, retry.
+//! `WorkflowService`: runs, reads, cancels and retries workflows.
 
 mod graph;
 mod retry;

@@ -1,4 +1,4 @@
-//! Running a workflow again from where it failed.
+//! Retries a workflow from the jobs that failed.
 
 use std::cmp::Reverse;
 use std::collections::HashSet;

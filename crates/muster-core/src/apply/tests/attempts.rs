@@ -1,4 +1,4 @@
-//! What comes after an attempt.
+//! Tests of the outcomes of attempts.
 
 use crate::testing::*;
 use crate::*;

@@ -1,4 +1,4 @@
-//! The time of day, beside replicated time.
+//! Tests of the time of day and its offset from replicated time.
 
 use crate::testing::*;
 use crate::*;

@@ -1,4 +1,4 @@
-//! When a job starts, where time alone does not decide: estimates by mean run times, and what they must not be made of.
+//! Tests of start time estimates that are based on mean run times.
 
 use super::enqueue;
 use super::explain::{expected, explain, pause};

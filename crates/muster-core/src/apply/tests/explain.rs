@@ -1,4 +1,4 @@
-//! Why a job does not run: each reason.
+//! Tests of each reason that `explain` can give.
 
 use super::enqueue;
 use crate::testing::*;

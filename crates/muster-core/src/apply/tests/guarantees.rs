@@ -1,4 +1,4 @@
-//! Slots that tenants are guaranteed.
+//! Tests of guaranteed slots.
 
 use super::*;
 

@@ -1,6 +1,5 @@
-//! The state hash. Replicas compare theirs while they run different versions of the program, so the same entries must give the same
-//! hash in each version. What changes a hash below needs a feature level (`level.rs`), or all replicas of a cluster that is being
-//! upgraded are taken for damaged.
+//! Pins the state hash. Replicas that run different versions compare hashes, so a change to any hash below needs a new
+//! feature level (`level.rs`). Otherwise replicas would be considered corrupt during a rolling upgrade.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Kinds that are paused, jobs that no worker accepts, and labels that are preferred.
+//! Tests of paused kinds, unroutable jobs and preferred labels.
 
 use super::{enqueue, refused};
 use crate::testing::*;

@@ -1,4 +1,4 @@
-//! Limits.
+//! Tests of rate and concurrency limits.
 
 use super::{enqueue, in_queue, of, refused};
 use crate::testing::*;

@@ -1,4 +1,4 @@
-//! Weights of queues.
+//! Tests of queue weights.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! One line or block per rule; the property tests cover their combinations.
+//! Unit tests of individual rules. The property tests cover their combinations.
 
 mod attempts;
 mod clock;

@@ -1,4 +1,4 @@
-//! Ordering keys.
+//! Tests of ordering keys.
 
 use super::{enqueue, refused};
 use crate::testing::*;

@@ -1,4 +1,4 @@
-//! Orders of priorities, and priorities that change.
+//! Tests of priority orders and priority changes.
 
 use super::{enqueue, refused};
 use crate::testing::*;

@@ -1,4 +1,4 @@
-//! Quotas in apply.
+//! Tests of quotas.
 
 use crate::testing::{Bed, failed, job, rule, succeeded};
 use crate::*;

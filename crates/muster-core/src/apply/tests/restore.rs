@@ -1,4 +1,4 @@
-//! Rows from a disk that do not make a state: each contradiction is refused, and named.
+//! Tests that inconsistent rows are rejected with an error that names the inconsistency.
 
 use super::enqueue;
 use crate::testing::*;

@@ -1,4 +1,4 @@
-//! Attempts that end without a result.
+//! Tests of attempts that end without a result.
 
 use crate::testing::*;
 use crate::*;

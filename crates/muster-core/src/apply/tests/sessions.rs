@@ -1,4 +1,4 @@
-//! Sessions, their credits, and settings of queues.
+//! Tests of sessions, credits and queue settings.
 
 use super::{enqueue, in_queue, refused};
 use crate::testing::*;

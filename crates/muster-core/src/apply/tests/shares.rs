@@ -1,4 +1,4 @@
-//! Fair shares of fleets.
+//! Tests of fair shares within fleets.
 
 use super::enqueue;
 use crate::testing::*;

@@ -1,4 +1,4 @@
-//! Jobs that take several slots of a worker.
+//! Tests of jobs that take several slots.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! What can be asked of the state, whole or in parts.
+//! Tests of full and paginated queries.
 
 use super::{enqueue, keyed};
 use crate::testing::*;

@@ -1,4 +1,4 @@
-//! Recounts fleets.
+//! Verifies fleets by recomputing them.
 
 use std::collections::BTreeSet;
 

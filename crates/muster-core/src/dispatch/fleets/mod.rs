@@ -1,8 +1,7 @@
-//! Fleets: workers that serve the same tenants, queues and kinds, whatever their labels.
+//! Fleets: the workers that serve the same tenants, queues and kinds, regardless of labels.
 //!
-//! Fair sharing is judged within a fleet: its virtual time is the start tag of the job started last, and each tenant has
-//! a tag of its own in each fleet that it keeps busy. So what a tenant used of one fleet, or how fast that fleet is, says
-//! nothing about its share of another.
+//! Each fleet has its own virtual time and its own tag for each active tenant, so a tenant's usage of one fleet does
+//! not affect its share of another.
 
 mod check;
 

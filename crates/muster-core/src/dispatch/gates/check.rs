@@ -1,4 +1,4 @@
-//! Gates: limits, counts, timers, and who waits in their rooms.
+//! Verifies the limits, counts, timers and wait lists of gates.
 
 use std::collections::{BTreeMap, BTreeSet};
 

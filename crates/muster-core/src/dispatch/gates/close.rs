@@ -1,4 +1,4 @@
-//! Gates that close and open.
+//! Closes and reopens gates.
 
 use super::gate::{Gate, GateKey};
 use crate::core::Core;

@@ -1,4 +1,4 @@
-//! Gates: the limiters of single names, and the lanes that wait at them.
+//! A gate: the limiter for one name, and its wait list of parked lanes.
 
 use std::collections::BTreeSet;
 

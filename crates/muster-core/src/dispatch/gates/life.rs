@@ -1,4 +1,4 @@
-//! How long gates live, and the limits that apply to them.
+//! Creates and removes gates, and resolves the limits that apply to them.
 
 use super::gate::{CLUSTER, Gate, GateKey, Limit, NOBODY};
 use crate::core::Core;

@@ -1,15 +1,16 @@
-//! Gates in the state: refusing, parking, opening, and how long they live.
+//! Gates enforce rate and concurrency limits without polling.
 //!
-//! A start needs every gate of its lane to admit it, all at once. The first gate that refuses, for now, is where the lane
-//! waits, so that it costs nothing until that gate opens: at a time (rate, a worker's report), or when an attempt ends
-//! (concurrency). Nothing is polled, and no lane waits for another key than its own.
+//! A job starts only if every gate of its lane admits it. The lane is parked at the first gate that rejects it, and
+//! costs nothing until that gate opens: at a known time for a rate or a throttle report, or when an attempt ends for
+//! concurrency.
 //!
-//! A gate whose rate refuses is *shut* until the time at which it would have admitted that start, for all: so nothing
-//! cheaper overtakes it for ever. It opens at once when that job is gone, or cannot start any more for another reason. Of several rates that refuse, the one that admits last is shut and no other.
+//! A gate whose rate rejects a job closes to all jobs until it can admit that job, so that cheaper jobs cannot starve
+//! it. It reopens immediately if the job is removed or can no longer start. If several rates reject a job, only the
+//! gate that would admit it last closes.
 //!
-//! Which lanes are parked is not persisted. It need not be: a lane is parked only if it would be refused without any
-//! further effect, or if a shown one has its turn before it; so a restored core, which parks just those that are refused,
-//! decides the same. Whoever reads more into a lane that is shown than that it may be tried must try it first (`gather.rs`).
+//! Parking is not persisted. A lane is parked only if it would be rejected without side effects or a ready lane
+//! precedes it, so a restored core makes the same decisions. A ready lane is only a candidate: code that depends on its
+//! ability to start must try it first (`gather.rs`).
 
 mod check;
 mod close;

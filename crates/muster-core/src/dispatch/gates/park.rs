@@ -1,4 +1,4 @@
-//! Lanes on their way between their classes and the rooms of gates.
+//! Moves lanes between their worker classes and the wait lists of gates.
 
 use crate::core::Core;
 use crate::dispatch::lane::Stand;

@@ -1,4 +1,4 @@
-//! Who refuses a start.
+//! Finds the gate that rejects a start.
 
 use super::gate::{CLUSTER, Gate};
 use crate::core::Core;

@@ -1,4 +1,4 @@
-//! Gates as they are stored, and marks of those that changed.
+//! The stored form of gates, and their dirty flags.
 
 use super::Gates;
 use super::gate::GateKey;

@@ -1,4 +1,4 @@
-//! What of its own tenant comes before a job, and how long that takes.
+//! Estimates how much of a tenant's own work precedes a job, and how long it will take.
 
 use super::LOOK_MAX;
 use super::start::turn;

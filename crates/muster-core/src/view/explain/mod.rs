@@ -1,4 +1,4 @@
-//! Why a job does not run now.
+//! Explains why a job is not running.
 
 mod backlog;
 mod start;

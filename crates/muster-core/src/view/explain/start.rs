@@ -1,4 +1,4 @@
-//! A job's place in its lane, and when it starts.
+//! Computes a job's position in its lane and its estimated start time.
 
 use super::LOOK_MAX;
 use crate::core::Core;

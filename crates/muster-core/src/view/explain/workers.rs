@@ -1,4 +1,4 @@
-//! Who could run a job, and where its tenant stands before them.
+//! Finds the workers that could run a job, and its tenant's rank among their tenants.
 
 use std::collections::BTreeSet;
 

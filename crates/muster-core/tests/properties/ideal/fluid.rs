@@ -1,4 +1,4 @@
-//! The ideal division, computed as a fluid.
+//! Computes the ideal allocation with a fluid model.
 
 use std::collections::BTreeMap;
 

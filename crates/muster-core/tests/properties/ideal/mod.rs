@@ -1,14 +1,12 @@
-//! Shares beside the exact ideal: max-min fair allocation of slots, computed as a fluid.
+//! Compares the scheduler with an ideal max-min fair allocation.
 //!
-//! The ideal divides, at every instant, the slots that the fleet has busy: each tenant with work gets its part by weight, and
-//! what it cannot use goes to the others (water filling), but none gets less than it is guaranteed; where more is guaranteed than
-//! there is, that is divided by weight. Within a tenant the same among the lines of its queues, and within a line jobs in the
-//! order in which they came. No scheduler of whole jobs can do that: a job that has started holds its slots to its end. What is
-//! compared is the worker time (slots × milliseconds) that each tenant, and each line, has received since the beginning, at every
-//! start and end of a job.
+//! The ideal continuously divides the fleet's busy slots among active tenants by weight, and redistributes unused
+//! capacity (water filling). Each tenant receives at least its guarantee, and oversubscribed guarantees are divided by
+//! weight. A tenant's lines share in the same way, and each line runs its jobs in order of arrival. The test compares
+//! the cumulative slot time of each tenant and line at every start and end of a job.
 //!
-//! The unit is a *round*: all slots of the fleet for the longest run. Bound: no tenant is further from its ideal than
-//! `tenants + 1` rounds, no line than `tenants + 2`.
+//! A real scheduler deviates because jobs are not preempted. The unit of error is a *round*: all slots for the longest
+//! run time. A tenant must stay within `tenants + 1` rounds of the ideal, and a line within `tenants + 2`.
 
 mod fluid;
 mod real;

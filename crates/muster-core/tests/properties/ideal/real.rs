@@ -1,4 +1,4 @@
-//! The core with workers, and how far it is from the ideal.
+//! Runs the core with workers and measures its deviation from the ideal.
 
 use std::collections::BTreeMap;
 

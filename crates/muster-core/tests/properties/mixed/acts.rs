@@ -1,4 +1,4 @@
-//! What happens in a history, in terms that make sense whatever the core has answered so far.
+//! The actions of a history, defined so that they are valid in any state.
 
 use muster_core::{Need, Occasion, OnConflict, OrderingPolicy, Overlap, Until};
 use proptest::collection::vec;

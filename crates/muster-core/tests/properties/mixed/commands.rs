@@ -1,4 +1,4 @@
-//! Acts as commands. Jobs have only what the API lets through where they stand.
+//! Converts actions to commands. Jobs use only combinations of options that the API accepts.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
-//! All that jobs can have, at once: unique and ordering keys, deadlines, defaults, workflows, batches, children, events and schedules.
+//! Combines unique and ordering keys, deadlines, defaults, workflows, batches, child jobs, events and schedules.
 //!
-//! No model knows all of that. What is judged instead: the core's own recount; that a core restored from the last checkpoint does the same;
-//! that each job comes once and ends once; and that nothing is left waiting once every worker succeeds and every event comes.
+//! No model covers all these features. The test checks the core's invariants, that a restored core behaves identically,
+//! that each job is created and finishes once, and that no job remains when all workers succeed and all events arrive.
 
 mod acts;
 mod commands;

@@ -1,4 +1,4 @@
-//! What each command must be answered.
+//! Predicts the reply to each command.
 
 use muster_core::{
     AttemptOutcome, CancelCommand, Command, DeadCommand, Enqueued, HistoryCommand, JobId, JobSpec, JobState, LEVEL_MAX,

@@ -1,4 +1,4 @@
-//! The whole state of the core, as its readers show it, beside the model's.
+//! Compares the core's observable state with the model's.
 
 use muster_core::{AttemptEnd, Attempts, Core, JobFilter, JobRow, JobState, LeaseId, LiveCounts, Row, TenantId};
 

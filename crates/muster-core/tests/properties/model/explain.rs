@@ -1,4 +1,4 @@
-//! What is told of jobs that do not run, beside what the model knows of them.
+//! Compares the core's explanations of waiting jobs with the model.
 
 use muster_core::{Core, Explanation, JobState, LimitLevel, WaitReason};
 

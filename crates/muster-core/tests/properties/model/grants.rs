@@ -1,4 +1,4 @@
-//! Was each lease allowed, was it the turn of its job, and was nothing left that could have started?
+//! Checks that each lease was permitted and in order, and that no startable job was left waiting.
 
 use muster_core::{Assignment, Core, GatherRow, JobState, TenantId};
 

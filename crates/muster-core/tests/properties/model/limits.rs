@@ -1,4 +1,4 @@
-//! Limits: which rule applies, what was taken, who is held up by what.
+//! Models limits: the applicable rule, the tokens consumed and the jobs blocked.
 
 use muster_core::{JobId, JobSpec, JobState, LimitLevel, LimitRule, Name, RateLimit, Timestamp};
 

@@ -1,7 +1,7 @@
-//! The queue as its documentation tells it, in plain vectors and linear scans.
+//! A model of the documented queue behaviour, written with plain vectors and linear scans.
 //!
-//! Where the rules determine an answer the model predicts it. Where the core has a choice (which tenant is served,
-//! which session gets the job, how jitter falls) the model checks that the choice was allowed and takes it over.
+//! The model predicts every result that the rules determine. Where the core has a choice, such as the tenant, the
+//! session or the jitter, the model checks that the choice is permitted and adopts it.
 
 mod commands;
 mod compare;

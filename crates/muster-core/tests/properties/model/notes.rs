@@ -1,4 +1,4 @@
-//! What running attempts say.
+//! Models notes from running attempts.
 
 use bytes::Bytes;
 use muster_core::{Core, Note, NoteReply, Reply, Timestamp};

@@ -1,4 +1,4 @@
-//! Ordering keys: who is first, and what a dead job holds up.
+//! Models ordering keys, including keys held by dead jobs.
 
 use muster_core::{JobId, JobSpec, JobState, Name, OrderingPolicy};
 

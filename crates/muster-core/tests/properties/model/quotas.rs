@@ -1,4 +1,4 @@
-//! Quotas: what a tenant may bring in, counted anew each time.
+//! Models quotas by recounting usage for each call.
 
 use muster_core::{Core, JobSpec, RateLimit, TenantId, Timestamp};
 

@@ -1,4 +1,4 @@
-//! What time does: due jobs, expiry, timeouts.
+//! Models delays, expiry and timeouts.
 
 use muster_core::JobState::{self, *};
 use muster_core::{Millis, Timestamp};

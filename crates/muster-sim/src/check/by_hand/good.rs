@@ -1,4 +1,4 @@
-//! A history in which nothing is wrong.
+//! A valid history.
 
 use super::*;
 

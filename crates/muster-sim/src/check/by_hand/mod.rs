@@ -1,4 +1,4 @@
-//! Short words for histories written by hand, and the one good history that every checker accepts.
+//! Helpers for hand-written histories, and a valid history that every checker accepts.
 
 mod good;
 

@@ -1,4 +1,4 @@
-//! Buckets: ended jobs that leave the history at about the same time, so that their bytes go as one range.
+//! Buckets of finished jobs that expire at about the same time and are deleted as one key range.
 
 use std::collections::BTreeSet;
 

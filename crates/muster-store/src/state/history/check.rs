@@ -1,4 +1,4 @@
-//! Reading the history as `muster fsck` does: every record decodes and lies under its own key, every index leads to what it names.
+//! Verifies the history's records and indexes for `muster fsck`.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
-//! How many dead jobs each group has, and one of them as a sample.
+//! The size of each dead-job group, and one sample job.
 //!
-//! The counts of a bucket lie in it and leave with it. One is of jobs that leave at the same time, so that what has left is never counted. Whoever
-//! writes or removes a row changes its count in the same batch.
+//! The counters are stored in their jobs' bucket. Each covers jobs with the same expiry, so expired jobs are never
+//! counted. A counter is updated in the same batch as the row.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

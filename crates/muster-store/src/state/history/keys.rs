@@ -1,5 +1,5 @@
-//! Idempotency keys of ended jobs. A key binds for a day from the acceptance of its job; what is older is dropped when the database next merges
-//! the file that it lies in.
+//! The idempotency keys of finished jobs. A key is valid for a day after its job was accepted, and compaction removes
+//! older keys.
 
 use muster_core::{JobId, JobRow, KEPT_KEYS, TenantId, Timestamp};
 use rocksdb::WriteBatch;

@@ -1,4 +1,5 @@
-//! What is known of ended jobs by their ids, also when their rows have left: so a repeat of an enqueue is recognised.
+//! The index of finished jobs by id. Its records can outlive the jobs' rows, so that a retried enqueue is still
+//! recognised.
 
 use muster_core::{HELD, JobId, JobRow, JobState, KEPT_IDS, LogIndex, TenantId, Timestamp};
 use serde::{Deserialize, Serialize};

@@ -1,5 +1,5 @@
-//! Ended jobs that the first release stored: read where they lie, and never written. Their keys are a tenant, the inverted log index of the end
-//! and the inverted sequence; `ids` leads there.
+//! Reads finished jobs in the layout of release 0.1, which is never written. The key is the tenant, the inverted finish
+//! index and the inverted sequence, and `ids` maps job ids to it.
 
 use muster_core::{JobId, JobRow, TenantId};
 use rocksdb::{IteratorMode, ReadOptions};

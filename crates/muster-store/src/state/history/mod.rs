@@ -1,6 +1,6 @@
-//! Ended jobs: where they lie, how they are found, and how they leave.
+//! Stores, searches and expires finished jobs.
 //!
-//! Overlay first, then disk: a job moves only that way.
+//! Readers check the overlay before the disk, because jobs move only from the overlay to the disk.
 
 mod amend;
 mod bucket;

@@ -1,11 +1,12 @@
-//! Keys of ended jobs.
+//! The keys of the `history` column family.
 //!
-//! In the column family `history`, after the eight bytes of a [`Bucket`]:
-//! - `0`: the log index before which its rows were removed, if some were;
-//! - `1`, id of the job: what is known of it ([`super::known`]);
-//! - `2`, [`Place`]: its row;
-//! - `3`, a term (8 bytes), [`Place`]: the jobs that have it ([`super::postings`]);
-//! - `4`, tenant, group and time of leaving (8 bytes each): how many dead jobs that are ([`super::groups`]).
+//! Each key starts with the eight bytes of a [`Bucket`], followed by one of:
+//!
+//! - `0`: the log index before which the bucket's rows were removed, if any;
+//! - `1` and a job id: the id record ([`super::known`]);
+//! - `2` and a [`Place`]: the job's row;
+//! - `3`, an 8-byte term and a [`Place`]: a posting list ([`super::postings`]);
+//! - `4`, then tenant, group and expiry with 8 bytes each: a count of dead jobs ([`super::groups`]).
 
 use std::cmp::Ordering;
 

@@ -1,7 +1,7 @@
-//! Which jobs have a term, such as a queue: lists of their places, by which they are found.
+//! Posting lists: the positions of the jobs that have a search term, such as a queue.
 //!
-//! A checkpoint writes a list for each term of its ended jobs, or more if there are many. So the lists of a term in a bucket follow each other,
-//! as the checkpoints do, and cost little beside the rows.
+//! Each checkpoint writes one or more lists per term, so a term's lists in a bucket are in checkpoint order and add
+//! little to the size of the rows.
 
 use std::collections::BTreeMap;
 

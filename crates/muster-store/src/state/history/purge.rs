@@ -1,4 +1,4 @@
-//! Carrying out purges: job by job, some at a time, while readers hide what is still there.
+//! Carries out purges incrementally. Readers hide the jobs that have not been deleted yet.
 
 use muster_core::{JobRow, KEPT_IDS, Purge, Removal, Removed, Timestamp};
 use rocksdb::WriteBatch;

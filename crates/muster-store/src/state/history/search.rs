@@ -1,7 +1,7 @@
-//! A page of ended jobs.
+//! Searches for a page of finished jobs.
 //!
-//! Each part of the filter has its own list of places, in the same order. Going from list to list to the furthest place that one of them names,
-//! a search passes over what the rarest of them does not have.
+//! Each filter term has a posting list in the same order. The search intersects them by seeking every list to the
+//! furthest current position, so it skips jobs that the rarest term does not match.
 
 use std::sync::Arc;
 

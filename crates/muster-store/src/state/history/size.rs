@@ -1,4 +1,4 @@
-//! How much room the history takes.
+//! Computes the disk usage of the history.
 
 use muster_core::Timestamp;
 use rocksdb::Range;

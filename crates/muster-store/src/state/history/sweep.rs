@@ -1,4 +1,4 @@
-//! Freeing the disk of what has left the history.
+//! Reclaims the disk space of expired jobs.
 
 use muster_core::LogIndex;
 use rocksdb::WriteBatch;

@@ -1,4 +1,4 @@
-//! Ended jobs come, are found, and leave.
+//! Tests of storing, searching and expiring finished jobs.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Packed streams for the fuzzer, with right checksums.
+//! Builds packed streams with valid checksums for the fuzzer.
 
 #![allow(clippy::expect_used, reason = "a failure is what the fuzzer looks for")]
 

@@ -1,5 +1,5 @@
-//! Which jobs a listing has shown among the live ones. A job that ends between two pages lies among the ended ones when these are listed,
-//! and must not appear again.
+//! Tracks which live jobs a listing has already returned, so that a job that finishes between two pages does not appear
+//! again among the finished jobs.
 
 use muster_core::{Acceptance, JobRow, LogIndex};
 

@@ -1,4 +1,4 @@
-//! Listing jobs: the live ones, then the ended ones.
+//! Lists jobs: first the live ones, then the finished ones.
 
 mod looks;
 pub(crate) mod token;

@@ -1,7 +1,7 @@
-//! Page tokens: opaque to clients, good for one query only.
+//! Page tokens, which are opaque to clients and valid for one query only.
 //!
-//! Hexadecimal digits of: version (1 byte), part (1 byte: 1 live, 2 ended), hash of tenant and filter (8 bytes), two numbers of 8 bytes,
-//! and 24 bytes for each look at the live jobs. All big-endian.
+//! A token is the hexadecimal form of these big-endian fields: version (1 byte), part (1 byte: 1 for live, 2 for
+//! finished), hash of the tenant and filter (8 bytes), two 8-byte numbers, and 24 bytes for each scan of the live jobs.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
