@@ -45,7 +45,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "muster-backup",
+        "muster-object-storage",
         &[
             "muster-core",
             "muster-failpoint",
@@ -70,7 +70,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "muster-api",
         &[
-            "muster-backup",
+            "muster-object-storage",
             "muster-core",
             "muster-cron",
             "muster-dashboard",
@@ -88,7 +88,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "muster-cli",
         &[
-            "muster-backup",
+            "muster-object-storage",
             "muster-client",
             "muster-cron",
             "muster-oidc",
@@ -104,7 +104,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         "muster-server",
         &[
             "muster-api",
-            "muster-backup",
+            "muster-object-storage",
             "muster-net",
             "muster-node",
             "muster-print",
@@ -143,7 +143,7 @@ const FENCES: &[(&str, &str)] = &[
     ("croner", "muster-cron"),
     ("ractor", "muster-node"),
     ("ratatui", "muster-cli"),
-    ("object_store", "muster-backup"),
+    ("object_store", "muster-object-storage"),
     ("fail", "muster-failpoint"),
     ("memmap2", "muster-paging"),
 ];

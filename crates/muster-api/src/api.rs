@@ -3,9 +3,9 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use muster_backup::{Backups, Payloads};
 use muster_core::{Command, Core, Name, Reply, RequestId, SECOND_RELEASE, TenantId, TenantView};
 use muster_node::Node;
+use muster_object_storage::{Backups, Payloads};
 use muster_raft::Raft;
 use muster_store::StateStore;
 use prost::Message;
@@ -15,7 +15,7 @@ use tonic::Request;
 
 use crate::caller::Caller;
 use crate::caller::access::Access;
-use crate::caller::audit_context::Asked;
+use crate::caller::audit_context::AuditContext;
 use crate::caller::audit_notes::Notes;
 use crate::caller::deadline;
 use crate::caller::request_id;
@@ -187,7 +187,7 @@ impl Api {
         let caller = self.caller(&request)?;
         let _permit = enter(self.calls(), &caller.tenant)?;
         let request = request.into_inner();
-        let asked = Asked::of(&caller, &request);
+        let asked = AuditContext::of(&caller, &request);
         let result = asked.clone().under(run(caller, request)).await;
         self.notes().ended(asked, &result);
         metrics::histogram!("muster_api_call_seconds", "call" => verb).record(started.elapsed().as_secs_f64());
@@ -196,7 +196,7 @@ impl Api {
 
     /// Proposes a command; what the core refuses is an error. It tells who asked for it, if the call under way is audited.
     pub(crate) async fn propose(&self, command: Command, deadline: Instant) -> Result<Reply, Error> {
-        let command = Asked::wrap(command, self.raft());
+        let command = AuditContext::wrap(command, self.raft());
         match self.raft().propose(command, deadline).await? {
             Reply::Refused(refusal) => Err(refusal.into()),
             reply => Ok(reply),

@@ -4,12 +4,12 @@ use muster_core::{JobId, Timestamp};
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 
 /// Mints for the jobs of one call. Ids of one mint ascend.
-pub(crate) struct Mint {
+pub(crate) struct IdGenerator {
     random: SmallRng,
     last: u128,
 }
 
-impl Mint {
+impl IdGenerator {
     pub(crate) fn new() -> Self {
         // Seeded from the thread's cryptographic generator: two nodes never share a sequence.
         Self {
@@ -45,7 +45,7 @@ mod tests {
 
     #[test]
     fn ids_ascend_and_are_of_version_7() {
-        let mut mint = Mint::new();
+        let mut mint = IdGenerator::new();
         let ids: Vec<_> = (0..1_000)
             .map(|step| mint.job_id(1_700_000_000_000 + step / 100))
             .collect();

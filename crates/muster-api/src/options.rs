@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use muster_backup::Payloads;
+use muster_object_storage::Payloads;
 use serde::Deserialize;
 
 use crate::caller::options::IdentityOptions;

@@ -1,5 +1,5 @@
 //! The client commands of the `muster` binary. They use the public API through the client library. Commands that work without a running
-//! cluster, such as restore and recovery, call `muster-backup` and `muster-server` directly.
+//! cluster, such as restore and recovery, call `muster-object-storage` and `muster-server` directly.
 //!
 //! This crate is internal to Muster and has no stable API.
 //!

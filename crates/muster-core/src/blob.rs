@@ -79,7 +79,7 @@ impl JobSpec {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{Bed, job, unique};
+    use crate::testing::{Harness, job, unique};
     use crate::{Command, Enqueued, OnConflict, Refusal, Reply, Until};
 
     fn put_away(mut spec: JobSpec, stored_at: Timestamp) -> JobSpec {
@@ -98,7 +98,7 @@ mod tests {
         spec
     }
 
-    fn enqueue(bed: &mut Bed, spec: JobSpec) -> Result<Enqueued, Refusal> {
+    fn enqueue(bed: &mut Harness, spec: JobSpec) -> Result<Enqueued, Refusal> {
         match bed.one(Command::Enqueue(Box::new(spec))) {
             Reply::Enqueued(job) => Ok(job),
             Reply::Refused(refusal) => Err(refusal),
@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn a_payload_that_may_be_removed_already_brings_no_job() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         let stored_at = bed.now;
         bed.enqueue(put_away(job(1), stored_at));
         bed.now += BLOB_WAIT_MAX + 1;
@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn a_later_payload_takes_the_place_of_one_that_lies_elsewhere() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         let stored_at = bed.now;
         let call = |id| unique(id, "k", Until::Finished, OnConflict::Replace);
         bed.enqueue(put_away(unique(1, "k", Until::Finished, OnConflict::Reject), stored_at));

@@ -19,7 +19,7 @@ use crate::history::{History, Revived};
 use crate::identity::Identity;
 use crate::ids::{JobId, LogIndex, Name, SessionId, TenantId, Timestamp};
 use crate::job::JobSpec;
-use crate::known::Known;
+use crate::job_index::JobIndex;
 use crate::limit::LimitLevel;
 use crate::live::Job;
 use crate::long::Long;
@@ -66,7 +66,7 @@ pub struct Core {
     pub(crate) order_of: Table<(u32, Name), u32>,
     pub(crate) jobs: Slab<Job>,
     /// Live jobs by number, lately ended ones by number in the ring with the mark `ENDED`.
-    pub(crate) known: Known,
+    pub(crate) known: JobIndex,
     /// Holder of each idempotency key, live or lately ended.
     pub(crate) keys: Table<(u32, Name), JobId>,
     pub(crate) sessions: Slab<Session>,
@@ -174,7 +174,7 @@ impl Core {
             orders: Slab::default(),
             order_of: Table::default(),
             jobs: Slab::default(),
-            known: Known::default(),
+            known: JobIndex::default(),
             keys: Table::default(),
             sessions: Slab::default(),
             session_of: BTreeMap::new(),

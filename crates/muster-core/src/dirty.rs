@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 use crate::core::Core;
 use crate::ids::{JobId, LogIndex, Name, SessionId};
 use crate::limit::LimitSelector;
-use crate::live::Kept;
+use crate::live::Persistence;
 use crate::row::{Changes, Row, RowKey};
 
 /// Marks of numbered things that may be gone, or their number reused, when rows are taken.
 #[derive(Debug)]
-pub(crate) struct Marks<I> {
+pub(crate) struct DirtySlots<I> {
     list: Vec<(u32, I)>,
     /// Things marked and still there.
     pub(crate) count: usize,
@@ -19,7 +19,7 @@ pub(crate) struct Marks<I> {
     pub(crate) deleted: BTreeSet<I>,
 }
 
-impl<I> Default for Marks<I> {
+impl<I> Default for DirtySlots<I> {
     fn default() -> Self {
         Self {
             list: Vec::new(),
@@ -29,7 +29,7 @@ impl<I> Default for Marks<I> {
     }
 }
 
-impl<I: Copy + Ord> Marks<I> {
+impl<I: Copy + Ord> DirtySlots<I> {
     pub(crate) fn mark(&mut self, number: u32, id: I, dirty: &mut bool) {
         if !std::mem::replace(dirty, true) {
             self.list.push((number, id));
@@ -71,13 +71,13 @@ impl<I: Copy + Ord> Marks<I> {
 
 /// Marks of rows that are made and deleted seldom.
 #[derive(Debug)]
-pub(crate) struct RareMarks<K> {
+pub(crate) struct DirtyKeys<K> {
     changed: BTreeSet<K>,
     /// Rows that have been taken and not deleted.
     written: BTreeSet<K>,
 }
 
-impl<K> Default for RareMarks<K> {
+impl<K> Default for DirtyKeys<K> {
     fn default() -> Self {
         Self {
             changed: BTreeSet::new(),
@@ -86,7 +86,7 @@ impl<K> Default for RareMarks<K> {
     }
 }
 
-impl<K: Ord + Clone> RareMarks<K> {
+impl<K: Ord + Clone> DirtyKeys<K> {
     /// The row changed; `there`: it is not gone.
     pub(crate) fn mark(&mut self, key: K, there: bool) {
         if there || self.written.contains(&key) {
@@ -127,16 +127,16 @@ pub(crate) struct Dirty {
     pub(crate) meta: bool,
     /// Payload bytes that `apply` has copied into jobs since the last checkpoint.
     pub(crate) copied: u64,
-    pub(crate) jobs: Marks<JobId>,
-    pub(crate) sessions: Marks<SessionId>,
+    pub(crate) jobs: DirtySlots<JobId>,
+    pub(crate) sessions: DirtySlots<SessionId>,
     pub(crate) tenants: Vec<u32>,
     /// (tenant, kind).
     pub(crate) costs: Vec<(u32, u32)>,
     /// By tenant and name.
-    pub(crate) queues: RareMarks<(u32, Name)>,
-    pub(crate) limits: RareMarks<LimitSelector>,
+    pub(crate) queues: DirtyKeys<(u32, Name)>,
+    pub(crate) limits: DirtyKeys<LimitSelector>,
     /// By tenant, queue and key.
-    pub(crate) orders: RareMarks<(u32, Name, Name)>,
+    pub(crate) orders: DirtyKeys<(u32, Name, Name)>,
     pub(crate) ended_deleted: Vec<LogIndex>,
 }
 
@@ -325,8 +325,8 @@ impl Core {
     fn take_job(&mut self, number: u32) -> Row {
         let job = &mut self.jobs[number];
         job.dirty = false;
-        if job.kept == Kept::Nothing {
-            job.kept = Kept::Row;
+        if job.kept == Persistence::Nothing {
+            job.kept = Persistence::Row;
         }
         let tenant = self.tenants[self.dispatch.lanes()[job.lane].tenant as usize].row.id;
         Row::Job(std::sync::Arc::new(job.row(tenant)))
@@ -394,7 +394,7 @@ pub(crate) fn put_or_delete(changes: &mut Changes, row: Option<Row>, key: impl F
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::RareMarks;
+    use super::DirtyKeys;
     use crate::testing::*;
     use crate::*;
 
@@ -403,7 +403,7 @@ mod tests {
     /// The harness looks whether what is still there is written all the same.
     #[test]
     fn marks_of_what_came_and_went_take_no_room() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         let pause = |kind: u32, paused| Command::PauseKind {
             tenant: "default".into(),
             kind: kind.to_string().as_str().into(),
@@ -435,7 +435,7 @@ mod tests {
     /// Two jobs live, three ended in two entries, and four tenants changed.
     #[test]
     fn what_there_may_be_much_of_is_taken_in_parts() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.core.take_changes();
         for tenant in ["a", "b", "c"] {
             bed.set_tenant(tenant, TenantSettings::default());
@@ -466,7 +466,7 @@ mod tests {
     /// Many kinds are paused and resumed, then two of them again and again.
     #[test]
     fn nor_do_marks_of_what_often_changed() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         for tenant in ["a", "b", "c", "d", "e"] {
             bed.set_tenant(tenant, TenantSettings::default());
         }
@@ -487,7 +487,7 @@ mod tests {
     /// However often it was marked, and though a job was forgotten and came again under its id.
     #[test]
     fn what_changed_is_written_once() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.enqueue(job(1));
         bed.one(Command::Cancel {
             tenant: "default".into(),
@@ -503,7 +503,7 @@ mod tests {
 
     #[test]
     fn a_row_is_deleted_once() {
-        let mut marks = RareMarks::default();
+        let mut marks = DirtyKeys::default();
         let mut change = |there: &[bool]| {
             for there in there {
                 marks.mark(7, *there);

@@ -158,7 +158,7 @@ mod tests {
     use crate::command::Command;
     use crate::ids::{JobId, TenantId};
     use crate::job::JobState;
-    use crate::testing::{Bed, job};
+    use crate::testing::{Harness, job};
 
     fn ended(id: u128) -> EndedJob {
         EndedJob {
@@ -189,7 +189,7 @@ mod tests {
     /// An entry forgets some thousands, and twice as many more as ended in it: so memory does not grow.
     #[test]
     fn the_more_jobs_end_the_more_are_forgotten() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         let come_and_go = |ids: std::ops::Range<u128>| {
             let commands = ids.flat_map(|id| {
                 let (tenant, id) = ("default".into(), JobId(id));

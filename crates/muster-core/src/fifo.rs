@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use crate::ids::Timestamp;
 
 /// Place of a job among its like: `available_at`, then sequence. The job's number comes last and never decides.
-pub(crate) type Place = (Timestamp, u64, u32);
+pub(crate) type FifoKey = (Timestamp, u64, u32);
 
 /// Places in a piece, 24 bytes each: what is moved at most when one comes or goes in the middle.
 const PIECE: usize = 512;
@@ -15,7 +15,7 @@ const PIECE: usize = 512;
 /// The first place stands in the queue itself: it is what is asked for, and in most of very many queues the only one.
 #[derive(Debug, Default)]
 pub(crate) struct Fifo {
-    first: Option<Place>,
+    first: Option<FifoKey>,
     /// What comes after it.
     rest: Option<Box<Rest>>,
 }
@@ -25,7 +25,7 @@ impl Fifo {
         usize::from(self.first.is_some()) + self.rest.as_ref().map_or(0, |rest| rest.len)
     }
 
-    pub(crate) fn insert(&mut self, place: Place) {
+    pub(crate) fn insert(&mut self, place: FifoKey) {
         let Some(first) = &mut self.first else {
             self.first = Some(place);
             return;
@@ -38,19 +38,19 @@ impl Fifo {
         self.rest.get_or_insert_default().insert(later);
     }
 
-    pub(crate) fn first(&self) -> Option<Place> {
+    pub(crate) fn first(&self) -> Option<FifoKey> {
         self.first
     }
 
     /// How many come before `place`.
-    pub(crate) fn before(&self, place: Place) -> u64 {
+    pub(crate) fn before(&self, place: FifoKey) -> u64 {
         if self.first.is_none_or(|first| first >= place) {
             return 0;
         }
         1 + self.rest.as_ref().map_or(0, |rest| rest.before(place))
     }
 
-    pub(crate) fn remove(&mut self, place: Place) {
+    pub(crate) fn remove(&mut self, place: FifoKey) {
         if self.first != Some(place) {
             if let Some(rest) = &mut self.rest {
                 rest.remove(place);
@@ -64,7 +64,7 @@ impl Fifo {
         });
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = Place> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = FifoKey> {
         self.first
             .into_iter()
             .chain(self.rest.iter().flat_map(|rest| rest.iter()))
@@ -75,14 +75,14 @@ impl Fifo {
 #[derive(Debug, Default)]
 struct Rest {
     /// In order, none empty.
-    pieces: VecDeque<VecDeque<Place>>,
+    pieces: VecDeque<VecDeque<FifoKey>>,
     /// What comes after them: in most queues everything.
-    last: VecDeque<Place>,
+    last: VecDeque<FifoKey>,
     len: usize,
 }
 
 impl Rest {
-    fn insert(&mut self, place: Place) {
+    fn insert(&mut self, place: FifoKey) {
         self.len += 1;
         let at = self.piece_for(place);
         let Some(piece) = self.pieces.get_mut(at) else {
@@ -101,19 +101,19 @@ impl Rest {
         }
     }
 
-    fn first(&self) -> Option<Place> {
+    fn first(&self) -> Option<FifoKey> {
         self.pieces.front().unwrap_or(&self.last).front().copied()
     }
 
     /// How many come before `place`.
-    fn before(&self, place: Place) -> u64 {
+    fn before(&self, place: FifoKey) -> u64 {
         let at = self.piece_for(place);
         let earlier: usize = self.pieces.iter().take(at).map(VecDeque::len).sum();
         let piece = self.pieces.get(at).unwrap_or(&self.last);
         (earlier + piece.partition_point(|entry| *entry < place)) as u64
     }
 
-    fn remove(&mut self, place: Place) {
+    fn remove(&mut self, place: FifoKey) {
         let at = if self.first() == Some(place) {
             0
         } else {
@@ -132,13 +132,13 @@ impl Rest {
         }
     }
 
-    fn iter(&self) -> impl Iterator<Item = Place> {
+    fn iter(&self) -> impl Iterator<Item = FifoKey> {
         self.pieces.iter().flatten().chain(&self.last).copied()
     }
 
     /// Number of the piece in which the place is, or would be; that of `last` is the number of pieces.
-    fn piece_for(&self, place: Place) -> usize {
-        let ends_before = |piece: &VecDeque<Place>| piece.back().is_some_and(|back| *back < place);
+    fn piece_for(&self, place: FifoKey) -> usize {
+        let ends_before = |piece: &VecDeque<FifoKey>| piece.back().is_some_and(|back| *back < place);
         if self.pieces.back().is_none_or(ends_before) {
             return self.pieces.len();
         }
@@ -146,7 +146,7 @@ impl Rest {
     }
 }
 
-fn insert(piece: &mut VecDeque<Place>, place: Place) {
+fn insert(piece: &mut VecDeque<FifoKey>, place: FifoKey) {
     let at = match piece.back() {
         Some(back) if *back > place => piece.partition_point(|entry| *entry < place),
         _ => piece.len(),

@@ -4,9 +4,9 @@ use std::ops::{Index, IndexMut};
 
 use smallvec::SmallVec;
 
-use crate::few::Few;
 use crate::ids::{Millis, Name, TenantId};
 use crate::row::KindCostRow;
+use crate::small_map::SmallMap;
 
 /// Most kinds of one tenant whose run times are learned; further ones are charged the least.
 pub(crate) const KINDS_MAX: usize = 1024;
@@ -31,7 +31,7 @@ pub(crate) struct Kind {
 #[derive(Debug, Default)]
 pub(crate) struct Kinds {
     list: SmallVec<[Kind; 1]>,
-    numbers: Few<Name, u32>,
+    numbers: SmallMap<Name, u32>,
     free: Vec<u32>,
     /// Kinds with a known run time.
     learned: usize,
@@ -140,7 +140,7 @@ impl Kinds {
     }
 
     /// Numbers by name.
-    pub(crate) fn numbers(&self) -> &Few<Name, u32> {
+    pub(crate) fn numbers(&self) -> &SmallMap<Name, u32> {
         &self.numbers
     }
 }

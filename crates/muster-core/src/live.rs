@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::attempt::Attempts;
-use crate::fifo::Place;
+use crate::fifo::FifoKey;
 use crate::ids::{JobId, LeaseId, LogIndex, Millis, SessionId, TenantId, Timestamp};
 use crate::job::{JobError, JobRow, JobSpec, JobState, Lease, Returned, Start};
 use crate::query::Acceptance;
@@ -22,7 +22,7 @@ pub(crate) struct Job {
     pub(crate) changed_index: LogIndex,
     pub(crate) started_at: Timestamp,
     pub(crate) run: Option<Box<Run>>,
-    pub(crate) rare: Option<Box<Rare>>,
+    pub(crate) rare: Option<Box<ColdFields>>,
     pub(crate) lane: u32,
     /// Number of its ordering key, or `NO_ORDER`.
     pub(crate) order: u32,
@@ -33,12 +33,12 @@ pub(crate) struct Job {
     pub(crate) cancel_asked: bool,
     /// Changed since rows were taken.
     pub(crate) dirty: bool,
-    pub(crate) kept: Kept,
+    pub(crate) kept: Persistence,
 }
 
 /// What there is of a job outside memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kept {
+pub(crate) enum Persistence {
     Nothing,
     /// A row has been taken, so its end must delete one.
     Row,
@@ -64,7 +64,7 @@ pub(crate) struct Run {
 
 /// What most jobs never have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Rare {
+pub(crate) struct ColdFields {
     pub(crate) error: Option<JobError>,
     pub(crate) last_report: Option<LeaseId>,
     pub(crate) redriven_from: Option<JobId>,
@@ -90,7 +90,7 @@ impl Run {
 }
 
 impl Job {
-    pub(crate) fn place(&self, number: u32) -> Place {
+    pub(crate) fn place(&self, number: u32) -> FifoKey {
         (self.available_at, self.sequence, number)
     }
 
@@ -160,7 +160,7 @@ impl Job {
         (until != 0).then_some(until)
     }
 
-    pub(crate) fn rare(&mut self) -> &mut Rare {
+    pub(crate) fn rare(&mut self) -> &mut ColdFields {
         self.rare.get_or_insert_default()
     }
 
@@ -221,11 +221,11 @@ impl Job {
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::{Bed, job};
+    use crate::testing::{Harness, job};
 
     #[test]
     fn what_never_comes_is_never_due() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         let mut spec = job(1);
         spec.options.expires_in = u64::MAX;
         bed.enqueue(spec);

@@ -7,7 +7,7 @@
 //! Nothing runs while a key is held, so other jobs that are redriven in that time also return to their original positions.
 
 use crate::core::Core;
-use crate::fifo::{Fifo, Place};
+use crate::fifo::{Fifo, FifoKey};
 use crate::ids::{JobId, Name};
 use crate::job::{JobSpec, JobState, OrderingPolicy};
 use crate::live::Job;
@@ -28,7 +28,7 @@ pub(crate) struct Order {
 }
 
 /// Place in an order.
-pub(crate) fn place(job: &Job, number: u32) -> Place {
+pub(crate) fn place(job: &Job, number: u32) -> FifoKey {
     (0, job.sequence, number)
 }
 

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use crate::core::Core;
 use crate::job::JobSpec;
-use crate::live::Kept;
+use crate::live::Persistence;
 
 impl JobSpec {
     /// The same with its payload at another place, which holds the same bytes.
@@ -39,11 +39,11 @@ impl Core {
             return false;
         };
         let job = &mut self.jobs[number];
-        if job.kept != Kept::Row || job.run.is_some() || !Arc::ptr_eq(&job.spec, spec) {
+        if job.kept != Persistence::Row || job.run.is_some() || !Arc::ptr_eq(&job.spec, spec) {
             return false;
         }
         self.paged += moved.payload.data.len() as u64;
-        job.kept = Kept::Paged;
+        job.kept = Persistence::Paged;
         job.spec = moved;
         true
     }
@@ -54,7 +54,7 @@ impl Core {
         let paged: Vec<u32> = paged.map(|(number, _)| number).collect();
         for number in paged {
             let job = &mut self.jobs[number];
-            job.kept = Kept::Paged;
+            job.kept = Persistence::Paged;
             self.paged += job.spec.payload.data.len() as u64;
         }
     }
@@ -67,7 +67,7 @@ mod tests {
     use crate::ids::JobId;
     use crate::job::Priority;
     use crate::row::Row;
-    use crate::testing::{Bed, job};
+    use crate::testing::{Harness, job};
 
     fn with_payload(id: u128) -> JobSpec {
         let mut spec = job(id);
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn a_payload_that_moved_counts_no_more_until_it_is_gone() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.enqueue(with_payload(1));
         let spec = Arc::clone(&bed.core.jobs[0].spec);
         let elsewhere = || Arc::new(spec.with_payload_at(Bytes::from(vec![7; 1_000])));
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn a_restored_state_is_told_where_payloads_lie() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.enqueue(with_payload(1));
         bed.enqueue(with_payload(2));
         let mut core = Core::restore(bed.core.rows()).unwrap();
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn a_payload_moves_only_while_its_job_is_as_it_was() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.enqueue(with_payload(1));
         let spec = Arc::clone(&bed.core.jobs[0].spec);
         bed.core.take_changes();

@@ -8,7 +8,7 @@ use crate::history::History;
 use crate::ids::TenantId;
 use crate::job::{JobRow, JobState};
 use crate::limit::{LimitLevel, LimitRule};
-use crate::live::{Job, Kept, Rare, Run};
+use crate::live::{ColdFields, Job, Persistence, Run};
 use crate::row::{
     EndedRow, FleetKey, FleetRow, GateRow, KindCostRow, MetaRow, OrderRow, QueueRow, Row, SessionRow, TenantRow,
 };
@@ -292,7 +292,7 @@ impl Core {
                 }))
             }
         };
-        let rare = Rare {
+        let rare = ColdFields {
             error: row.error,
             last_report: row.last_report,
             redriven_from: row.redriven_from,
@@ -303,7 +303,7 @@ impl Core {
             steps: row.steps,
             awaits_key: row.awaits_key,
         };
-        let rare = (rare != Rare::default()).then(|| Box::new(rare));
+        let rare = (rare != ColdFields::default()).then(|| Box::new(rare));
         let lane = self.lane_number(tenant, &row.spec);
         let mut spec = row.spec;
         let order = self.join_order(lane, Arc::make_mut(&mut spec));
@@ -326,7 +326,7 @@ impl Core {
             state: row.state,
             cancel_asked: row.cancel_asked,
             dirty: false,
-            kept: Kept::Row,
+            kept: Persistence::Row,
         }))
     }
 

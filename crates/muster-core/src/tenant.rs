@@ -6,14 +6,14 @@ use smallvec::SmallVec;
 
 use crate::charts;
 use crate::command::TenantSettings;
-use crate::dispatch::{Place, Turn};
-use crate::few::Few;
+use crate::dispatch::{ReadyKey, Turn};
 use crate::ids::{Millis, Name, TenantId, Timestamp};
 use crate::job::JobState;
 use crate::kind::Kinds;
 use crate::query::{Acceptance, LiveCounts};
 use crate::quota::QuotaUse;
 use crate::row::{QueueRow, ShareRow, TenantRow, Totals};
+use crate::small_map::SmallMap;
 
 /// Most queues of one tenant that have weights.
 pub(crate) const WEIGHTED_QUEUES_MAX: usize = 64;
@@ -36,12 +36,12 @@ pub(crate) struct Tenant {
     /// Their bytes, as `JobSpec::bytes` counts them.
     pub(crate) bytes: u64,
     /// Queues with jobs or settings.
-    pub(crate) queues: Few<Name, u32>,
+    pub(crate) queues: SmallMap<Name, u32>,
 
     /// Live jobs as they were accepted, for lists.
-    pub(crate) jobs: Few<Acceptance, u32>,
+    pub(crate) jobs: SmallMap<Acceptance, u32>,
     /// Where its lanes are shown, by place.
-    pub(crate) places: SmallVec<[Shown; 1]>,
+    pub(crate) places: SmallVec<[ReadyLanes; 1]>,
     pub(crate) kinds: Kinds,
     pub(crate) paused_kinds: BTreeSet<Name>,
     pub(crate) paused_queues: u32,
@@ -49,15 +49,15 @@ pub(crate) struct Tenant {
     pub(crate) weighted: BTreeMap<Name, u32>,
     pub(crate) dirty: bool,
     /// Where it is counted.
-    pub(crate) chart: charts::Place,
+    pub(crate) chart: charts::ChartSlot,
 }
 
 /// The lanes of a tenant that are shown at one place.
 #[derive(Debug)]
-pub(crate) struct Shown {
-    pub(crate) place: Place,
+pub(crate) struct ReadyLanes {
+    pub(crate) place: ReadyKey,
     /// In their turn. Never none.
-    pub(crate) lanes: Few<(Turn, u32), ()>,
+    pub(crate) lanes: SmallMap<(Turn, u32), ()>,
 }
 
 /// A tenant's place in the fair sharing of one fleet.
@@ -133,16 +133,16 @@ impl Tenant {
             running_slots: 0,
             live: LiveCounts::default(),
             bytes: 0,
-            queues: Few::default(),
+            queues: SmallMap::default(),
 
-            jobs: Few::default(),
+            jobs: SmallMap::default(),
             places: SmallVec::new(),
             kinds: Kinds::default(),
             paused_kinds: BTreeSet::new(),
             paused_queues: 0,
             weighted: BTreeMap::new(),
             dirty: false,
-            chart: charts::Place::default(),
+            chart: charts::ChartSlot::default(),
         }
     }
 
@@ -168,7 +168,7 @@ impl Tenant {
     }
 
     /// The first of its lanes that are shown at a place.
-    pub(crate) fn first_lane(&self, place: Place) -> Option<(Turn, u32)> {
+    pub(crate) fn first_lane(&self, place: ReadyKey) -> Option<(Turn, u32)> {
         let at = self.places.binary_search_by_key(&place, |shown| shown.place).ok()?;
         self.places[at].lanes.first().map(|(first, ())| *first)
     }

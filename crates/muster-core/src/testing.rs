@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::*;
 
-pub(crate) struct Bed {
+pub(crate) struct Harness {
     pub(crate) core: Core,
     pub(crate) index: u64,
     pub(crate) now: u64,
@@ -16,7 +16,7 @@ pub(crate) struct Bed {
     pub(crate) memory_limit: u64,
 }
 
-impl Bed {
+impl Harness {
     /// With the rules of today.
     pub(crate) fn new() -> Self {
         Self::at_level(LEVEL_MAX)
@@ -361,8 +361,8 @@ pub(crate) fn failed(retryable: bool, retry_after: Millis) -> AttemptOutcome {
 }
 
 /// Runs a scenario at the previous feature level and at the current one, and returns both results in that order.
-pub(crate) fn before_and_after<T>(scenario: impl Fn(&mut Bed) -> T) -> (T, T) {
-    let run = |level| scenario(&mut Bed::at_level(level));
+pub(crate) fn before_and_after<T>(scenario: impl Fn(&mut Harness) -> T) -> (T, T) {
+    let run = |level| scenario(&mut Harness::at_level(level));
     (run(SECOND_RELEASE), run(LEVEL_MAX))
 }
 
@@ -374,7 +374,7 @@ pub(crate) fn strict(spec: JobSpec) -> JobSpec {
     }
 }
 
-impl Bed {
+impl Harness {
     /// Redrives a finished job under the id `id`.
     pub(crate) fn redrive(&mut self, old: &JobRow, id: u128) -> Reply {
         self.one(Command::Redrive {

@@ -13,8 +13,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::corpus::Group;
 use crate::jobs::{FileIndex, FolderIndex, IndexFile, MergeFolder, Pulse};
-use crate::patience::Patience;
 use crate::record::Record;
+use crate::run_timeout::RunTimeout;
 use crate::tenants::PULSES;
 
 /// Workflows of a tenant that are sent, and jobs that are waited for, at once. All workflows are sent first; the waits then
@@ -29,7 +29,7 @@ const PULSES_AT_ONCE: usize = 1_000;
 pub struct Load {
     pub client: Client,
     pub record: Record,
-    pub patience: Patience,
+    pub patience: RunTimeout,
     /// Files whose result has come.
     pub results: Arc<AtomicU64>,
 }

@@ -14,9 +14,9 @@ use tokio_util::sync::CancellationToken;
 use crate::args::Args;
 use crate::cluster::Cluster;
 use crate::load::{Load, Results};
-use crate::patience::Patience;
 use crate::record::{Events, Record};
 use crate::report::Report;
+use crate::run_timeout::RunTimeout;
 use crate::tenants::{self, DOCS, LIBRARY, PULSES};
 use crate::verify::{self, Verdict};
 use crate::work::Workers;
@@ -99,7 +99,7 @@ async fn drive(
     let record = Record::new(begun);
     let results = Arc::new(AtomicU64::new(0));
     let end = args.max_time.map(|seconds| begun + Duration::from_secs(seconds));
-    let patience = Patience::new(record.clone(), end);
+    let patience = RunTimeout::new(record.clone(), end);
     let load = |tenant: &str| -> Result<Load> {
         let (record, results) = (record.clone(), Arc::clone(&results));
         Ok(Load {
@@ -190,7 +190,7 @@ async fn kill_leader(
     record: &Record,
     results: &AtomicU64,
     at_results: u64,
-    patience: &Patience,
+    patience: &RunTimeout,
     stage: impl Fn(String),
 ) -> Result<()> {
     until(
@@ -223,7 +223,7 @@ async fn kill_leader(
     Ok(())
 }
 
-async fn until(patience: &Patience, what: &str, mut come: impl FnMut() -> bool, cluster: &mut Cluster) -> Result<()> {
+async fn until(patience: &RunTimeout, what: &str, mut come: impl FnMut() -> bool, cluster: &mut Cluster) -> Result<()> {
     while !come() {
         if patience.left(false).is_zero() {
             bail!("{} while waiting for {what}", patience.why_over());

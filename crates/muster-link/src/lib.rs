@@ -160,11 +160,11 @@ impl<S: Connected> Connected for Watched<S> {
 #[derive(Debug)]
 pub struct Link {
     least: Duration,
-    known: Mutex<Known>,
+    known: Mutex<LinkState>,
 }
 
 #[derive(Debug)]
-struct Known {
+struct LinkState {
     patience: Duration,
     /// The last connection was given up with much on its way.
     cut: bool,
@@ -177,7 +177,7 @@ impl Link {
     pub fn new(least: Duration) -> Self {
         Self {
             least,
-            known: Mutex::new(Known {
+            known: Mutex::new(LinkState {
                 patience: least,
                 cut: false,
                 tries: 0,

@@ -54,14 +54,14 @@ pub struct Port {
 /// Connections that come in, for as long as the stream is polled. It yields no errors and does not end: what cannot be accepted now
 /// is accepted later.
 pub fn incoming(listener: TcpListener, port: Port) -> impl Stream<Item = io::Result<Connection>> + Send + 'static {
-    let door = Door::new(listener, port);
+    let door = Acceptor::new(listener, port);
     futures::stream::unfold(door, |mut door| async move {
         let accepted = door.next().await;
         Some((Ok(accepted), door))
     })
 }
 
-struct Door {
+struct Acceptor {
     listener: TcpListener,
     port: Port,
     places: Arc<Semaphore>,
@@ -75,7 +75,7 @@ struct Door {
     told_strange: Option<Instant>,
 }
 
-impl Door {
+impl Acceptor {
     fn new(listener: TcpListener, port: Port) -> Self {
         let connections_max = port.connections_max.min(Semaphore::MAX_PERMITS);
         metrics::gauge!("muster_connections_max", "port" => port.key).set(connections_max as f64);

@@ -9,11 +9,11 @@ use muster_raft::{AppliedEntry, ApplySink};
 use parking_lot::RwLock;
 use tokio::sync::watch;
 
-use crate::desk::Desk;
 use crate::feed::{JobFeed, JobFeeds};
 use crate::mailbox::Mailbox;
 use crate::metrics::{self, EntryCounts};
 use crate::scheduler::SchedulerMsg;
+use crate::scheduler_signals::SchedulerSignals;
 use crate::session::{Delivery, PayloadSource, SharedSession, Stop, StopReason};
 use crate::sessions::SessionsMsg;
 use crate::watch::{JobChange, JobWatch, JobWatches};
@@ -31,7 +31,7 @@ pub struct NodeHub {
     watches: Arc<JobWatches>,
     feeds: Arc<JobFeeds>,
     payloads: OnceLock<PayloadSource>,
-    pub(crate) desk: Desk,
+    pub(crate) desk: SchedulerSignals,
     pub(crate) scheduler: Mailbox<SchedulerMsg>,
     pub(crate) sessions: Mailbox<SessionsMsg>,
 }

@@ -21,7 +21,7 @@ use crate::feed::JobFeed;
 use crate::fetch::{Polls, fetch, report as report_attempt};
 use crate::hub::NodeHub;
 use crate::local::HandlerRegistry;
-use crate::notes::{Hearer, Notes, say};
+use crate::notes::{NoteRecipient, Notes, say};
 use crate::options::NodeOptions;
 use crate::session::{SessionEnd, SessionHandle, SessionHello, SharedSession};
 use crate::sessions::SessionsMsg;
@@ -119,7 +119,7 @@ impl Node {
     /// Takes what a job says that runs under a lease, wherever that was given. `None`: Raft has stopped.
     pub async fn hear(&self, note: Note) -> Option<NoteReply> {
         let (answer, answered) = oneshot::channel();
-        say(&self.inner.context, note, Hearer::Caller(answer)).await;
+        say(&self.inner.context, note, NoteRecipient::Caller(answer)).await;
         answered.await.ok()
     }
 

@@ -29,7 +29,7 @@ const LOOK_MAX: usize = 2_000;
 
 /// Who is told whether the lease is in force.
 #[derive(Debug)]
-pub(crate) enum Hearer {
+pub(crate) enum NoteRecipient {
     /// Only if it is not.
     Session(SessionId),
     Caller(oneshot::Sender<NoteReply>),
@@ -40,9 +40,9 @@ type Attempt = (LeaseId, JobId);
 
 /// What an attempt said since the last command.
 #[derive(Debug)]
-struct Said {
+struct PendingNote {
     note: Note,
-    hearers: Vec<Hearer>,
+    hearers: Vec<NoteRecipient>,
 }
 
 #[derive(Debug, Default)]
@@ -56,7 +56,7 @@ pub(crate) struct Notes {
 
 #[derive(Debug, Default)]
 struct State {
-    waiting: BTreeMap<Attempt, Said>,
+    waiting: BTreeMap<Attempt, PendingNote>,
     bytes: usize,
     /// Jobs with waiting notes whose leases have not been checked for urgency.
     unchecked: Vec<JobId>,
@@ -70,7 +70,7 @@ struct State {
 }
 
 /// Takes in what an attempt says. Waits while too much is on its way.
-pub(crate) async fn say(context: &Arc<Context>, note: Note, hearer: Hearer) {
+pub(crate) async fn say(context: &Arc<Context>, note: Note, hearer: NoteRecipient) {
     let mut next = Some((note, hearer));
     while let Some((note, hearer)) = next.take() {
         let landed = context.notes.landed.notified();
@@ -115,16 +115,20 @@ pub(crate) async fn settle(context: &Context, reports: &[AttemptReport]) {
 }
 
 impl State {
-    fn put(&mut self, note: Note, hearer: Hearer) {
+    fn put(&mut self, note: Note, hearer: NoteRecipient) {
         if !self.waiting.contains_key(&(note.lease, note.job)) {
             self.unchecked.push(note.job);
         }
-        let said = self.waiting.entry((note.lease, note.job)).or_insert_with(|| Said {
-            note: Note::heartbeat(note.job, note.lease),
-            hearers: Vec::new(),
-        });
+        let said = self
+            .waiting
+            .entry((note.lease, note.job))
+            .or_insert_with(|| PendingNote {
+                note: Note::heartbeat(note.job, note.lease),
+                hearers: Vec::new(),
+            });
         // The session of one that says much is told once.
-        if !matches!((&hearer, said.hearers.last()), (Hearer::Session(a), Some(Hearer::Session(b))) if a == b) {
+        if !matches!((&hearer, said.hearers.last()), (NoteRecipient::Session(a), Some(NoteRecipient::Session(b))) if a == b)
+        {
             said.hearers.push(hearer);
         }
         let before = said.note.bytes();
@@ -133,7 +137,7 @@ impl State {
     }
 
     /// What goes with the next command. `None`: there is nothing, and the task may end.
-    fn take(&mut self) -> Option<Vec<Said>> {
+    fn take(&mut self) -> Option<Vec<PendingNote>> {
         let (mut taken, mut bytes) = (Vec::new(), 0);
         self.unchecked.clear();
         let mut round = match self.rest {
@@ -247,11 +251,11 @@ fn land(context: &Context) {
 }
 
 /// Answers signs of life that change nothing; returns the others.
-fn tell_idle(context: &Context, taken: Vec<Said>) -> Vec<Said> {
+fn tell_idle(context: &Context, taken: Vec<PendingNote>) -> Vec<PendingNote> {
     let mut news = Vec::new();
     let mut taken = taken.into_iter();
     loop {
-        let some: Vec<Said> = taken.by_ref().take(LOOK_MAX).collect();
+        let some: Vec<PendingNote> = taken.by_ref().take(LOOK_MAX).collect();
         if some.is_empty() {
             return news;
         }
@@ -269,14 +273,14 @@ fn tell_idle(context: &Context, taken: Vec<Said>) -> Vec<Said> {
     }
 }
 
-fn tell(context: &Context, said: Said, reply: NoteReply) {
+fn tell(context: &Context, said: PendingNote, reply: NoteReply) {
     for hearer in said.hearers {
         match hearer {
-            Hearer::Caller(answer) => {
+            NoteRecipient::Caller(answer) => {
                 // It may have given up.
                 let _gone = answer.send(reply);
             }
-            Hearer::Session(session) => {
+            NoteRecipient::Session(session) => {
                 if reply == NoteReply::LeaseLost
                     && let Some(link) = context.hub.link(session)
                 {
@@ -299,7 +303,7 @@ mod tests {
             for position in 0..ATTEMPTS {
                 let mut note = Note::heartbeat(JobId(1), LeaseId { index: 1, position });
                 note.checkpoint = Some(vec![0; 64 << 10].into());
-                state.put(note, Hearer::Session(SessionId(1)));
+                state.put(note, NoteRecipient::Session(SessionId(1)));
             }
             heard.extend(state.take().unwrap().iter().map(|said| said.note.lease));
         }

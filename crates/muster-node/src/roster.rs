@@ -13,7 +13,7 @@ const LOSE_AGAIN: Duration = Duration::from_secs(1);
 
 /// A session as the replicated state has it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Known {
+pub(crate) struct ReplicatedSession {
     pub session: SessionId,
     pub ttl: Millis,
     pub vouched_at: Timestamp,
@@ -38,7 +38,7 @@ pub(crate) struct Roster {
 impl Roster {
     /// The list of a leader that begins at `now`. Each session gets one TTL from now, less the time for which it was
     /// already silent while others were heard of: so a row of elections does not keep a dead session alive.
-    pub(crate) fn begin(known: &[Known], now: Instant) -> Self {
+    pub(crate) fn begin(known: &[ReplicatedSession], now: Instant) -> Self {
         let last_record = known.iter().map(|known| known.vouched_at).max().unwrap_or(0);
         let mut roster = Self::default();
         for known in known {
@@ -62,7 +62,7 @@ impl Roster {
     }
 
     /// Takes over sessions opened since, forgets those that are gone.
-    pub(crate) fn refresh(&mut self, known: &[Known], now: Instant) {
+    pub(crate) fn refresh(&mut self, known: &[ReplicatedSession], now: Instant) {
         let open: HashSet<_> = known.iter().map(|known| known.session).collect();
         self.entries.retain(|session, _| open.contains(session));
         for known in known {
@@ -130,8 +130,8 @@ mod tests {
 
     const TTL: u64 = 9_000;
 
-    fn known(session: u128, vouched_at: Timestamp) -> Known {
-        Known {
+    fn known(session: u128, vouched_at: Timestamp) -> ReplicatedSession {
+        ReplicatedSession {
             session: SessionId(session),
             ttl: TTL,
             vouched_at,

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use crate::consensus::{leading, read};
 use crate::context::Context;
 use crate::metrics;
-use crate::roster::{Known, Roster};
+use crate::roster::{ReplicatedSession, Roster};
 use crate::schedules::{self, next_wake};
 use crate::task::OwnedTask;
 
@@ -59,12 +59,12 @@ pub(crate) struct Scheduler;
 
 pub(crate) struct SchedulerState {
     context: Arc<Context>,
-    reign: Option<Reign>,
+    reign: Option<LeaderState>,
     _role: OwnedTask,
 }
 
 /// What there is only while this node leads.
-struct Reign {
+struct LeaderState {
     period: Period,
     /// The period has ended with an outage, which still lasts.
     is_cut_off: bool,
@@ -179,7 +179,7 @@ impl SchedulerState {
         context.hub.desk.begin(replicated, next_due);
         tracing::debug!(term, sessions = known.len(), "this node schedules");
         let has_leases = read(context.consensus.as_ref(), |core| core.live().running > 0) == Some(true);
-        self.reign = Some(Reign {
+        self.reign = Some(LeaderState {
             period: Period {
                 term,
                 since: since.unwrap_or(now),
@@ -204,7 +204,7 @@ impl SchedulerState {
     }
 }
 
-impl Reign {
+impl LeaderState {
     /// Does what is due and sets the timer for what comes next.
     fn act(&mut self, context: &Arc<Context>, myself: &ActorRef<SchedulerMsg>, now: Instant) {
         if self.is_cut_off {
@@ -331,9 +331,9 @@ pub(crate) async fn propose(context: &Context, term: u64, command: Command) -> b
     }
 }
 
-fn known_sessions(core: &muster_core::Core) -> Vec<Known> {
+fn known_sessions(core: &muster_core::Core) -> Vec<ReplicatedSession> {
     core.attached_sessions()
-        .map(|row| Known {
+        .map(|row| ReplicatedSession {
             session: row.spec.session,
             ttl: row.spec.ttl,
             vouched_at: row.vouched_at.max(row.opened_at),

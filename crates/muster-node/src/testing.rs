@@ -51,7 +51,7 @@ pub(crate) fn spec(id: u128, kind: &str) -> JobSpec {
 }
 
 /// One node's Raft without Raft.
-pub(crate) struct Stand {
+pub(crate) struct FakeConsensus {
     core: Mutex<(u64, Core)>,
     hub: Arc<NodeHub>,
     role: watch::Sender<Role>,
@@ -69,7 +69,7 @@ pub(crate) struct Stand {
     pub checkpoint_fails: AtomicBool,
 }
 
-impl Stand {
+impl FakeConsensus {
     pub(crate) fn new(hub: Arc<NodeHub>) -> Arc<Self> {
         Arc::new(Self {
             core: Mutex::new((0, Core::new())),
@@ -158,7 +158,7 @@ impl Stand {
     }
 }
 
-impl Consensus for Stand {
+impl Consensus for FakeConsensus {
     fn propose(&self, command: Command, deadline: Instant) -> BoxFuture<'_, Result<Reply, ProposeError>> {
         Box::pin(async move {
             tokio::task::yield_now().await;
@@ -254,15 +254,15 @@ pub(crate) fn options() -> NodeOptions {
     }
 }
 
-pub(crate) async fn start_with(options: NodeOptions, handlers: HandlerRegistry) -> (Node, Arc<Stand>) {
+pub(crate) async fn start_with(options: NodeOptions, handlers: HandlerRegistry) -> (Node, Arc<FakeConsensus>) {
     let hub = NodeHub::new();
-    let stand = Stand::new(Arc::clone(&hub));
+    let stand = FakeConsensus::new(Arc::clone(&hub));
     let consensus = Arc::clone(&stand);
     let node = Node::start_over(options, consensus, None, hub, handlers).await.unwrap();
     (node, stand)
 }
 
-pub(crate) async fn start() -> (Node, Arc<Stand>) {
+pub(crate) async fn start() -> (Node, Arc<FakeConsensus>) {
     start_with(options(), HandlerRegistry::default()).await
 }
 

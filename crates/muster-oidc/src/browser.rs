@@ -28,7 +28,7 @@ pub struct Departure {
 /// What a page shows to get a token.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase", rename_all_fields = "camelCase")]
-pub enum Voucher {
+pub enum LoginGrant {
     /// After a login.
     Code {
         /// From the provider.
@@ -88,11 +88,11 @@ impl Provider {
     }
 
     /// Gets a token. Whether it is good is checked at each call that shows it.
-    pub async fn redeem(&self, client: &OAuthClient, voucher: &Voucher) -> Result<Tokens, LoginError> {
+    pub async fn redeem(&self, client: &OAuthClient, voucher: &LoginGrant) -> Result<Tokens, LoginError> {
         let (web, found) = self.described().await?;
         let mut form = client.form(&[]);
         match voucher {
-            Voucher::Code {
+            LoginGrant::Code {
                 code,
                 verifier,
                 redirect_uri,
@@ -102,7 +102,7 @@ impl Provider {
                 ("code_verifier", verifier),
                 ("redirect_uri", redirect_uri),
             ]),
-            Voucher::RefreshToken(token) => form.extend([("grant_type", "refresh_token"), ("refresh_token", token)]),
+            LoginGrant::RefreshToken(token) => form.extend([("grant_type", "refresh_token"), ("refresh_token", token)]),
         }
         let (token, refresh_token) = redeem(web, &found, &form).await?.tokens();
         let good_for = expiry(&token).and_then(|end| end.duration_since(SystemTime::now()).ok());

@@ -14,7 +14,7 @@ mod provider;
 mod token;
 mod web;
 
-pub use browser::{Departure, LoginError, Tokens, Voucher};
+pub use browser::{Departure, LoginError, LoginGrant, Tokens};
 pub use client::OAuthClient;
 pub use login::{Login, Session};
 pub use provider::{Issuer, Provider};

@@ -46,8 +46,8 @@ struct Inner {
     web: Web,
     /// What it said of itself at the last look.
     described: ArcSwapOption<Discovery>,
-    known: ArcSwap<Known>,
-    looks: Mutex<Looks>,
+    known: ArcSwap<KeyCache>,
+    looks: Mutex<KeyRefreshes>,
     wanted: Notify,
     /// Changes after each look.
     looked: watch::Sender<()>,
@@ -55,14 +55,14 @@ struct Inner {
 
 /// Keys, and what was found good with them.
 #[derive(Default)]
-struct Known {
+struct KeyCache {
     sent: Option<KeySet>,
     keys: Vec<Key>,
     tokens: Mutex<HashMap<[u8; 32], Arc<Token>>>,
 }
 
 /// Looks because of unknown keys.
-struct Looks {
+struct KeyRefreshes {
     last: Vec<Instant>,
     /// One is under way, which does for all who wait.
     under_way: bool,
@@ -81,7 +81,7 @@ impl Provider {
             issuer,
             described: ArcSwapOption::empty(),
             known: ArcSwap::default(),
-            looks: Mutex::new(Looks {
+            looks: Mutex::new(KeyRefreshes {
                 last: Vec::new(),
                 under_way: true,
                 reachable: false,
@@ -141,7 +141,7 @@ impl Provider {
             "keys of the identity provider"
         );
         // What an old key signed is checked anew.
-        inner.known.store(Arc::new(Known {
+        inner.known.store(Arc::new(KeyCache {
             sent: Some(sent),
             keys,
             tokens: Mutex::default(),

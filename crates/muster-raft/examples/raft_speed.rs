@@ -14,9 +14,9 @@ use muster_core::{Command, JobId, JobOptions, JobSpec, NodeId, Payload, SessionI
 use muster_raft::{AppliedEntry, ApplySink, MemberConfig, Raft, RaftOptions};
 use muster_store::{Store, StoreOptions};
 
-struct Deaf;
+struct NullSink;
 
-impl ApplySink for Deaf {
+impl ApplySink for NullSink {
     fn applied(&self, _applied: &AppliedEntry) {}
     fn restored(&self) {}
     fn vouched(&self, _from: NodeId, _sessions: &[SessionId]) {}
@@ -74,7 +74,7 @@ async fn main() {
     let starting = (1..).zip(listeners).map(|(id, listener)| {
         let store = Store::open(StoreOptions::new(dir.path().join(format!("node-{id}")))).unwrap();
         let options = RaftOptions::new(id, members.clone());
-        async move { Raft::start(options, store, Arc::new(Deaf), listener).await.unwrap() }
+        async move { Raft::start(options, store, Arc::new(NullSink), listener).await.unwrap() }
     });
     let nodes = futures::future::join_all(starting).await;
     let deadline = Instant::now() + Duration::from_secs(10);

@@ -27,12 +27,12 @@ const TOLD: usize = 16;
 
 /// Hashes of this node's state. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct HashBook {
+pub(crate) struct StateHashes {
     every: u64,
     hashes: Arc<Mutex<BTreeMap<LogIndex, u64>>>,
 }
 
-impl HashBook {
+impl StateHashes {
     /// For a hash at every so many entries.
     pub(crate) fn new(every: u64) -> Self {
         Self {
@@ -128,7 +128,7 @@ pub(crate) struct Agreement {
     pub(crate) raft: OpenRaft,
     pub(crate) store: Store,
     pub(crate) state: Arc<Mutex<AppliedState>>,
-    pub(crate) book: HashBook,
+    pub(crate) book: StateHashes,
     pub(crate) facts: Facts,
 }
 
@@ -272,7 +272,7 @@ mod tests {
 
     #[test]
     fn a_book_keeps_the_newest() {
-        let book = HashBook::new(4);
+        let book = StateHashes::new(4);
         for index in 0..=1_000 {
             book.applied(index, Some(index * 3));
         }

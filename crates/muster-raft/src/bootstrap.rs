@@ -23,7 +23,7 @@ use crate::convert;
 use crate::error::Error;
 use crate::join::{self, JoinToken};
 use crate::options::{MemberConfig, RaftOptions};
-use crate::peer::{ASK, Channels, Hello, Lane, Standing, hello};
+use crate::peer::{ASK, Channels, Hello, Lane, MemberStatus, hello};
 use crate::succession::Ours;
 
 /// Wait between rounds of questions.
@@ -135,7 +135,7 @@ impl Starter<'_> {
             // What a node of the cluster that this one took the place of says of its members is over.
             answers.retain(|answer| answer.cluster.is_none_or(|theirs| theirs == identity.cluster));
             belongs.placed = self.check_standing(identity.cluster, &answers)?;
-            let known = |answer: &Hello| matches!(answer.standing, Some(Standing::Belongs { .. }));
+            let known = |answer: &Hello| matches!(answer.standing, Some(MemberStatus::Belongs { .. }));
             if !identity.joins() || !empty || answers.iter().any(known) {
                 if self.take_over(&answers).await? {
                     return Ok(belongs);
@@ -144,7 +144,10 @@ impl Starter<'_> {
                 continue;
             }
             // Its token may have been taken or not: that is for the members to say.
-            if answers.iter().any(|answer| answer.standing == Some(Standing::Unknown)) {
+            if answers
+                .iter()
+                .any(|answer| answer.standing == Some(MemberStatus::Unknown))
+            {
                 return Err(self.not_member(identity.cluster, &answers));
             }
             self.wait(&mut round, &answers).await;
@@ -181,7 +184,7 @@ impl Starter<'_> {
         let mut places = Vec::new();
         for answer in answers {
             match &answer.standing {
-                Some(Standing::Removed { index }) => {
+                Some(MemberStatus::Removed { index }) => {
                     return Err(Error::Removed {
                         node: own.id,
                         cluster,
@@ -191,12 +194,12 @@ impl Starter<'_> {
                         api: own.api.into(),
                     });
                 }
-                Some(Standing::Belongs { peer, api }) => places.push(MemberConfig {
+                Some(MemberStatus::Belongs { peer, api }) => places.push(MemberConfig {
                     id: own.id,
                     peer: peer.clone(),
                     api: api.clone(),
                 }),
-                Some(Standing::Unknown) | None => {}
+                Some(MemberStatus::Unknown) | None => {}
             }
         }
         // What is said now counts more than what was saved.
@@ -304,7 +307,7 @@ impl Starter<'_> {
         };
         let known = answers
             .iter()
-            .any(|answer| matches!(answer.standing, Some(Standing::Belongs { .. })));
+            .any(|answer| matches!(answer.standing, Some(MemberStatus::Belongs { .. })));
         if known || members.contains(&node) {
             let own = self.options.own();
             return Err(Error::WipedNode {

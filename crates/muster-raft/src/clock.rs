@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::clocks::Clocks;
-use crate::surroundings::{WallClock, millis};
+use crate::environment::{WallClock, millis};
 
 /// Clocks that are kept right differ by less, with the error of reading them over a network.
 pub(crate) const CLOSE: Millis = 1_000;
@@ -234,7 +234,7 @@ mod tests {
     const YEAR: u64 = 365 * 24 * HOUR;
 
     /// Node 1 of a cluster. It is `YEAR` when it starts.
-    struct Bed {
+    struct Harness {
         state: State,
         begun: Instant,
         passed: u64,
@@ -242,7 +242,7 @@ mod tests {
         ahead: u64,
     }
 
-    impl Bed {
+    impl Harness {
         fn new(voters: u64) -> Self {
             let begun = Instant::now();
             let mut state = State::new(1, begun);
@@ -287,7 +287,7 @@ mod tests {
 
     #[test]
     fn a_clock_that_jumps_does_not_move_time() {
-        let mut bed = Bed::new(3);
+        let mut bed = Harness::new(3);
         bed.hear(&[2, 3]);
         assert_eq!(bed.stamp(), YEAR);
         bed.ahead = YEAR;
@@ -310,7 +310,7 @@ mod tests {
 
     #[test]
     fn without_word_of_the_others_time_goes_on_from_the_last_entry() {
-        let mut bed = Bed::new(3);
+        let mut bed = Harness::new(3);
         bed.saw(YEAR);
         (bed.ahead, bed.passed) = (YEAR, 700);
         assert_eq!(bed.stamp(), YEAR + 700);
@@ -321,7 +321,7 @@ mod tests {
 
     #[test]
     fn after_a_stop_of_the_cluster_time_follows_most_clocks_once_they_are_known() {
-        let mut bed = Bed::new(3);
+        let mut bed = Harness::new(3);
         bed.saw(YEAR - HOUR);
         assert!(!bed.ask(State::is_settled));
         bed.passed = 200;
@@ -332,7 +332,7 @@ mod tests {
 
     #[test]
     fn a_leader_does_not_wait_for_ever_for_the_other_clocks() {
-        let mut bed = Bed::new(3);
+        let mut bed = Harness::new(3);
         bed.saw(YEAR - HOUR);
         assert!(!bed.ask(State::is_settled));
         bed.passed = 3_000;
@@ -342,7 +342,7 @@ mod tests {
 
     #[test]
     fn the_clock_of_an_only_voter_counts_if_it_stays_ahead() {
-        let mut bed = Bed::new(1);
+        let mut bed = Harness::new(1);
         bed.saw(YEAR - HOUR);
         assert!(bed.ask(State::is_settled));
         assert_eq!(bed.stamp(), YEAR);
@@ -359,7 +359,7 @@ mod tests {
 
     #[test]
     fn time_that_is_ahead_by_a_little_goes_at_half_speed_until_clocks_have_caught_up() {
-        let mut bed = Bed::new(1);
+        let mut bed = Harness::new(1);
         bed.saw(YEAR + MINUTE);
         for (passed, expected) in [(0, 0), (2_000, 1_000), (4_000, 2_000), (124_000, 64_000)] {
             bed.passed = passed;
@@ -369,13 +369,13 @@ mod tests {
 
     #[test]
     fn time_that_is_ahead_by_much_keeps_its_speed_and_never_goes_back() {
-        let mut bed = Bed::new(1);
+        let mut bed = Harness::new(1);
         bed.saw(3 * YEAR);
         bed.passed = 2_000;
         assert_eq!(bed.stamp(), 3 * YEAR + 2_000);
         bed.saw(YEAR);
         assert_eq!(bed.stamp(), 3 * YEAR + 2_000);
-        let status = |bed: &mut Bed| bed.ask(|state, wall, at| state.compare(&[], wall, at));
+        let status = |bed: &mut Harness| bed.ask(|state, wall, at| state.compare(&[], wall, at));
         assert_eq!(status(&mut bed).cluster, Some(2 * YEAR as i64));
         // An operator has that noted: time goes by the clocks again.
         bed.state.offset = -2 * YEAR as i64;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use muster_core::{Millis, NodeId, Timestamp};
 use tokio::time::Instant;
 
-use crate::surroundings::millis;
+use crate::environment::millis;
 
 /// A clock that was read longer ago may have been set since.
 const FRESH: Duration = Duration::from_secs(3);

@@ -13,11 +13,11 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::time::Instant;
 use tonic::Request;
 
+use crate::environment::{Connect, connect};
 use crate::error::Error;
 use crate::join::{JoinToken, hash};
 use crate::options::{MemberConfig, RaftOptions};
 use crate::peer::{Channels, Lane, Running};
-use crate::surroundings::{Connect, connect};
 
 /// One question to one member.
 const ASK: Duration = Duration::from_secs(5);

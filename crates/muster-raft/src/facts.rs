@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use muster_core::NodeId;
 use muster_proto::peer as wire;
-use muster_store::{Room, Space};
+use muster_store::{Space, SpaceLevel};
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -32,10 +32,10 @@ pub(crate) struct Facts(Arc<Inner>);
 struct Inner {
     own: Mutex<wire::NodeFacts>,
     clock: Arc<ReplicatedClock>,
-    heard: Mutex<BTreeMap<NodeId, Heard>>,
+    heard: Mutex<BTreeMap<NodeId, ReceivedFacts>>,
 }
 
-struct Heard {
+struct ReceivedFacts {
     at: Instant,
     facts: wire::NodeFacts,
 }
@@ -69,9 +69,9 @@ impl Facts {
         own.disk_reserve = space.reserve;
         own.disk_size = space.size;
         own.set_room(match space.room {
-            Room::Enough => wire::Room::Enough,
-            Room::Low => wire::Room::Low,
-            Room::Out => wire::Room::Out,
+            SpaceLevel::Enough => wire::Room::Enough,
+            SpaceLevel::Low => wire::Room::Low,
+            SpaceLevel::Out => wire::Room::Out,
         });
     }
 
@@ -87,7 +87,7 @@ impl Facts {
 
     /// Notes what another node says.
     pub(crate) fn note(&self, from: NodeId, facts: wire::NodeFacts) {
-        let heard = Heard {
+        let heard = ReceivedFacts {
             at: Instant::now(),
             facts,
         };
@@ -107,11 +107,11 @@ impl Facts {
     }
 
     /// Room of another node, as far as it is known.
-    pub(crate) fn room(&self, node: NodeId) -> Option<Room> {
+    pub(crate) fn room(&self, node: NodeId) -> Option<SpaceLevel> {
         Some(match self.of(node)?.room() {
-            wire::Room::Enough => Room::Enough,
-            wire::Room::Low => Room::Low,
-            wire::Room::Out => Room::Out,
+            wire::Room::Enough => SpaceLevel::Enough,
+            wire::Room::Low => SpaceLevel::Low,
+            wire::Room::Out => SpaceLevel::Out,
         })
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use metrics::Histogram;
 use muster_core::{Command, Core, LogIndex, NodeId, Reply, SessionId, Timestamp};
-use muster_store::{Room, Store};
+use muster_store::{SpaceLevel, Store};
 use openraft::async_runtime::WatchReceiver;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{oneshot, watch};
@@ -19,12 +19,13 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::blocking::blocking;
 use crate::clock::ClockStatus;
 use crate::enrol;
+use crate::environment::{WallClock, wall_clock};
 use crate::error::{Error, ProposeError, ReadError};
 use crate::leadership::Lead;
 use crate::level::{MemberLevel, member_levels};
 use crate::membership::{HandOver, Membership, hand_over, leave_lead};
 use crate::memory::MemoryUse;
-use crate::node::{self, Seed, Started, VouchCall};
+use crate::node::{self, RenewSessionsCall, Seed, Started};
 use crate::options::{MemberConfig, RaftOptions};
 use crate::peer::{ask_hand_over, ask_progress, own_progress};
 use crate::reads::ReadCall;
@@ -32,7 +33,6 @@ use crate::role::{RaftStatus, Role};
 use crate::silence::{answered, without_majority};
 use crate::sink::ApplySink;
 use crate::storage::{PinnedState, StateUser};
-use crate::surroundings::{WallClock, wall_clock};
 use crate::types::LogId;
 
 /// What a node that accepts no entries waits for those it has accepted already to be applied.
@@ -209,7 +209,7 @@ impl Raft {
         };
         let mut applied = self.0.parts.applied.clone();
         // A node whose disk is full gets nothing new: another one must answer.
-        let longest = if self.0.store.room() == Room::Out {
+        let longest = if self.0.store.room() == SpaceLevel::Out {
             deadline.min(Instant::now() + CATCH_UP_FULL)
         } else {
             deadline
@@ -439,7 +439,7 @@ impl Raft {
 
     /// Whether this node has room for more jobs, on its disk and in memory.
     pub fn takes_jobs(&self) -> bool {
-        self.0.store.room() == Room::default() && self.memory().free() > 0
+        self.0.store.room() == SpaceLevel::default() && self.memory().free() > 0
     }
 
     /// What the programs of all members understand, as this node has heard from them lately.
@@ -463,7 +463,7 @@ impl Raft {
         self.0
             .parts
             .vouches
-            .send(VouchCall { sessions, reply })
+            .send(RenewSessionsCall { sessions, reply })
             .await
             .map_err(|_| ProposeError::Stopped)?;
         answer.await.unwrap_or(Err(ProposeError::Stopped))

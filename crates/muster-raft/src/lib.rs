@@ -13,10 +13,11 @@ mod clock_watch;
 mod clocks;
 mod contact;
 mod convert;
+mod disk_space;
 mod enrol;
+mod environment;
 mod error;
 mod facts;
-mod figures;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod fixtures;
@@ -24,6 +25,7 @@ mod freshness;
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub mod fuzz;
+mod gauges;
 mod handle;
 mod history;
 mod join;
@@ -36,25 +38,24 @@ pub mod offline;
 mod options;
 mod peer;
 mod proposer;
-mod pulse;
 mod purge;
 mod reads;
 mod refill;
 mod role;
-mod room;
+mod rollback_detection;
 mod shares;
 mod silence;
 mod sink;
 mod storage;
 mod succession;
-mod surroundings;
 mod survey;
+mod tick_driver;
 mod types;
-mod witness;
 
 pub use crate::blocking::blocking;
 pub use crate::clock::ClockStatus;
 pub use crate::enrol::enrol;
+pub use crate::environment::WallClock;
 pub use crate::error::{Error, ProposeError, ReadError, Waits};
 pub use crate::handle::{CheckpointStats, Freshness, Progress, Raft};
 pub use crate::join::{BadToken, JoinToken};
@@ -65,7 +66,6 @@ pub use crate::options::{MemberConfig, RaftOptions};
 pub use crate::refill::wait_for_leader;
 pub use crate::role::{RaftStatus, Role};
 pub use crate::shares::{SHARE, Shareholder, Shares, beyond_share};
-pub use crate::sink::{AppliedEntry, ApplySink, ApplyWitness, WitnessedEntry};
+pub use crate::sink::{AppliedEntry, ApplyObserver, ApplySink, ObservedEntry};
 pub use crate::storage::{PinnedState, StateFacts};
-pub use crate::surroundings::WallClock;
 pub use crate::survey::{PeerAnswer, survey};

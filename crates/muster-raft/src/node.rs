@@ -24,16 +24,18 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 
 use self::watchers::spawn_watchers;
-use crate::agreement::HashBook;
+use crate::agreement::StateHashes;
 use crate::availability::Availability;
 use crate::blocking::blocking;
 use crate::bootstrap::{self, Starter};
 use crate::clock::ReplicatedClock;
 use crate::contact::Contact;
+use crate::disk_space::DiskAlarm;
+use crate::environment::{self, WallClock};
 use crate::error::{Error, ProposeError};
 use crate::facts::Facts;
-use crate::figures::Figures;
 use crate::freshness::Confirmations;
+use crate::gauges::Figures;
 use crate::leadership::{Lead, watch_leadership};
 use crate::level::NewCluster;
 use crate::membership::{self, Membership};
@@ -43,15 +45,13 @@ use crate::peer::{
     Channels, Guard, Lane, MESSAGE_BYTES_MAX, Network, PeerServer, Running, SILENCE, WINDOW, session_out,
 };
 use crate::proposer::{Call, Capacity, Proposed, Proposer, Submitter};
-use crate::pulse::keep_time;
 use crate::reads::{ReadCall, Reader, confirm};
 use crate::role::Role;
-use crate::room::DiskAlarm;
+use crate::rollback_detection::SeenPositions;
 use crate::sink::ApplySink;
 use crate::storage::{AppliedState, CheckpointWriter, LogAdapter, Machine, MachineParts, Watches};
-use crate::surroundings::{self, WallClock};
+use crate::tick_driver::keep_time;
 use crate::types::{Address, LeaderId, OpenRaft};
-use crate::witness::Witnesses;
 
 /// What a node is started with.
 pub(crate) struct Seed {
@@ -70,7 +70,7 @@ pub(crate) struct Started {
     pub(crate) checkpointer: CheckpointWriter,
     pub(crate) submitter: Submitter,
     pub(crate) reads: mpsc::UnboundedSender<ReadCall>,
-    pub(crate) vouches: mpsc::Sender<VouchCall>,
+    pub(crate) vouches: mpsc::Sender<RenewSessionsCall>,
     pub(crate) applied: watch::Receiver<LogIndex>,
     pub(crate) lead: watch::Receiver<Lead>,
     pub(crate) role: watch::Receiver<Role>,
@@ -92,7 +92,7 @@ pub(crate) struct Started {
 }
 
 /// Sessions to vouch for with the leader.
-pub(crate) struct VouchCall {
+pub(crate) struct RenewSessionsCall {
     pub(crate) sessions: Vec<SessionId>,
     pub(crate) reply: oneshot::Sender<Result<(), ProposeError>>,
 }
@@ -154,7 +154,7 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
         wall_clock,
         stop,
     } = seed;
-    let channels = Channels::new(&options, surroundings::connect(options.tls.clone()));
+    let channels = Channels::new(&options, environment::connect(options.tls.clone()));
     let contact = Contact::new();
     let server = PeerServer {
         node: options.node,
@@ -198,7 +198,7 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
     let clock = Arc::new(ReplicatedClock::new(options.node, wall_clock));
     let proposed = Proposed::default();
     let memory = Memory::new(options.jobs_memory);
-    let book = HashBook::new(options.state_hash_every);
+    let book = StateHashes::new(options.state_hash_every);
     let fatal = Arc::new(watch::Sender::new(None));
     let machine = Machine::new(MachineParts {
         state: state.clone(),
@@ -251,7 +251,7 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
     let (reads, received_reads) = mpsc::unbounded_channel();
     let (vouches, received_vouches) = mpsc::channel(64);
     let submitter = Submitter::new(&options, calls.clone());
-    let witnesses = Witnesses::default();
+    let witnesses = SeenPositions::default();
     let (facts, disk_alarm) = (Facts::new(options.level_max, clock.clone()), DiskAlarm::default());
     facts.set_jobs_memory(memory.own());
     let parts = membership::Parts {
@@ -392,7 +392,7 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
 struct Received {
     calls: UnboundedReceiver<Call>,
     reads: UnboundedReceiver<ReadCall>,
-    vouches: mpsc::Receiver<VouchCall>,
+    vouches: mpsc::Receiver<RenewSessionsCall>,
 }
 
 fn spawn_tasks(
@@ -435,7 +435,7 @@ fn config(options: &RaftOptions, cluster: u128, votes: bool) -> Result<Config, E
     let (least, lease) = options.election_timeouts();
     let config = Config {
         cluster_name: format!("{cluster:032x}"),
-        // For so long openraft waits for the answer to a heartbeat; when they are sent is for `pulse.rs`.
+        // For so long openraft waits for the answer to a heartbeat; when they are sent is for `tick_driver.rs`.
         heartbeat_interval: options.answer_max().as_millis() as u64,
         election_timeout_min: least.as_millis() as u64,
         election_timeout_max: lease.as_millis() as u64,
@@ -476,7 +476,7 @@ fn serve(
         .http2_max_pending_accept_reset_streams(Some(CANCELLED_MAX))
         .add_service(service);
     let end = Box::pin(closing.cancelled_owned());
-    let served = surroundings::serve(listener, options.connections_max, options.tls.clone(), router, end);
+    let served = environment::serve(listener, options.connections_max, options.tls.clone(), router, end);
     let served = served.map_err(|error| Error::Start(format!("peer listener: {error}")))?;
     Ok(tokio::spawn(async move {
         if let Err(error) = served.await {
@@ -589,7 +589,7 @@ async fn set_level(submitter: &Submitter) -> bool {
 async fn send_vouches(
     channels: Channels,
     lead: watch::Receiver<Lead>,
-    mut calls: mpsc::Receiver<VouchCall>,
+    mut calls: mpsc::Receiver<RenewSessionsCall>,
     stop: CancellationToken,
 ) {
     loop {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use muster_core::LogIndex;
 use muster_failpoint::{Injected, failpoint};
-use muster_store::{LogStore, Room};
+use muster_store::{LogStore, SpaceLevel};
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
@@ -98,8 +98,8 @@ impl Purger {
     fn keep_bytes(&self) -> u64 {
         let keep = self.options.log_keep_bytes;
         match self.store.room() {
-            Room::Enough => keep,
-            Room::Low | Room::Out => (keep / TIGHT).max(1 << 20),
+            SpaceLevel::Enough => keep,
+            SpaceLevel::Low | SpaceLevel::Out => (keep / TIGHT).max(1 << 20),
         }
     }
 
@@ -134,7 +134,7 @@ impl Purger {
         let begun = Instant::now();
         let covered = |id: Option<&LogId>| id.is_some_and(|id| id.index >= upto);
         let flushed = covered(self.raft.metrics().borrow_watched().snapshot.as_ref());
-        if !flushed && self.store.room() == Room::Out {
+        if !flushed && self.store.room() == SpaceLevel::Out {
             return Err("the disk has no room for flushing the state".to_owned());
         }
         if !flushed {

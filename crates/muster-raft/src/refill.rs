@@ -11,7 +11,7 @@ use std::time::Duration;
 use muster_core::NodeId;
 use muster_failpoint::failpoint;
 use muster_proto::peer as wire;
-use muster_store::{Room, Store};
+use muster_store::{SpaceLevel, Store};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use tokio::sync::watch;
@@ -21,11 +21,11 @@ use tonic::Request;
 
 use crate::blocking::blocking;
 use crate::convert;
+use crate::environment::connect;
 use crate::error::Error;
 use crate::membership;
 use crate::options::RaftOptions;
 use crate::peer::{Channels, Lane};
-use crate::surroundings::connect;
 use crate::types::{LogId, OpenRaft, TypeConfig, Vote};
 
 /// One question to one node.
@@ -167,7 +167,7 @@ impl Refill {
             return;
         }
         membership::note_members(&self.raft, &self.store).await;
-        self.raft.runtime_config().elect(self.store.room() != Room::Out);
+        self.raft.runtime_config().elect(self.store.room() != SpaceLevel::Out);
         metrics::gauge!("muster_refilling").set(0.0);
         tracing::info!(
             node = self.node,

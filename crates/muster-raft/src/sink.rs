@@ -31,13 +31,13 @@ pub trait ApplySink: Send + Sync + 'static {
         false
     }
     /// Who is to see every entry whole. Default: nobody, and entries cost nothing more.
-    fn witness(&self) -> Option<&dyn ApplyWitness> {
+    fn witness(&self) -> Option<&dyn ApplyObserver> {
         None
     }
 }
 
 /// One applied log entry with all that went in and came out.
-pub struct WitnessedEntry<'a> {
+pub struct ObservedEntry<'a> {
     /// Its index.
     pub index: LogIndex,
     /// Term of the leader that made it.
@@ -53,7 +53,7 @@ pub struct WitnessedEntry<'a> {
 }
 
 /// Sees every entry whole: for records that tests judge. Slows the node down.
-pub trait ApplyWitness: Send + Sync {
+pub trait ApplyObserver: Send + Sync {
     /// An entry was applied; nobody has been told of it yet. Called under the lock of the state.
-    fn applied(&self, entry: &WitnessedEntry<'_>);
+    fn applied(&self, entry: &ObservedEntry<'_>);
 }

@@ -10,9 +10,9 @@ use tokio::time::Instant;
 use tonic::Request;
 
 use crate::convert;
+use crate::environment::connect;
 use crate::options::MemberConfig;
 use crate::peer::{Channels, Lane};
-use crate::surroundings::connect;
 
 /// One question.
 const ASK: Duration = Duration::from_secs(1);

@@ -12,7 +12,8 @@ use muster_core::{
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
-    AcceptedJob, Claims, Counts, Effect, Enqueued, EventWait, Given, How, Id, Member, Noted, Purge, ReportVerdict, made,
+    AcceptedJob, Claims, Counts, Effect, Enqueued, EventWait, Given, How, Id, Member, Noted, Purge, ReportVerdict,
+    batches_and_events,
 };
 
 /// What a report says.
@@ -311,8 +312,8 @@ fn command_effects(effects: &mut Vec<Effect>, core: &Core, command: &Command, re
         (Command::Lease(command), Reply::Done) if **command == LeaseCommand::ExtendAfterOutage => {
             effects.push(Effect::LeasesExtended)
         }
-        (Command::Batch(command), Reply::Done) => effects.extend(made::batch_asked(command)),
-        (Command::Event(command), _) => effects.extend(made::event_asked(command, reply)),
+        (Command::Batch(command), Reply::Done) => effects.extend(batches_and_events::batch_asked(command)),
+        (Command::Event(command), _) => effects.extend(batches_and_events::event_asked(command, reply)),
         (Command::Operate(command), Reply::Done) => {
             if let OperateCommand::DrainWorker { session } = &**command {
                 effects.push(Effect::SessionQuiet {
@@ -530,7 +531,7 @@ fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &Event, caus
         | Event::WorkerDrained { .. }
         | Event::Published(_)
         | Event::CallMerged(_) => {}
-        Event::BatchChanged(changed) => effects.extend(made::batch_changed(changed)),
+        Event::BatchChanged(changed) => effects.extend(batches_and_events::batch_changed(changed)),
         Event::Ticked(ticked) => ticked_effects(effects, core, ticked),
     }
 }

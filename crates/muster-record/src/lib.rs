@@ -10,6 +10,7 @@
 //! attempt without a completion has an unknown outcome.
 
 mod applied_log;
+mod batches_and_events;
 mod call;
 mod clock;
 mod effects;
@@ -18,7 +19,6 @@ mod fault;
 mod header;
 mod id;
 mod last;
-mod made;
 
 mod reader;
 mod recorder;
@@ -28,6 +28,7 @@ mod work;
 use serde::{Deserialize, Serialize};
 
 pub use crate::applied_log::{AppliedLog, AppliedReader};
+pub use crate::batches_and_events::{BatchEffect, EventRule, EventWait, Published};
 pub use crate::call::*;
 pub use crate::clock::machine_clock;
 pub use crate::effects::{counts, digest, done, effects, enqueued, how};
@@ -35,7 +36,6 @@ pub use crate::fault::*;
 pub use crate::header::*;
 pub use crate::id::Id;
 pub use crate::last::*;
-pub use crate::made::{BatchEffect, EventRule, EventWait, Published};
 pub use crate::reader::{Malformed, Reader};
 pub use crate::recorder::{CallLog, FaultLog, Process, Recorder, WorkerLog};
 pub use crate::server::*;

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use muster_api::{ApiOptions, IdentityOptions};
-use muster_backup::{BackupOptions, PayloadOptions};
 use muster_node::NodeOptions;
+use muster_object_storage::{BackupOptions, PayloadOptions};
 use muster_raft::{MemberConfig, RaftOptions};
 use muster_store::StoreOptions;
 use muster_text::address::Address;

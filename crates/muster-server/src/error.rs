@@ -64,7 +64,7 @@ pub enum Error {
         /// The node.
         node: u64,
         /// What is wrong.
-        source: muster_backup::Error,
+        source: muster_object_storage::Error,
     },
     /// The `[payloads]` table names a place that cannot be used.
     #[error("node {node}: [payloads] {source}")]
@@ -72,7 +72,7 @@ pub enum Error {
         /// The node.
         node: u64,
         /// What is wrong.
-        source: muster_backup::Error,
+        source: muster_object_storage::Error,
     },
     /// The `[tls]` table names certificates that cannot be used.
     #[error("node {node}: [tls] {source}")]

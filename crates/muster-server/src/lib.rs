@@ -26,11 +26,11 @@ mod open;
 mod payloads;
 mod probes;
 mod rebuild;
+mod recording_sink;
 mod recover;
 mod restore;
 mod run;
 mod series;
-mod witness;
 
 pub use args::{DevArgs, LogFormat, OutputFormat, ServerArgs};
 pub use config::{MetricsTable, NodeConfig, RaftTable, ServerConfig, StoreTable};
@@ -42,7 +42,7 @@ pub use logs::{Logs, start as start_logs};
 /// Ranges of settings, for a command line that names them before it asks a server.
 pub use muster_core::ranges;
 pub use rebuild::{RebuildArgs, rebuild};
+pub use recording_sink::RECORD_APPLIED;
 pub use recover::{Inspected, RecoverError, RecoverRequest, Recovered, inspect, recover};
 pub use restore::{members, restore_nodes};
 pub use run::{ADMIN_SOCKET, Entry, Running, RunningNode, server, start_node};
-pub use witness::RECORD_APPLIED;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use muster_backup::{Error, Payloads};
 use muster_core::JobSpec;
 use muster_node::{PayloadFault, PayloadSource};
+use muster_object_storage::{Error, Payloads};
 use tokio::sync::Semaphore;
 
 /// Payloads that a node fetches at once: 64 MiB at most.

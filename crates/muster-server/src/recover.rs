@@ -339,7 +339,7 @@ fn ids(members: &[MemberConfig]) -> Vec<u64> {
 }
 
 fn new_id() -> u128 {
-    muster_backup::new_cluster_id()
+    muster_object_storage::new_cluster_id()
 }
 
 fn beside(data: &Path, suffix: &str) -> PathBuf {

@@ -1,6 +1,6 @@
 //! Reads the nodes and data directories for a restore from `cluster.toml`.
 
-use muster_backup::RestoreNode;
+use muster_object_storage::RestoreNode;
 use muster_raft::MemberConfig;
 
 use crate::ServerConfig;

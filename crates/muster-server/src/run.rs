@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_api::ApiOptions;
-use muster_backup::{Backups, Payloads};
 use muster_net::ServerTls;
 use muster_node::{HandlerRegistry, Node, NodeHub};
+use muster_object_storage::{Backups, Payloads};
 use muster_raft::{ApplySink, JoinToken, Raft, RaftOptions};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -19,7 +19,7 @@ use tracing::{info, warn};
 
 use crate::addresses::Binding;
 use crate::probes::{Readiness, notify_started};
-use crate::witness::{RECORD_APPLIED, Witness};
+use crate::recording_sink::{RECORD_APPLIED, RecordingSink};
 use crate::{Error, NodeConfig, ServerArgs, ServerConfig, certificates, logs, metrics, open, payloads};
 
 /// Longest wait for open calls when the server stops.
@@ -250,7 +250,7 @@ fn sink(hub: &Arc<NodeHub>, node: u64) -> Result<Arc<dyn ApplySink>, Error> {
     let Some(dir) = std::env::var_os(RECORD_APPLIED) else {
         return Ok(hub.clone());
     };
-    let witness = Witness::begin(hub.clone(), Path::new(&dir), node).map_err(|error| Error::Node {
+    let witness = RecordingSink::begin(hub.clone(), Path::new(&dir), node).map_err(|error| Error::Node {
         node,
         reason: format!("{RECORD_APPLIED}: {}: {error}", Path::new(&dir).display()),
     })?;

@@ -5,7 +5,7 @@ use std::path::Path;
 use muster_failpoint::failpoint;
 use serde::{Deserialize, Serialize};
 
-use crate::log::mark::Mark;
+use crate::log::high_water_mark::HighWaterMark;
 use crate::{Error, Result, files};
 
 /// Format of the data directory written by this program. Format 1 is that of release 0.1, which is read as well.
@@ -144,7 +144,7 @@ pub(crate) struct Ownership {
 }
 
 /// Compares the identity file with the mark, which holds the same and is written twice. Changes nothing.
-pub(crate) fn owner(dir: &Path, mark: Option<&Mark>) -> Result<Ownership> {
+pub(crate) fn owner(dir: &Path, mark: Option<&HighWaterMark>) -> Result<Ownership> {
     let file = match load(dir) {
         Err(error @ (Error::NewerFormat { .. } | Error::Io { .. })) => return Err(error),
         other => other,
@@ -198,7 +198,7 @@ pub(crate) fn save(dir: &Path, identity: &Identity) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::mark::Owner;
+    use crate::log::high_water_mark::Owner;
     use crate::log::record::Vote;
 
     #[test]
@@ -254,23 +254,23 @@ mod tests {
     #[test]
     fn the_mark_knows_whose_a_damaged_directory_is() {
         let dir = tempfile::tempdir().unwrap();
-        let owned = Mark {
+        let owned = HighWaterMark {
             owner: Some(Owner {
                 cluster: 7,
                 node: 3,
                 predecessor: Some(6),
                 instance: 0xfeed,
             }),
-            ..Mark::default()
+            ..HighWaterMark::default()
         };
-        let voted = Mark {
+        let voted = HighWaterMark {
             vote: Some(Vote {
                 number: 1,
                 data: bytes::Bytes::new(),
             }),
-            ..Mark::default()
+            ..HighWaterMark::default()
         };
-        let found = |mark: Option<&Mark>| {
+        let found = |mark: Option<&HighWaterMark>| {
             let found = owner(dir.path(), mark)?;
             Ok::<_, Error>((
                 found.identity.map(|identity| (identity.cluster, identity.node)),
@@ -290,12 +290,12 @@ mod tests {
         );
         std::fs::write(&path, encode(&Identity::new(7, 3)).unwrap()).unwrap();
         assert_eq!(found(Some(&owned)).unwrap(), (Some((7, 3)), false));
-        assert_eq!(found(Some(&Mark::default())).unwrap(), (Some((7, 3)), false));
+        assert_eq!(found(Some(&HighWaterMark::default())).unwrap(), (Some((7, 3)), false));
         assert!(matches!(found(None), Err(Error::MarkLost { .. })));
         std::fs::write(&path, "{").unwrap();
         assert_eq!(found(Some(&owned)).unwrap(), (Some((7, 3)), true));
         assert_eq!(
-            found(Some(&Mark::default())).unwrap(),
+            found(Some(&HighWaterMark::default())).unwrap(),
             (None, false),
             "it never took part"
         );

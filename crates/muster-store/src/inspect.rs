@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use crate::identity::{self, Ownership};
+use crate::log::high_water_mark::{HighWaterMark, HighWaterMarkFiles, Refill};
 use crate::log::inspect::LogSummary;
-use crate::log::mark::{Mark, MarkFiles, Refill};
 use crate::state::{StateCounts, StateStore, generation};
 use crate::{Error, Identity, LogEntry, LogPosition, Result, alarm, files, log, refill};
 
@@ -145,8 +145,8 @@ fn collect(faults: &mut Vec<Error>) -> impl FnMut(Error) -> ControlFlow<()> {
 }
 
 /// Marks, identity and notes.
-fn directory(dir: &Path, found: &mut Inspection) -> Result<Mark> {
-    let mark = match MarkFiles::look(dir) {
+fn directory(dir: &Path, found: &mut Inspection) -> Result<HighWaterMark> {
+    let mark = match HighWaterMarkFiles::look(dir) {
         Ok(mark) => mark,
         Err(error @ Error::MarkLost { .. }) => {
             found.fault(Part::Directory, error);
@@ -154,7 +154,7 @@ fn directory(dir: &Path, found: &mut Inspection) -> Result<Mark> {
         }
         Err(error) => return Err(error),
     };
-    for name in MarkFiles::damaged_copies(dir)? {
+    for name in HighWaterMarkFiles::damaged_copies(dir)? {
         found.fault(
             Part::Directory,
             format!("{name} is damaged; the other copy serves, and the next start writes both anew"),
@@ -275,7 +275,7 @@ pub fn dump_log(dir: &Path, from: u64, to: u64, each: &mut dyn FnMut(LogEntry) -
         flow
     })?;
     // Without a mark nobody knows where the log ended.
-    let Some(end) = MarkFiles::look(dir).ok().flatten().and_then(|mark| mark.end) else {
+    let Some(end) = HighWaterMarkFiles::look(dir).ok().flatten().and_then(|mark| mark.end) else {
         return Ok(());
     };
     let expected = end.position;

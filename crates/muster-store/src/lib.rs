@@ -66,7 +66,7 @@ pub use crate::log::{AppendDone, EntryKind, LogBounds, LogEntry, LogPosition, Lo
 pub use crate::options::StoreOptions;
 pub use crate::probe::disk_sync_rate;
 pub use crate::refill::DamagedStore;
-pub use crate::space::{Room, Space};
+pub use crate::space::{Space, SpaceLevel};
 pub use crate::state::{
     Checkpoint, CheckpointSize, DeadGroup, HistoryCursor, KeyHolder, KnownJob, Loaded, Moved, Pager, PinnedSnapshot,
     Restored, SnapshotFile, SnapshotInfo, StateCounts, StateStore,

@@ -15,7 +15,7 @@ use std::path::Path;
 use muster_failpoint::failpoint;
 
 use crate::identity::{self, Ownership};
-use crate::log::mark::{Mark, MarkFiles, Refill};
+use crate::log::high_water_mark::{HighWaterMark, HighWaterMarkFiles, Refill};
 use crate::state::{SNAPSHOTS, StateStore, generation};
 use crate::{Error, Identity, LogStore, Result, Store, StoreOptions, alarm, files, log, members};
 
@@ -27,8 +27,8 @@ const ASIDE: &str = "damaged";
 pub struct DamagedStore {
     options: StoreOptions,
     identity: Identity,
-    mark: Mark,
-    files: MarkFiles,
+    mark: HighWaterMark,
+    files: HighWaterMarkFiles,
     lock: File,
 }
 
@@ -38,7 +38,7 @@ impl DamagedStore {
     /// [`Error::MarkLost`] if that is lost as well, or if the directory was never bound to a node.
     pub fn open(options: StoreOptions) -> Result<Self> {
         let lock = files::lock(&options.dir)?;
-        let mark = MarkFiles::look(&options.dir)?;
+        let mark = HighWaterMarkFiles::look(&options.dir)?;
         let Ownership { identity, .. } = identity::owner(&options.dir, mark.as_ref())?;
         let (Some(mark), Some(identity)) = (mark, identity) else {
             return Err(Error::MarkLost {
@@ -51,7 +51,7 @@ impl DamagedStore {
                 newest: options.level_max,
             });
         }
-        let (files, _) = MarkFiles::open(&options.dir)?;
+        let (files, _) = HighWaterMarkFiles::open(&options.dir)?;
         Ok(Self {
             options,
             identity,
@@ -93,7 +93,7 @@ pub(crate) fn request(options: StoreOptions, reason: &str) -> Result<Identity> {
 }
 
 /// Does what [`Refill::Emptying`] says, from wherever an earlier try stopped.
-pub(crate) fn empty(dir: &Path, files: &MarkFiles, mark: &mut Mark) -> Result<()> {
+pub(crate) fn empty(dir: &Path, files: &HighWaterMarkFiles, mark: &mut HighWaterMark) -> Result<()> {
     let place = aside(dir)?;
     let mut names = vec![log::DIR.into(), generation::POINTER.into(), SNAPSHOTS.into()];
     names.extend(
@@ -249,7 +249,7 @@ mod tests {
     fn emptying_goes_on_from_any_step() {
         for step in 0..5 {
             let dir = damaged();
-            let (files, mark) = MarkFiles::open(dir.path()).unwrap();
+            let (files, mark) = HighWaterMarkFiles::open(dir.path()).unwrap();
             let mut mark = mark.unwrap();
             mark.refill = Refill::Emptying;
             mark.end = None;

@@ -27,7 +27,7 @@ const FILE: &str = "ballast";
 
 /// How much room there is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Room {
+pub enum SpaceLevel {
     /// At least the reserve.
     #[default]
     Enough = 0,
@@ -45,7 +45,7 @@ pub struct Space {
     /// Bytes that are to stay free.
     pub reserve: u64,
     /// What follows from it.
-    pub room: Room,
+    pub room: SpaceLevel,
     /// Bytes of the whole file system.
     pub size: u64,
 }
@@ -84,7 +84,7 @@ impl SpaceGuard {
     }
 
     /// The room there would be with so many bytes more on the disk.
-    pub fn room_for(&self, bytes: u64) -> Room {
+    pub fn room_for(&self, bytes: u64) -> SpaceLevel {
         match self.measure() {
             Ok((free, reserve, _)) => self
                 .judge(free.saturating_sub(bytes), reserve)
@@ -102,7 +102,7 @@ impl SpaceGuard {
         let held = ballast.metadata().map_or(0, |found| found.len());
         let size = (reserve / BALLAST).clamp(BALLAST_MIN, BALLAST_MAX);
         let mut space = self.judge(free, reserve);
-        if space.room == Room::Out && held > 0 {
+        if space.room == SpaceLevel::Out && held > 0 {
             files::remove(&ballast)?;
             tracing::warn!(
                 free,
@@ -112,7 +112,7 @@ impl SpaceGuard {
             // What it gave is for what is in flight, so it does not count as room.
         } else if *possible == Ballast::Possible
             && reserve > 0
-            && space.room == Room::Enough
+            && space.room == SpaceLevel::Enough
             && held < size
             && free - reserve > size
         {
@@ -142,15 +142,15 @@ impl SpaceGuard {
     fn judge(&self, free: u64, reserve: u64) -> Space {
         let spare = reserve / 16;
         let now = self.last().room;
-        let needed = |limit: u64, level: Room| if now >= level { limit + spare } else { limit };
+        let needed = |limit: u64, level: SpaceLevel| if now >= level { limit + spare } else { limit };
         let room = if reserve == 0 {
-            Room::Enough
-        } else if free < needed(reserve / FLOOR, Room::Out) {
-            Room::Out
-        } else if free < needed(reserve, Room::Low) {
-            Room::Low
+            SpaceLevel::Enough
+        } else if free < needed(reserve / FLOOR, SpaceLevel::Out) {
+            SpaceLevel::Out
+        } else if free < needed(reserve, SpaceLevel::Low) {
+            SpaceLevel::Low
         } else {
-            Room::Enough
+            SpaceLevel::Enough
         };
         Space {
             free,
@@ -183,20 +183,20 @@ mod tests {
             space.room
         };
         for (free, room) in [
-            (1_600, Room::Enough),
-            (1_599, Room::Low),
-            (1_650, Room::Low),
-            (1_700, Room::Enough),
-            (400, Room::Low),
-            (399, Room::Out),
-            (450, Room::Out),
-            (500, Room::Low),
-            (0, Room::Out),
-            (5_000, Room::Enough),
+            (1_600, SpaceLevel::Enough),
+            (1_599, SpaceLevel::Low),
+            (1_650, SpaceLevel::Low),
+            (1_700, SpaceLevel::Enough),
+            (400, SpaceLevel::Low),
+            (399, SpaceLevel::Out),
+            (450, SpaceLevel::Out),
+            (500, SpaceLevel::Low),
+            (0, SpaceLevel::Out),
+            (5_000, SpaceLevel::Enough),
         ] {
             assert_eq!(at(free), room, "{free}");
         }
-        assert_eq!(guard.judge(0, 0).room, Room::Enough, "switched off");
+        assert_eq!(guard.judge(0, 0).room, SpaceLevel::Enough, "switched off");
     }
 
     #[test]
@@ -205,7 +205,7 @@ mod tests {
         let ballast = dir.path().join(FILE);
         let guard = SpaceGuard::new(dir.path(), Some(16 << 20));
         let space = guard.look().unwrap();
-        assert_eq!((space.room, space.reserve), (Room::Enough, 16 << 20));
+        assert_eq!((space.room, space.reserve), (SpaceLevel::Enough, 16 << 20));
         let made = ballast.metadata().unwrap();
         assert_eq!(made.len(), 1 << 20);
         assert!(
@@ -214,10 +214,10 @@ mod tests {
         );
 
         let full = SpaceGuard::new(dir.path(), Some(u64::MAX / 4));
-        assert_eq!(full.look().unwrap().room, Room::Out);
+        assert_eq!(full.look().unwrap().room, SpaceLevel::Out);
         assert!(!ballast.exists());
-        assert_eq!(full.look().unwrap().room, Room::Out);
-        assert_eq!(full.last().room, Room::Out);
+        assert_eq!(full.look().unwrap().room, SpaceLevel::Out);
+        assert_eq!(full.last().room, SpaceLevel::Out);
     }
 
     #[test]
@@ -226,9 +226,9 @@ mod tests {
         let ballast = dir.path().join(FILE);
         std::fs::create_dir(&ballast).unwrap();
         let guard = SpaceGuard::new(dir.path(), Some(16 << 20));
-        assert_eq!(guard.look().unwrap().room, Room::Enough);
+        assert_eq!(guard.look().unwrap().room, SpaceLevel::Enough);
         std::fs::remove_dir(&ballast).unwrap();
-        assert_eq!(guard.look().unwrap().room, Room::Enough);
+        assert_eq!(guard.look().unwrap().room, SpaceLevel::Enough);
         assert!(!ballast.exists());
     }
 }

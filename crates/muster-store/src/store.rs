@@ -12,10 +12,10 @@ use parking_lot::Mutex;
 
 use crate::alarm::{self, Alarm, Failure};
 use crate::identity::{self, FORMAT, Ownership};
-use crate::log::mark::{MarkFiles, Owner, Refill};
+use crate::log::high_water_mark::{HighWaterMarkFiles, Owner, Refill};
 use crate::members;
 use crate::refill;
-use crate::space::{Room, Space, SpaceGuard};
+use crate::space::{Space, SpaceGuard, SpaceLevel};
 use crate::{Error, Identity, LogPosition, LogStore, Result, StateStore, StoreOptions, files};
 
 /// An open data directory. Cheap to clone; the directory is released when the last clone is gone.
@@ -56,7 +56,7 @@ impl Store {
 
     pub(crate) fn open_locked(options: StoreOptions, lock: File) -> Result<Self> {
         let dir = &options.dir;
-        let (files, mut mark) = MarkFiles::open(dir)?;
+        let (files, mut mark) = HighWaterMarkFiles::open(dir)?;
         if let Some(found) = mark
             .as_ref()
             .map(|mark| mark.level)
@@ -254,12 +254,12 @@ impl Store {
     }
 
     /// The room found last.
-    pub fn room(&self) -> Room {
+    pub fn room(&self) -> SpaceLevel {
         self.space().room
     }
 
     /// The room there would be with so many bytes more on the disk.
-    pub fn room_for(&self, bytes: u64) -> Room {
+    pub fn room_for(&self, bytes: u64) -> SpaceLevel {
         self.dir.space.room_for(bytes)
     }
 

@@ -7,7 +7,7 @@ use clap::{CommandFactory, Parser};
 use super::Cli;
 
 /// A page, the words of a command in it, and whether it stands in a block to be typed.
-struct Shown {
+struct DocumentedCommand {
     page: PathBuf,
     words: Vec<String>,
     typed: bool,
@@ -25,7 +25,7 @@ fn pages(dir: &Path, found: &mut Vec<PathBuf>) {
 }
 
 /// All commands that begin with `muster`, in blocks of code and between backticks.
-fn shown() -> Vec<Shown> {
+fn shown() -> Vec<DocumentedCommand> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut files = vec![root.join("README.md"), root.join("ARCHITECTURE.md")];
     pages(&root.join("docs"), &mut files);
@@ -44,7 +44,7 @@ fn shown() -> Vec<Shown> {
                 line.split('`').skip(1).step_by(2).collect()
             };
             let commands = code.into_iter().flat_map(commands);
-            found.extend(commands.map(|words| Shown {
+            found.extend(commands.map(|words| DocumentedCommand {
                 page: page.clone(),
                 words,
                 typed,
@@ -124,7 +124,7 @@ fn the_manual_shows_commands_that_exist() {
     root.build();
     let mut wrong = Vec::new();
     let mut checked = 0;
-    for Shown { page, words, typed } in shown() {
+    for DocumentedCommand { page, words, typed } in shown() {
         let mut why = unknown(&root, &words);
         if why.is_none() && typed && !words.iter().any(|word| is_placeholder(word)) {
             let parsed = Cli::try_parse_from(&words).err();

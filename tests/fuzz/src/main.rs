@@ -14,7 +14,7 @@ fn targets() -> impl Iterator<Item = Target> {
     let all = [
         muster_store::fuzz::TARGETS,
         muster_raft::fuzz::TARGETS,
-        muster_backup::fuzz::TARGETS,
+        muster_object_storage::fuzz::TARGETS,
         muster_api::fuzz::TARGETS,
         muster_server::fuzz::TARGETS,
         muster_cli::fuzz::TARGETS,

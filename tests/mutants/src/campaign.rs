@@ -16,7 +16,7 @@ use crate::{Args, each, lock};
 /// What became of a mutant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Fate {
+pub enum MutantOutcome {
     /// A test failed.
     Killed(Ring),
     /// A test did not end.
@@ -29,7 +29,7 @@ pub enum Fate {
     Again,
 }
 
-impl Fate {
+impl MutantOutcome {
     /// Found by a test.
     pub fn is_found(self) -> bool {
         matches!(self, Self::Killed(_) | Self::OutOfTime(_))
@@ -40,11 +40,11 @@ impl Fate {
 #[derive(Serialize, Deserialize)]
 struct Line {
     mutant: String,
-    fate: Fate,
+    fate: MutantOutcome,
 }
 
 /// By the mutants' names.
-pub type Fates = BTreeMap<String, Fate>;
+pub type Fates = BTreeMap<String, MutantOutcome>;
 
 /// What is known from before.
 pub fn read(file: &Path) -> Fates {
@@ -66,7 +66,7 @@ pub fn write(file: &Path, fates: &Fates) -> anyhow::Result<()> {
 
 /// Tries the mutants that are not in `fates`, and appends what becomes of them to the file.
 pub fn run(args: &Args, tests: &[Test], mutants: &[&Mutant], file: &Path, fates: &mut Fates) -> anyhow::Result<()> {
-    let again = |mutant: &Mutant| fates.get(&mutant.name()).map(|fate| *fate == Fate::Again);
+    let again = |mutant: &Mutant| fates.get(&mutant.name()).map(|fate| *fate == MutantOutcome::Again);
     let left = mutants.iter().filter(|mutant| again(mutant) != Some(false));
     let mut left: Vec<_> = left.collect();
     // Of all files in turn, so that the first ones say how it will go.
@@ -92,13 +92,13 @@ pub fn run(args: &Args, tests: &[Test], mutants: &[&Mutant], file: &Path, fates:
 }
 
 /// Runs the tests that reach a mutant until one finds it.
-fn try_one(args: &Args, tests: &[Test], mutant: &Mutant) -> anyhow::Result<Fate> {
-    let mut fate = Fate::NotReached;
+fn try_one(args: &Args, tests: &[Test], mutant: &Mutant) -> anyhow::Result<MutantOutcome> {
+    let mut fate = MutantOutcome::NotReached;
     for test in tests.iter().filter(|test| test.reached.contains(&mutant.id)) {
         match test.run(args, mutant.id)? {
-            End::Passed => fate = Fate::Survived,
-            End::Failed => return Ok(Fate::Killed(test.ring)),
-            End::OutOfTime => return Ok(Fate::OutOfTime(test.ring)),
+            End::Passed => fate = MutantOutcome::Survived,
+            End::Failed => return Ok(MutantOutcome::Killed(test.ring)),
+            End::OutOfTime => return Ok(MutantOutcome::OutOfTime(test.ring)),
         }
     }
     Ok(fate)

@@ -123,7 +123,7 @@ fn known(args: &Args, tree: &Tree, work: &Path, file: &Path) -> anyhow::Result<c
     if !same {
         fates.retain(|_, _| args.survivors);
         for fate in fates.values_mut().filter(|fate| !fate.is_found()) {
-            *fate = campaign::Fate::Again;
+            *fate = campaign::MutantOutcome::Again;
         }
         campaign::write(file, &fates)?;
         std::fs::write(mark, now)?;

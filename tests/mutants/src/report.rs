@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use crate::campaign::{Fate, Fates};
+use crate::campaign::{MutantOutcome, Fates};
 use crate::mutate::Mutant;
 use crate::suite::Ring;
 
@@ -21,20 +21,20 @@ struct Counts {
 }
 
 impl Counts {
-    fn add(&mut self, fate: Fate) {
+    fn add(&mut self, fate: MutantOutcome) {
         self.mutants += 1;
         match fate {
-            Fate::Killed(ring) | Fate::OutOfTime(ring) => {
+            MutantOutcome::Killed(ring) | MutantOutcome::OutOfTime(ring) => {
                 *match ring {
                     Ring::Unit => &mut self.unit,
                     Ring::Properties => &mut self.properties,
                     Ring::Simulator => &mut self.simulator,
                 } += 1;
             }
-            Fate::Survived => self.survived += 1,
-            Fate::NotReached | Fate::Again => self.not_reached += 1,
+            MutantOutcome::Survived => self.survived += 1,
+            MutantOutcome::NotReached | MutantOutcome::Again => self.not_reached += 1,
         }
-        self.out_of_time += u64::from(matches!(fate, Fate::OutOfTime(_)));
+        self.out_of_time += u64::from(matches!(fate, MutantOutcome::OutOfTime(_)));
     }
 
     fn row(&self, name: &str) -> String {
@@ -78,7 +78,7 @@ pub fn report(mutants: &[&Mutant], fates: &Fates) -> anyhow::Result<Report> {
         kinds.entry(mutant.kind.what()).or_default().add(fate);
         if !fate.is_found() {
             count += 1;
-            let reached = if fate == Fate::NotReached { ", not reached" } else { "" };
+            let reached = if fate == MutantOutcome::NotReached { ", not reached" } else { "" };
             let Mutant {
                 file,
                 line,

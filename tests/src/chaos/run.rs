@@ -48,7 +48,7 @@ pub async fn run(options: &Options) -> Report {
 /// A cluster under load, until it is ended and judged.
 pub(super) struct Running {
     options: Options,
-    place: Place,
+    place: RunDirectory,
     history: PathBuf,
     world: Arc<World>,
     pub(super) injector: Arc<Injector>,
@@ -60,7 +60,7 @@ pub(super) struct Running {
 
 impl Running {
     pub(super) async fn begin(options: &Options) -> Self {
-        let place = Place::new(options);
+        let place = RunDirectory::new(options);
         let history = place.path.join("history.jsonl");
         let (world, injector, applied) = start(options, &place.path, &history).await;
         let clients = load::start(&world, options.rate);
@@ -162,12 +162,12 @@ impl Running {
 }
 
 /// Where a run writes.
-struct Place {
+struct RunDirectory {
     path: PathBuf,
     temporary: Option<TempDir>,
 }
 
-impl Place {
+impl RunDirectory {
     fn new(options: &Options) -> Self {
         if let Some(keep) = &options.keep {
             let path = keep.join(format!("run-{}", options.seed));

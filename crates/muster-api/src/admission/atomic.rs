@@ -1,7 +1,7 @@
 //! Admission checks for a tenant's jobs that are accepted atomically with a workflow, report, batch or event.
 
-use muster_backup::Payloads;
 use muster_core::{JobSpec, TenantView};
+use muster_object_storage::Payloads;
 use tokio::time::Instant;
 
 use crate::api::Api;

@@ -13,7 +13,7 @@ use crate::errors::Error;
 const INLINE_MAX: usize = 32;
 
 /// A job to be looked for.
-pub(crate) struct Wanted {
+pub(crate) struct DuplicateQuery {
     /// Its owner.
     pub(crate) tenant: TenantId,
     /// As it will be proposed.
@@ -24,7 +24,7 @@ pub(crate) struct Wanted {
     id_forgotten: bool,
 }
 
-impl Wanted {
+impl DuplicateQuery {
     pub(crate) fn new(tenant: TenantId, spec: JobSpec, id_given: bool) -> Self {
         Self {
             tenant,
@@ -48,9 +48,9 @@ impl Wanted {
 pub(crate) async fn search(
     store: &StateStore,
     now: Timestamp,
-    wanted: Vec<Wanted>,
-) -> Result<(Vec<Wanted>, Vec<Option<Result<Enqueued, Error>>>), Error> {
-    let lookups: usize = wanted.iter().map(Wanted::lookups).sum();
+    wanted: Vec<DuplicateQuery>,
+) -> Result<(Vec<DuplicateQuery>, Vec<Option<Result<Enqueued, Error>>>), Error> {
+    let lookups: usize = wanted.iter().map(DuplicateQuery::lookups).sum();
     if lookups == 0 {
         let found = wanted.iter().map(|_| None).collect();
         return Ok((wanted, found));
@@ -71,12 +71,16 @@ pub(crate) async fn search(
 fn search_all(
     store: &StateStore,
     now: Timestamp,
-    wanted: &[Wanted],
+    wanted: &[DuplicateQuery],
 ) -> Result<Vec<Option<Result<Enqueued, Error>>>, Error> {
     wanted.iter().map(|wanted| search_one(store, now, wanted)).collect()
 }
 
-fn search_one(store: &StateStore, now: Timestamp, wanted: &Wanted) -> Result<Option<Result<Enqueued, Error>>, Error> {
+fn search_one(
+    store: &StateStore,
+    now: Timestamp,
+    wanted: &DuplicateQuery,
+) -> Result<Option<Result<Enqueued, Error>>, Error> {
     let tenant = wanted.tenant;
     if wanted.id_forgotten
         && let Some(first) = store.known_job(wanted.spec.id)?

@@ -3,7 +3,7 @@
 use muster_core::{Enqueued, Refusal};
 use muster_proto::v1;
 
-use crate::admission::duplicates::Wanted;
+use crate::admission::duplicates::DuplicateQuery;
 use crate::bounds::{JOBS_BYTES_MAX, JOBS_MAX};
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
@@ -14,7 +14,7 @@ pub(crate) type Outcome = Result<Enqueued, Error>;
 /// Jobs of a call that have no outcome yet, those of each tenant together, and their places in it.
 pub(crate) struct Pending {
     pub(crate) all_or_nothing: bool,
-    pub(crate) wanted: Vec<Wanted>,
+    pub(crate) wanted: Vec<DuplicateQuery>,
     pub(crate) positions: Vec<usize>,
 }
 

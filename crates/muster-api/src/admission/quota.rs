@@ -4,7 +4,7 @@
 use muster_core::{Core, Refusal, Timestamp};
 use muster_raft::MemoryUse;
 
-use crate::admission::duplicates::Wanted;
+use crate::admission::duplicates::DuplicateQuery;
 
 use crate::admission::pending::{Outcome, Pending};
 use crate::api::Api;
@@ -45,14 +45,14 @@ fn without_room(core: &Core, pending: &Pending, now: Timestamp, memory: MemoryUs
 /// The same for jobs of one tenant.
 fn against(
     core: &Core,
-    jobs: &[Wanted],
+    jobs: &[DuplicateQuery],
     all_or_nothing: bool,
     now: Timestamp,
     memory: MemoryUse,
 ) -> Option<Vec<Option<Error>>> {
     let tenant = jobs.first()?.tenant;
     let (quota, mut used) = core.quota(tenant)?;
-    let needed = |wanted: &Wanted| core.memory_needed(tenant, &wanted.spec);
+    let needed = |wanted: &DuplicateQuery| core.memory_needed(tenant, &wanted.spec);
     // Set only if the jobs do not all fit.
     let budget = core.memory_budget(memory.limit);
     let budget = budget.filter(|budget| {

@@ -49,12 +49,12 @@ pub(crate) struct Declared {
 
 tokio::task_local! {
     /// Whatever the task of a call proposes is proposed for its caller.
-    static UNDER_WAY: Asked;
+    static UNDER_WAY: AuditContext;
 }
 
 /// A call that is audited, or none. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Asked(Option<Arc<Inner>>);
+pub(crate) struct AuditContext(Option<Arc<Inner>>);
 
 struct Inner {
     call: Mutex<AuditedCall>,
@@ -63,7 +63,7 @@ struct Inner {
     proposed: AtomicBool,
 }
 
-impl Asked {
+impl AuditContext {
     pub(crate) fn of(caller: &Caller, request: &impl Message) -> Self {
         let call = caller.access.audited_with(request, caller.request);
         let proposed = AtomicBool::new(false);

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
 use crate::caller::access::Access;
-use crate::caller::audit_context::{Asked, TEXT_MAX};
+use crate::caller::audit_context::{AuditContext, TEXT_MAX};
 use crate::errors::Error;
 use crate::errors::Reason;
 
@@ -206,7 +206,7 @@ impl Notes {
     }
 
     /// An ordinary call was answered. What it proposed is recorded; a call that is malformed or finds nothing is not worth it.
-    pub(crate) fn ended<A>(&self, asked: Asked, result: &Result<A, Error>) {
+    pub(crate) fn ended<A>(&self, asked: AuditContext, result: &Result<A, Error>) {
         let Some((call, access)) = asked.unproposed() else {
             return;
         };

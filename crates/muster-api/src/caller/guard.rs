@@ -21,7 +21,7 @@ use crate::caller::key::Key;
 use crate::caller::key_uses::{Uses, hour};
 use crate::caller::options::IdentityOptions;
 use crate::caller::peer::Peer;
-use crate::caller::providers::{Standing, Vouched};
+use crate::caller::providers::{ExternalIdentities, GrantedRoles};
 use crate::caller::tenant;
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
@@ -43,7 +43,7 @@ pub(crate) struct Guard {
     notes: Notes,
     pub(crate) failures: Failures,
     uses: Uses,
-    pub(crate) vouched: Vouched,
+    pub(crate) vouched: ExternalIdentities,
     /// [`Core::keys_revision`], as it changes.
     revision: watch::Sender<u64>,
 }
@@ -91,7 +91,7 @@ impl Guard {
             notes,
             failures: Failures::default(),
             uses: Uses::default(),
-            vouched: Vouched::new(&options)?,
+            vouched: ExternalIdentities::new(&options)?,
             trusted_proxies: options.trusted_proxies,
             revision: watch::Sender::new(0),
             raft,
@@ -167,7 +167,7 @@ impl Guard {
     /// Somebody for whom others vouch.
     fn admit_as(
         self: &Arc<Self>,
-        standing: &Standing,
+        standing: &GrantedRoles,
         wanted: Option<Name>,
         right: Right,
         origin: Origin,

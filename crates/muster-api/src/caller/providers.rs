@@ -15,7 +15,7 @@ use crate::errors::Error;
 const CALLER_MAX: usize = 128;
 
 /// Whoever others vouch for.
-pub(crate) struct Vouched {
+pub(crate) struct ExternalIdentities {
     /// People log in at the first.
     providers: Vec<(Provider, ProviderOptions)>,
     certificates: Vec<RoleOf>,
@@ -23,7 +23,7 @@ pub(crate) struct Vouched {
 
 /// What a caller is. Tenants are names here, since they come and go while a token is good.
 #[derive(Debug, Default, PartialEq)]
-pub(crate) struct Standing {
+pub(crate) struct GrantedRoles {
     /// `None`: in all tenants.
     roles: Vec<(Option<Name>, Role)>,
     /// When it ends; `None`: with the connection.
@@ -32,7 +32,7 @@ pub(crate) struct Standing {
     pub(crate) caller: Name,
 }
 
-impl Vouched {
+impl ExternalIdentities {
     /// The keys of the provider are fetched for as long as [`Self::keep`] runs.
     pub(crate) fn new(options: &IdentityOptions) -> Result<Self, String> {
         let providers = options.all_providers().map(|(_, options)| {
@@ -70,7 +70,7 @@ impl Vouched {
     }
 
     /// Authenticates a token. `None` if the text is not a token.
-    pub(crate) fn by_token(&self, text: &str) -> Option<Result<Standing, Error>> {
+    pub(crate) fn by_token(&self, text: &str) -> Option<Result<GrantedRoles, Error>> {
         let ((_, options), checked) = self.check(text)?;
         Some(checked.map_err(refused).and_then(|token| of_token(&token, options)))
     }
@@ -100,13 +100,13 @@ impl Vouched {
     }
 
     /// Authenticates a client certificate. `None` if no role is configured for any of its names.
-    pub(crate) fn by_certificate(&self, certificate: &Certificate) -> Option<Standing> {
+    pub(crate) fn by_certificate(&self, certificate: &Certificate) -> Option<GrantedRoles> {
         let lines = || {
             self.certificates
                 .iter()
                 .filter(|line| certificate.identifies(&line.value))
         };
-        Some(Standing {
+        Some(GrantedRoles {
             caller: lines().next()?.value.as_str().into(),
             roles: lines().flat_map(|line| roles(line, &[])).collect(),
             until: None,
@@ -131,7 +131,7 @@ fn refused(refusal: Refusal) -> Error {
     }
 }
 
-fn of_token(token: &Token, options: &ProviderOptions) -> Result<Standing, Error> {
+fn of_token(token: &Token, options: &ProviderOptions) -> Result<GrantedRoles, Error> {
     let values = token.texts(&options.role_claim);
     let named = options
         .tenant_claim
@@ -155,7 +155,7 @@ fn of_token(token: &Token, options: &ProviderOptions) -> Result<Standing, Error>
             text + ": ask an administrator of this cluster, or of the identity provider",
         ));
     }
-    Ok(Standing {
+    Ok(GrantedRoles {
         roles,
         until: Some(token.until),
         caller: shortened(token.holder().unwrap_or("token"), CALLER_MAX),
@@ -176,7 +176,7 @@ fn roles(line: &RoleOf, named: &[&str]) -> Vec<(Option<Name>, Role)> {
     }
 }
 
-impl Standing {
+impl GrantedRoles {
     /// As keys have it: a role for all tenants stands alone, so it counts only if it is the first. A tenant that does not exist yet is left out.
     pub(crate) fn grants(&self, core: &Core) -> Arc<[Grant]> {
         let is_for_all = matches!(self.roles[..], [(None, _), ..]);

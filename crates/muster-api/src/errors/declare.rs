@@ -37,7 +37,7 @@ macro_rules! errors {
             /// The state machine rejected the command.
             Refused(Refusal),
             /// A backup failed.
-            Backup(muster_backup::Error),
+            Backup(muster_object_storage::Error),
             $($($variant $(($type))? $({ $($field: $field_type),* })?,)*)*
         }
 

@@ -211,8 +211,8 @@ impl From<muster_store::Error> for Error {
     }
 }
 
-impl From<muster_backup::Error> for Error {
-    fn from(error: muster_backup::Error) -> Self {
+impl From<muster_object_storage::Error> for Error {
+    fn from(error: muster_object_storage::Error) -> Self {
         Self::Backup(error)
     }
 }

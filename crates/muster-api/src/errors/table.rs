@@ -317,10 +317,10 @@ errors! {
         Storage(cause: String) => ("reading stored jobs failed: {cause}");
     }
     BackupsNotConfigured "BACKUPS_NOT_CONFIGURED" FailedPrecondition {
-        @[Backup(muster_backup::Error::NotConfigured)];
+        @[Backup(muster_object_storage::Error::NotConfigured)];
     }
     BackupBusy "BACKUP_BUSY" FailedPrecondition {
-        @[Backup(muster_backup::Error::Busy { .. })];
+        @[Backup(muster_object_storage::Error::Busy { .. })];
     }
     BackupFailed "BACKUP_FAILED" Aborted {
         @[Backup(_)];

@@ -77,11 +77,11 @@ struct Arriving {
     patience: Duration,
     messages: Messages,
     /// The message that is not whole yet.
-    begun: Option<Begun>,
+    begun: Option<PartialMessage>,
 }
 
 /// What a message holds until it is whole, and when it must be: a client that stops half-way must not keep others out.
-struct Begun {
+struct PartialMessage {
     _room: Permit,
     /// Set when this node first waits for the client: while it does not read, the client cannot send.
     end: Option<Pin<Box<Sleep>>>,
@@ -115,7 +115,7 @@ impl HttpBody for Arriving {
                 && this.begun.is_none()
             {
                 match this.gate.enter_with_jobs(&this.tenant, size) {
-                    Ok(room) => this.begun = Some(Begun { _room: room, end: None }),
+                    Ok(room) => this.begun = Some(PartialMessage { _room: room, end: None }),
                     Err(error) => {
                         refused_for_load("arriving", 1);
                         return Poll::Ready(Some(Err(error.into())));

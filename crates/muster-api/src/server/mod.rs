@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::future::OptionFuture;
-use muster_backup::Backups;
 use muster_core::JobId;
 use muster_net::{CANCELLED_MAX, NEVER, Port, ServerTls};
 use muster_node::Node;
+use muster_object_storage::Backups;
 use muster_proto::v1::audit_service_server::AuditServiceServer;
 use muster_proto::v1::backup_service_server::BackupServiceServer;
 use muster_proto::v1::batch_service_server::BatchServiceServer;
@@ -50,7 +50,7 @@ use crate::caller::guard::Guard;
 use crate::caller::peer::Peer;
 use crate::options::ApiOptions;
 use crate::permits::Permits;
-use crate::server::auth::Door;
+use crate::server::auth::AuthMiddleware;
 use crate::server::inbound::Metered;
 use crate::server::json::JsonLayer;
 use crate::server::transport_errors::Reasoned;
@@ -199,7 +199,7 @@ impl Services {
 
     /// `local`: for the socket in the data directory.
     fn router(&self, local: bool, age_max: Option<Duration>) -> Router {
-        let door = Door::new(&self.guard, &self.json, local);
+        let door = AuthMiddleware::new(&self.guard, &self.json, local);
         let calls = self.routes.clone().layer(door);
         // The pages are no secret, and ask for a key themselves.
         let pages = muster_dashboard::router().merge(auth::logins(&self.guard, &self.json));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use muster_backup::{ArchiveStatus, BackupStatus, Backups, Created, Progress, ProgressSink};
+use muster_object_storage::{ArchiveStatus, BackupStatus, Backups, Created, Progress, ProgressSink};
 use muster_proto::v1;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -18,9 +18,9 @@ use crate::errors::Error;
 const REPORT: Duration = Duration::from_millis(200);
 
 /// A backup under way.
-struct Making {
+struct RunningBackup {
     progress: watch::Receiver<Option<Progress>>,
-    made: JoinHandle<muster_backup::Result<Created>>,
+    made: JoinHandle<muster_object_storage::Result<Created>>,
     /// The caller goes away: so does the backup.
     _stop: DropGuard,
 }
@@ -32,7 +32,10 @@ impl Api {
     ) -> Result<Response<Answers<v1::CreateBackupResponse>>, Status> {
         let caller = self.caller(&request)?;
         let permit = self.waits().enter(&caller.tenant)?;
-        let backups = self.backups().cloned().ok_or(muster_backup::Error::NotConfigured);
+        let backups = self
+            .backups()
+            .cloned()
+            .ok_or(muster_object_storage::Error::NotConfigured);
         let backups = backups.map_err(Error::from)?;
         self.linearize(caller.deadline).await?;
         let making = Some(make(backups));
@@ -60,7 +63,7 @@ impl Api {
     }
 }
 
-fn make(backups: Backups) -> Making {
+fn make(backups: Backups) -> RunningBackup {
     let (sender, progress) = watch::channel(None);
     let sink: ProgressSink = std::sync::Arc::new(move |progress| {
         sender.send_replace(Some(progress));
@@ -68,7 +71,7 @@ fn make(backups: Backups) -> Making {
     let stop = CancellationToken::new();
     let stopped = stop.clone();
     let made = tokio::spawn(async move { backups.create(&sink, &stopped).await });
-    Making {
+    RunningBackup {
         progress,
         made,
         _stop: stop.drop_guard(),
@@ -77,7 +80,7 @@ fn make(backups: Backups) -> Making {
 
 type Answer = Result<v1::CreateBackupResponse, Status>;
 
-async fn next(making: Option<Making>) -> Option<(Answer, Option<Making>)> {
+async fn next(making: Option<RunningBackup>) -> Option<(Answer, Option<RunningBackup>)> {
     use v1::create_backup_response::Answer;
     let mut making = making?;
     let ended = tokio::select! {
@@ -133,7 +136,7 @@ fn backup(created: &Created) -> v1::Backup {
 
 fn status(node: u64, status: BackupStatus) -> v1::GetBackupStatusResponse {
     let last = status.last;
-    let of = |number: fn(&muster_backup::LastBackup) -> Option<u64>| last.as_ref().and_then(number);
+    let of = |number: fn(&muster_object_storage::LastBackup) -> Option<u64>| last.as_ref().and_then(number);
     v1::GetBackupStatusResponse {
         node_id: node,
         location: status.location,

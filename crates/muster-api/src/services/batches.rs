@@ -13,7 +13,7 @@ use crate::caller::Caller;
 use crate::convert::{self, TimeOfDay};
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
-use crate::ids::Mint;
+use crate::ids::IdGenerator;
 use crate::services::jobs::cancel::grace;
 use crate::validate;
 
@@ -23,7 +23,8 @@ impl Api {
         caller: Caller,
         request: v1::OpenBatchRequest,
     ) -> Result<v1::OpenBatchResponse, Error> {
-        let id = validate::optional_id("id", &request.id)?.unwrap_or_else(|| Mint::new().job_id(self.raft().clock()));
+        let id =
+            validate::optional_id("id", &request.id)?.unwrap_or_else(|| IdGenerator::new().job_id(self.raft().clock()));
         let mut batch = NewBatch {
             tenant: caller.tenant.clone(),
             id,

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::api::{Api, unexpected};
 use crate::bounds::{PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX, WORKER_NAME_BYTES_MAX};
 use crate::caller::Caller;
-use crate::caller::audit_context::Asked;
+use crate::caller::audit_context::AuditContext;
 use crate::caller::key::{Key, id as key_id, id_text};
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
@@ -50,7 +50,7 @@ impl Api {
             grants: Arc::clone(&row.grants),
             expires_at: row.expires_at,
         };
-        Asked::concerns(self.owner_of(&row.grants), Some(id_text(row.id)));
+        AuditContext::concerns(self.owner_of(&row.grants), Some(id_text(row.id)));
         // Not under the request's id: a repeat needs a key of its own, as the secret of the first is not kept.
         match self
             .propose(Command::Identity(Box::new(command)), caller.deadline)
@@ -115,7 +115,7 @@ impl Api {
             return Err(Error::KeyNotFound(id_text(id)));
         }
         if let Some(grants) = self.raft().read(|core| Some(Arc::clone(&core.key(id)?.grants))) {
-            Asked::concerns(self.owner_of(&grants), None);
+            AuditContext::concerns(self.owner_of(&grants), None);
         }
         let command = IdentityCommand::RevokeKey { id };
         self.done(Command::Identity(Box::new(command)), caller).await?;

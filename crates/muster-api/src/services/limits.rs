@@ -8,7 +8,7 @@ use muster_proto::v1;
 use crate::api::{Api, unexpected};
 use crate::bounds::EXPLAINED_JOBS_MAX;
 use crate::caller::Caller;
-use crate::caller::audit_context::Asked;
+use crate::caller::audit_context::AuditContext;
 use crate::convert::{self, TimeOfDay};
 use crate::errors::Error;
 use crate::validate;
@@ -32,7 +32,7 @@ impl Api {
     ) -> Result<v1::SetLimitResponse, Error> {
         let rule = validate::limit(request.limit, &caller.tenant)?;
         check(&caller, &rule.selector)?;
-        Asked::concerns(owner(&rule.selector), None);
+        AuditContext::concerns(owner(&rule.selector), None);
         let answer = v1::SetLimitResponse {
             limit: Some(convert::limit(&rule, None)),
         };
@@ -47,7 +47,7 @@ impl Api {
     ) -> Result<v1::DeleteLimitResponse, Error> {
         let selector = validate::selector(request.level, &request.tenants, &request.names, &caller.tenant)?;
         check(&caller, &selector)?;
-        Asked::concerns(owner(&selector), None);
+        AuditContext::concerns(owner(&selector), None);
         self.linearize(caller.deadline).await?;
         // A repeat finds nothing to delete and is answered as the first time.
         if self

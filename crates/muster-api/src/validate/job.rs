@@ -15,7 +15,7 @@ use crate::bounds::{
 };
 use crate::errors::Reason;
 use crate::errors::Violation;
-use crate::ids::Mint;
+use crate::ids::IdGenerator;
 use crate::validate::large_payload::Large;
 
 /// What the jobs of one call have in common. It remembers the last queue and kind, since the jobs of a call are mostly
@@ -32,7 +32,7 @@ pub(crate) struct Context {
     queue: Name,
     kind: Name,
     content_type: Name,
-    mint: Mint,
+    mint: IdGenerator,
 }
 
 impl Context {
@@ -48,7 +48,7 @@ impl Context {
             queue: empty.clone(),
             kind: empty.clone(),
             content_type: empty,
-            mint: Mint::new(),
+            mint: IdGenerator::new(),
         }
     }
 

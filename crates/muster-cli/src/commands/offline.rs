@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
-use muster_backup::{Error, Location, ProgressSink, Step, Trust, VerifyKey, Writer, silent};
+use muster_object_storage::{BackupPhase, Error, Location, ProgressSink, Trust, VerifyKey, Writer, silent};
 use muster_server::ServerConfig;
 
 use crate::commands::Run;
@@ -220,7 +220,8 @@ impl Drop for Bar {
 
 fn show(bar: &ProgressBar, step: &str, done: u64, total: u64) {
     if bar.message() != step {
-        let entries = step == Step::Replay.name() || step == Step::Read.name() || step == Step::Write.name();
+        let entries =
+            step == BackupPhase::Replay.name() || step == BackupPhase::Read.name() || step == BackupPhase::Write.name();
         let template = match (total, entries) {
             (0, _) => "{msg:26} {spinner} {human_pos}",
             (_, true) => "{msg:26} {wide_bar} {human_pos}/{human_len}",

@@ -19,7 +19,7 @@ const REST_MAX: Duration = Duration::from_mins(1);
 
 /// What to ask for, and for whom.
 #[derive(Clone)]
-pub(super) struct Wanted {
+pub(super) struct FeedQuery {
     pub(super) client: Client,
     /// All live jobs of this queue. `None`: those that run, in all queues.
     pub(super) queue: Option<String>,
@@ -27,7 +27,7 @@ pub(super) struct Wanted {
     pub(super) job: Option<JobId>,
 }
 
-impl Wanted {
+impl FeedQuery {
     pub(super) fn new(client: Client) -> Self {
         Self {
             client,
@@ -72,10 +72,10 @@ pub(super) struct Troubles {
 
 /// Looks until nobody listens: at once when something else is wanted, else after a rest.
 pub(super) async fn follow(
-    mut wanted: watch::Receiver<Wanted>,
+    mut wanted: watch::Receiver<FeedQuery>,
     told: mpsc::Sender<Update>,
     every: Duration,
-    look: impl AsyncFn(Wanted) -> (Update, bool),
+    look: impl AsyncFn(FeedQuery) -> (Update, bool),
 ) {
     loop {
         let asked = wanted.borrow_and_update().clone();
@@ -105,8 +105,8 @@ async fn tenants(client: &Client) -> Got<Vec<TenantInfo>> {
     Ok(tenants)
 }
 
-pub(super) async fn live(wanted: Wanted) -> (Update, bool) {
-    let Wanted { client, queue, job } = wanted;
+pub(super) async fn live(wanted: FeedQuery) -> (Update, bool) {
+    let FeedQuery { client, queue, job } = wanted;
     let running = vec![JobState::Running];
     let live = [
         running.clone(),
@@ -155,7 +155,7 @@ pub(super) async fn live(wanted: Wanted) -> (Update, bool) {
     (Update::Live(Box::new(live)), answered)
 }
 
-pub(super) async fn troubles(wanted: Wanted) -> (Update, bool) {
+pub(super) async fn troubles(wanted: FeedQuery) -> (Update, bool) {
     let client = wanted.client;
     let (dead, unroutable, kinds) = tokio::join!(client.dead_groups(), client.unroutable(), client.kinds());
     let answered = dead.is_ok();

@@ -24,7 +24,7 @@ use tokio::sync::{mpsc, watch};
 use crate::exit;
 use crate::failure::Failure;
 use crate::input::global::{Access, Format, Global};
-use feed::{Update, Wanted};
+use feed::{FeedQuery, Update};
 use screen::{Act, Screen};
 
 /// Time for a call, unless `--timeout` says otherwise: without an answer the screen shows what it has.
@@ -66,7 +66,7 @@ async fn show(
     client_of: impl Fn(&str) -> Option<Client>,
 ) -> std::io::Result<()> {
     let (told, mut updates) = mpsc::channel(8);
-    let (ask, wanted) = watch::channel(Wanted::new(client));
+    let (ask, wanted) = watch::channel(FeedQuery::new(client));
     let mut keys = Keys::listen();
     let feeds = async {
         tokio::join!(
@@ -92,7 +92,7 @@ async fn show(
                 Act::Enter(tenant) => {
                     if let Some(client) = client_of(&tenant) {
                         screen.enter(&tenant);
-                        ask.send_replace(Wanted::new(client));
+                        ask.send_replace(FeedQuery::new(client));
                     }
                 }
                 Act::Pause { queue, paused } => {

@@ -33,7 +33,7 @@ pub(super) enum Act {
 
 /// A table as it was left: it is found again so.
 #[derive(Clone, Debug, Default)]
-struct Place {
+struct TablePosition {
     sort: usize,
     /// By its id: what is chosen stays so wherever it moves.
     chosen: Option<String>,
@@ -49,7 +49,7 @@ pub(super) struct Page {
 pub(super) struct Screen {
     pub(super) tenant: String,
     pub(super) tab: Tab,
-    places: [Place; Tab::ALL.len()],
+    places: [TablePosition; Tab::ALL.len()],
     /// In the order of [`Tab::ALL`].
     items: [Vec<Item>; Tab::ALL.len()],
     /// The queue whose jobs are shown.
@@ -76,7 +76,7 @@ pub(super) struct Screen {
 
 impl Screen {
     pub(super) fn new(tenant: &str) -> Self {
-        let places = Tab::ALL.map(|tab| Place {
+        let places = Tab::ALL.map(|tab| TablePosition {
             sort: tab.first_sort(),
             chosen: None,
         });

@@ -44,7 +44,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Carrier for S {}
 const WINDOW: u32 = 8 << 20;
 
 /// The way to one node.
-pub(crate) struct Way {
+pub(crate) struct NodeTransport {
     /// A quiet connection is asked so often whether it lives.
     pub ask: Duration,
     /// What is known of it.
@@ -65,7 +65,7 @@ impl Connector {
     }
 
     /// A connection, which makes itself anew when it breaks.
-    pub(crate) async fn connect(&self, address: &str, way: Way) -> Result<Channel, tonic::transport::Error> {
+    pub(crate) async fn connect(&self, address: &str, way: NodeTransport) -> Result<Channel, tonic::transport::Error> {
         match self {
             Self::Own(connect) => {
                 let endpoint = endpoint(address, way.ask)?.connect_timeout(way.time);
@@ -98,7 +98,7 @@ fn endpoint(address: &str, ask: Duration) -> Result<Endpoint, tonic::transport::
 }
 
 /// A connection that is given up when nothing moves on it.
-async fn network(address: &str, way: Way, tls: Tls) -> Result<Channel, tonic::transport::Error> {
+async fn network(address: &str, way: NodeTransport, tls: Tls) -> Result<Channel, tonic::transport::Error> {
     let to = Endpoint::from_shared(address.to_owned())?.uri().clone();
     // TLS is spoken here. If it is switched on in tonic as well, by whatever part of the program, that would want to speak it.
     let endpoint = endpoint(&address.replacen("https://", "http://", 1), way.ask)?.origin(to.clone());
@@ -211,7 +211,7 @@ mod tests {
             .keep_alive_timeout(patience / 4);
         let channel = judged_by_answer.connect().await.unwrap();
         assert_ne!(upload(channel).await.code(), Code::DataLoss);
-        let way = Way {
+        let way = NodeTransport {
             ask: patience / 4,
             link: Arc::new(Link::new(patience)),
             time: patience,

@@ -16,7 +16,7 @@ use tonic::{Code, Status};
 
 use crate::connection::address;
 use crate::connection::call::Prefer;
-use crate::connection::connector::{Connector, SILENCE, Way};
+use crate::connection::connector::{Connector, NodeTransport, SILENCE};
 use crate::connection::metadata::Key;
 use crate::connection::outage::Outage;
 use crate::connection::rejection::Refusal;
@@ -311,7 +311,7 @@ impl Members {
         };
         self.judge(address, false);
         let refusal = Refusal::default();
-        let way = Way {
+        let way = NodeTransport {
             ask: ASK,
             link: self.link(address),
             time: self.timing.connect,

@@ -22,14 +22,14 @@ const WAIT_MAX: Duration = Duration::from_hours(31 * 24);
 #[derive(Clone, PartialEq, Eq)]
 #[must_use]
 pub struct JobError {
-    fate: Fate,
+    fate: Disposition,
     class: String,
     message: String,
     details: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Fate {
+enum Disposition {
     Retry(Option<Duration>),
     Permanent,
     Snooze(Duration),
@@ -38,7 +38,7 @@ enum Fate {
 }
 
 impl JobError {
-    fn new(fate: Fate, class: &str, message: impl Into<String>) -> Self {
+    fn new(fate: Disposition, class: &str, message: impl Into<String>) -> Self {
         Self {
             fate,
             class: class.to_owned(),
@@ -49,22 +49,22 @@ impl JobError {
 
     /// Fails the attempt. The job is retried after its backoff until it has no attempts left.
     pub fn retry(message: impl Into<String>) -> Self {
-        Self::new(Fate::Retry(None), "Retry", message)
+        Self::new(Disposition::Retry(None), "Retry", message)
     }
 
     /// Fails the attempt and retries the job after the given delay, which is capped at 31 days.
     pub fn retry_after(after: Duration, message: impl Into<String>) -> Self {
-        Self::new(Fate::Retry(Some(after)), "Retry", message)
+        Self::new(Disposition::Retry(Some(after)), "Retry", message)
     }
 
     /// Fails the job permanently. It becomes dead immediately and is not retried.
     pub fn permanent(message: impl Into<String>) -> Self {
-        Self::new(Fate::Permanent, "Permanent", message)
+        Self::new(Disposition::Permanent, "Permanent", message)
     }
 
     /// Postpones the job by `delay`, which is capped at 31 days. The attempt does not count towards the job's maximum.
     pub fn snooze(delay: Duration) -> Self {
-        Self::new(Fate::Snooze(delay), "Snooze", "")
+        Self::new(Disposition::Snooze(delay), "Snooze", "")
     }
 
     /// Reports that a downstream service is throttling requests, for example with HTTP 429.
@@ -72,12 +72,12 @@ impl JobError {
     /// No job with the limit key `key` starts until `retry_after` (1 millisecond to 31 days) has elapsed, and the
     /// attempt does not count towards the job's maximum. If the job does not have this key, only this job is delayed.
     pub fn throttled(key: impl Into<String>, retry_after: Duration) -> Self {
-        Self::new(Fate::Throttled(key.into(), retry_after), "Throttled", "")
+        Self::new(Disposition::Throttled(key.into(), retry_after), "Throttled", "")
     }
 
     /// Reports that the handler stopped in response to a cancellation request. See [`crate::Context::cancelled`].
     pub fn cancelled() -> Self {
-        Self::new(Fate::Cancelled, "Cancelled", "")
+        Self::new(Disposition::Cancelled, "Cancelled", "")
     }
 
     /// Sets the error class, which is used to group dead jobs. It is truncated to 128 bytes.
@@ -120,7 +120,7 @@ impl JobError {
             .map(|text| (*text).to_owned())
             .or_else(|| payload.downcast_ref::<String>().cloned())
             .unwrap_or_else(|| "the handler panicked".to_owned());
-        Self::new(Fate::Retry(None), "Panic", text)
+        Self::new(Disposition::Retry(None), "Panic", text)
     }
 
     /// `limit_keys`: those of the job.
@@ -128,9 +128,9 @@ impl JobError {
         let mut message = self.message;
         if message.is_empty() {
             message = match &self.fate {
-                Fate::Snooze(_) => "snoozed by the handler".to_owned(),
-                Fate::Throttled(key, _) => format!("throttled on limit key {key}"),
-                Fate::Retry(_) | Fate::Permanent | Fate::Cancelled => message,
+                Disposition::Snooze(_) => "snoozed by the handler".to_owned(),
+                Disposition::Throttled(key, _) => format!("throttled on limit key {key}"),
+                Disposition::Retry(_) | Disposition::Permanent | Disposition::Cancelled => message,
             };
         }
         let error = Some(v1::JobError {
@@ -144,14 +144,14 @@ impl JobError {
             retry_after,
         };
         match self.fate {
-            Fate::Permanent => Outcome::Failed(failed(true, None)),
-            Fate::Retry(after) => Outcome::Failed(failed(false, after.and_then(wait))),
-            Fate::Cancelled => Outcome::Cancelled(v1::AttemptCancelled {}),
-            Fate::Snooze(delay) => Outcome::Snoozed(v1::Snoozed {
+            Disposition::Permanent => Outcome::Failed(failed(true, None)),
+            Disposition::Retry(after) => Outcome::Failed(failed(false, after.and_then(wait))),
+            Disposition::Cancelled => Outcome::Cancelled(v1::AttemptCancelled {}),
+            Disposition::Snooze(delay) => Outcome::Snoozed(v1::Snoozed {
                 delay: wait(delay),
                 error,
             }),
-            Fate::Throttled(key, retry_after) => Outcome::Throttled(v1::Throttled {
+            Disposition::Throttled(key, retry_after) => Outcome::Throttled(v1::Throttled {
                 // The cluster has no use for another one, and does not take every text for a key.
                 key: if limit_keys.contains(&key) { key } else { String::new() },
                 retry_after: wait(retry_after.max(Duration::from_millis(1))),
@@ -193,7 +193,7 @@ impl<E: Into<Box<dyn Error + Send + Sync>> + 'static> From<E> for JobError {
             Some(error) => format!("{:?}", error.kind()),
             None => class_of(std::any::type_name::<E>()),
         };
-        Self::new(Fate::Retry(None), &class, message)
+        Self::new(Disposition::Retry(None), &class, message)
     }
 }
 

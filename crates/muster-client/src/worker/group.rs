@@ -152,12 +152,12 @@ fn is<J>(member: &Member<J>, context: &Context) -> bool {
 }
 
 /// An attempt in a group, which may be dropped at any time.
-struct Place<J: Job> {
+struct GroupMembership<J: Job> {
     groups: Arc<Groups<J>>,
     context: Context,
 }
 
-impl<J: Job> Drop for Place<J> {
+impl<J: Job> Drop for GroupMembership<J> {
     fn drop(&mut self) {
         self.groups.withdraw(&self.context);
         self.groups.shared.changed.notify_waiters();
@@ -189,7 +189,7 @@ impl<J: Job> Groups<J> {
             _ = context.cancelled() => return Err(JobError::cancelled()),
         }
         // Dropped after the channel, which then tells the call that nobody waits.
-        let _place = Place {
+        let _place = GroupMembership {
             groups: Arc::clone(&self),
             context: context.clone(),
         };

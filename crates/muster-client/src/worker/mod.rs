@@ -17,9 +17,9 @@
 mod attempt;
 mod builder;
 mod children;
+mod closing;
 mod context;
 mod failure;
-mod farewell;
 mod fetch;
 mod group;
 mod handler;

@@ -25,12 +25,12 @@ const OTHERS: usize = 1 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Notes {
-    said: Mutex<Said>,
+    said: Mutex<PendingNotes>,
     some: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Said {
+struct PendingNotes {
     /// By fence: all that an attempt said since it was last sent.
     notes: BTreeMap<u64, v1::JobNote>,
     /// When the last round was through; `None`: the next frame need not wait.

@@ -10,9 +10,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::builder::Worker;
-use super::farewell::{Farewell, Left};
+use super::closing::{ClosingSession, Left};
 use super::pool::Pool;
-use super::session::{self, Heard, Session, work};
+use super::session::{self, Session, SessionEvent, work};
 use super::signal;
 use super::stats::{WorkerStats, add};
 use crate::duration::after;
@@ -106,7 +106,7 @@ struct Life {
     worker: Worker,
     pool: Pool,
     /// Sessions at drained nodes, whose jobs go on.
-    farewells: Vec<Farewell>,
+    farewells: Vec<ClosingSession>,
     heard: mpsc::UnboundedSender<Left>,
     left: mpsc::UnboundedReceiver<Left>,
     phase: Phase,
@@ -133,7 +133,7 @@ impl Life {
                     let running = self.pool.running();
                     tracing::info!(address, running, "the node is being drained; moving to another node");
                     self.worker.client.members().avoid(&address, LEAVE_ALONE);
-                    let farewell = Farewell::begin(self.pool.session(), *session, self.heard.clone());
+                    let farewell = ClosingSession::begin(self.pool.session(), *session, self.heard.clone());
                     self.farewells.push(farewell);
                 }
                 End::Over { leases_until } => {
@@ -231,7 +231,7 @@ impl Life {
             tokio::select! {
                 biased;
                 news = session.next(self.pool.has_leases()) => match news {
-                    Heard::Frame(frame) => {
+                    SessionEvent::Frame(frame) => {
                         let elsewhere = frame.go_elsewhere;
                         if frame.drained && !self.worker.drained.is_cancelled() {
                             tracing::info!(running = self.pool.running(), "an operator is draining this worker; it will receive no more jobs");
@@ -247,7 +247,7 @@ impl Life {
                             self.pool.preempt_all();
                         }
                     }
-                    Heard::Over { leases_until } => return End::Over { leases_until },
+                    SessionEvent::Over { leases_until } => return End::Over { leases_until },
                 },
                 () = self.pool.some_ended() => {
                     // Others that are about to end can go with the same frame.
@@ -302,7 +302,7 @@ impl Life {
     /// Lets the goodbye reach the node, which then ends the stream.
     async fn close(mut session: Session, outgoing: mpsc::Sender<muster_proto::v1::WorkRequest>) {
         drop(outgoing);
-        let ending = async { while let Heard::Frame(_) = session.next(false).await {} };
+        let ending = async { while let SessionEvent::Frame(_) = session.next(false).await {} };
         let _ = tokio::time::timeout(BYE_TIME, ending).await;
     }
 

@@ -27,7 +27,7 @@ pub(super) struct Session {
 
 /// What comes of a session.
 #[derive(Debug)]
-pub(super) enum Heard {
+pub(super) enum SessionEvent {
     /// The node said something.
     Frame(v1::NodeFrame),
     /// The session is over. What it got may go on until then at most.
@@ -114,7 +114,7 @@ fn unopened(attempt: Attempt) -> Attempt {
 impl Session {
     /// What comes next. While the worker is `busy` with jobs of the session, it also looks after their leases: it ends the session
     /// when they must be taken for lost. Cancel-safe.
-    pub(super) async fn next(&mut self, busy: bool) -> Heard {
+    pub(super) async fn next(&mut self, busy: bool) -> SessionEvent {
         loop {
             tokio::select! {
                 biased;
@@ -122,14 +122,14 @@ impl Session {
                     Ok(Some(response)) => {
                         self.pulse.heard();
                         if let Some(Response::Work(frame)) = response.frame {
-                            return Heard::Frame(frame);
+                            return SessionEvent::Frame(frame);
                         }
                     }
                     Ok(None) => return self.over(),
                     // The node's own word that the session is over: its leases are as well.
                     Err(status) if is_of_cluster(&status) => {
                         tracing::debug!(address = self.address, %status, "worker session closed by its node");
-                        return Heard::Over { leases_until: Instant::now() };
+                        return SessionEvent::Over { leases_until: Instant::now() };
                     }
                     Err(status) => {
                         tracing::debug!(address = self.address, %status, "worker stream broken");
@@ -142,8 +142,8 @@ impl Session {
     }
 
     /// The node did not say that the session is over, so the leases stand for as long as its silence may last.
-    fn over(&self) -> Heard {
-        Heard::Over {
+    fn over(&self) -> SessionEvent {
+        SessionEvent::Over {
             leases_until: self.leases_until(),
         }
     }

@@ -83,8 +83,8 @@ mod tests {
     use crate::testing::*;
     use crate::*;
 
-    fn running(parent: JobSpec) -> Bed {
-        let mut bed = Bed::new();
+    fn running(parent: JobSpec) -> Harness {
+        let mut bed = Harness::new();
         bed.open(1, 9);
         bed.enqueue(parent);
         bed

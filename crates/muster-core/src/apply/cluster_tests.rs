@@ -15,13 +15,13 @@ fn member(node: NodeId, voter: bool) -> Member {
 }
 
 /// A cluster of these voters.
-fn cluster(voters: &[NodeId]) -> Bed {
-    let mut bed = Bed::new();
+fn cluster(voters: &[NodeId]) -> Harness {
+    let mut bed = Harness::new();
     bed.members(voters, &[]);
     bed
 }
 
-impl Bed {
+impl Harness {
     /// A membership entry, applied as `all` does.
     fn members(&mut self, voters: &[NodeId], learners: &[NodeId]) {
         let voters = voters.iter().map(|node| member(*node, true));
@@ -418,7 +418,7 @@ fn tokens_are_bounded() {
 
 #[test]
 fn an_administrative_request_is_done_once() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let pause = |paused| Command::PauseQueue {
         tenant: "default".into(),
         queue: "mail".into(),
@@ -432,7 +432,7 @@ fn an_administrative_request_is_done_once() {
         command: Box::new(command),
     };
     let default = bed.core.tenant_id("default").unwrap();
-    let paused = |bed: &Bed| bed.core.queues(default).iter().any(|queue| queue.paused);
+    let paused = |bed: &Harness| bed.core.queues(default).iter().any(|queue| queue.paused);
     assert_eq!(bed.one(once(1, pause(true))), Reply::Done);
     assert_eq!(bed.one(once(2, pause(false))), Reply::Done);
     // The first one comes again, after somebody else resumed the queue.
@@ -462,7 +462,7 @@ fn an_administrative_request_is_done_once() {
 
 #[test]
 fn a_request_too_old_to_be_known_is_not_done_again() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let pause = Command::PauseQueue {
         tenant: "default".into(),
         queue: "mail".into(),

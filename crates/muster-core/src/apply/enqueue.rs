@@ -11,13 +11,13 @@ use crate::hash::{FixedState, fingerprint};
 use crate::ids::{JobId, Name};
 use crate::job::{JobExtras, JobSpec, JobState};
 use crate::limit::LimitLevel;
-use crate::live::{Job, Kept, Rare};
+use crate::live::{ColdFields, Job, Persistence};
 use crate::order::NO_ORDER;
 use crate::prefetch::{GROUP, WORTH};
 use crate::reply::{Enqueued, Refusal, Reply};
 use crate::step::Step;
 use crate::stored_text::worded;
-use crate::unique::{Meeting, OnConflict, Unique};
+use crate::unique::{OnConflict, Unique, UniqueDecision};
 use crate::workflow;
 
 /// What is to become of a job that is enqueued.
@@ -66,16 +66,16 @@ impl Core {
             return Ok(self.accept(tenant, spec, fingerprint, from));
         }
         match self.meet_holder(tenant, &spec, from.is_some())? {
-            Meeting::Existed(holder) => {
+            UniqueDecision::Existed(holder) => {
                 self.share_with(holder.job, &spec);
                 self.remember_merged(tenant, spec, fingerprint, holder.job);
                 Ok(holder)
             }
-            Meeting::Change(number) => {
+            UniqueDecision::Change(number) => {
                 self.check_quota(tenant, &spec, Some(number))?;
                 Ok(self.change_waiting(tenant, number, spec, fingerprint))
             }
-            Meeting::Accept { instead_of } => {
+            UniqueDecision::Accept { instead_of } => {
                 self.check_quota(tenant, &spec, instead_of)?;
                 self.make_way(tenant, &spec);
                 Ok(self.accept(tenant, spec, fingerprint, from))
@@ -164,8 +164,10 @@ impl Core {
                     match self.meet_holder(owner, spec, false) {
                         Err(Refusal::UniqueConflict { holder, .. }) if Some(holder) == earlier.leaving => {}
                         Err(refusal) => return Some(refusal),
-                        Ok(Meeting::Existed(holder)) if Some(holder.job) != earlier.leaving => return None,
-                        Ok(Meeting::Change(_) | Meeting::Accept { instead_of: Some(_) }) => takes_place = true,
+                        Ok(UniqueDecision::Existed(holder)) if Some(holder.job) != earlier.leaving => return None,
+                        Ok(UniqueDecision::Change(_) | UniqueDecision::Accept { instead_of: Some(_) }) => {
+                            takes_place = true
+                        }
                         Ok(_) => {}
                     }
                 }
@@ -343,11 +345,11 @@ impl Core {
                 started_at: 0,
                 run: None,
                 rare: (from.is_some() || awaits_key || !steps.is_empty()).then(|| {
-                    Box::new(Rare {
+                    Box::new(ColdFields {
                         redriven_from: from,
                         steps,
                         awaits_key,
-                        ..Rare::default()
+                        ..ColdFields::default()
                     })
                 }),
                 lane,
@@ -358,7 +360,11 @@ impl Core {
                 state,
                 cancel_asked: false,
                 dirty: false,
-                kept: if had_row { Kept::Row } else { Kept::Nothing },
+                kept: if had_row {
+                    Persistence::Row
+                } else {
+                    Persistence::Nothing
+                },
             },
         );
         if self.jobs[number].spec.unique().is_some() {

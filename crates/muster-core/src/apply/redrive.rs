@@ -82,7 +82,7 @@ mod tests {
     #[test]
     fn a_redrive_keeps_the_remaining_wait() {
         for start in [Start::After(WEEK), Start::At(1_000_000 + WEEK)] {
-            let mut bed = Bed::new();
+            let mut bed = Harness::new();
             bed.enqueue(JobSpec { start, ..job(1) });
             bed.cancel(1);
             let cancelled = bed.ended(1);
@@ -105,7 +105,7 @@ mod tests {
             (snoozed(WEEK), JobState::Scheduled),
             (failed(true, WEEK), JobState::Running),
         ] {
-            let mut bed = Bed::new();
+            let mut bed = Harness::new();
             bed.open(1, 9);
             bed.enqueue(job(1));
             bed.end(1, outcome);

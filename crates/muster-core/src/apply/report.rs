@@ -11,7 +11,7 @@ use crate::hash;
 use crate::ids::{LeaseId, Millis, Name, NodeId, SessionId};
 use crate::job::{JobError, JobState};
 use crate::level::SECOND_RELEASE;
-use crate::life::LastReport;
+use crate::lifecycle::LastReport;
 use crate::prefetch::GROUP;
 use crate::reply::{Refusal, Reply, ReportReply};
 

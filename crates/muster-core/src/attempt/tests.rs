@@ -27,7 +27,7 @@ fn failed_with(message: &str) -> AttemptOutcome {
 #[test]
 fn a_job_that_succeeds_at_once_keeps_its_worker_and_one_that_does_not_tells_all() {
     use AttemptEnd::*;
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 99);
     bed.enqueue(job(1));
     bed.end(1, succeeded());
@@ -57,7 +57,7 @@ fn a_job_that_succeeds_at_once_keeps_its_worker_and_one_that_does_not_tells_all(
 #[test]
 fn what_nobody_reported_is_told_as_what_it_was() {
     use AttemptEnd::*;
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     let mut spec = job(1);
     spec.options.attempt_timeout = 50;
@@ -73,7 +73,7 @@ fn what_nobody_reported_is_told_as_what_it_was() {
 
 #[test]
 fn the_first_and_the_latest_are_kept_and_an_error_that_repeats_itself_once() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 99);
     let mut spec = job(1);
     spec.options.max_attempts = 1_000;
@@ -101,7 +101,7 @@ fn the_first_and_the_latest_are_kept_and_an_error_that_repeats_itself_once() {
 
 #[test]
 fn what_the_first_release_logged_is_applied_as_then() {
-    let mut bed = Bed::at_level(2);
+    let mut bed = Harness::at_level(2);
     bed.open(1, 9);
     bed.enqueue(job(1));
     bed.end(1, failed_with("old"));

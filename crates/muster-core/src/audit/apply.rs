@@ -158,7 +158,7 @@ mod tests {
         .into()
     }
 
-    fn records(bed: &Bed) -> Vec<AuditRecord> {
+    fn records(bed: &Harness) -> Vec<AuditRecord> {
         let record = |event: &Event| match event {
             Event::Audited(record) => Some((**record).clone()),
             _ => None,
@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn each_command_leaves_a_record_with_its_outcome_and_a_repeat_none() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.enqueue(job(1));
         assert_eq!(bed.one(cancel(1)), Reply::Cancelled(JobState::Cancelled));
         let [done] = &records(&bed)[..] else { panic!("one") };
@@ -206,18 +206,18 @@ mod tests {
 
     #[test]
     fn notes_of_nodes_are_taken_once() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         for (request, found) in [(1, 2), (1, 0), (2, 2)] {
             assert_eq!(bed.one(note(request, 9)), Reply::Done);
             assert_eq!(records(&bed).len(), found);
         }
         assert_eq!(records(&bed)[1].count, 9);
-        assert!(matches!(Bed::at_level(1).one(note(1, 1)), Reply::Refused(_)));
+        assert!(matches!(Harness::at_level(1).one(note(1, 1)), Reply::Refused(_)));
     }
 
     #[test]
     fn the_oldest_leave_by_age_and_size_and_the_chain_stands_on_their_hash() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         let mut all = Vec::new();
         for request in 0..200 {
             bed.now += DAY;

@@ -53,20 +53,20 @@ fn revive(dead: &JobRow, id: JobId) -> Command {
 }
 
 /// With the jobs 1 to `jobs` running in a sealed batch that has all callbacks.
-fn running(jobs: u128) -> Bed {
-    let mut bed = Bed::new();
+fn running(jobs: u128) -> Harness {
+    let mut bed = Harness::new();
     bed.open(1, 99);
     bed.one(open(OUTER, None, &ALL));
     bed.all((1..=jobs).map(|id| add(of(OUTER, id))).chain([seal(OUTER)]).collect());
     bed
 }
 
-fn row(bed: &Bed, id: JobId) -> &BatchRow {
+fn row(bed: &Harness, id: JobId) -> &BatchRow {
     bed.core.batch(TenantId(1), id).expect("it is known")
 }
 
 /// The callbacks of the last entry.
-fn called(bed: &Bed) -> Vec<Occasion> {
+fn called(bed: &Harness) -> Vec<Occasion> {
     let called = bed.events.iter().filter_map(|event| match event {
         Event::BatchChanged(changed) => match changed.change {
             BatchChange::CalledBack(on, _) => Some(on),
@@ -79,7 +79,7 @@ fn called(bed: &Bed) -> Vec<Occasion> {
 
 #[test]
 fn it_does_not_end_before_it_is_sealed() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     bed.all(vec![open(OUTER, None, &ALL), add(of(OUTER, 1))]);
     bed.end(1, succeeded());
@@ -162,7 +162,7 @@ fn its_own_jobs_add_to_it_while_they_hold_their_leases() {
 
 #[test]
 fn an_outer_one_waits_for_the_inner_one_and_its_callback() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     bed.all(vec![
         open(OUTER, None, &ALL),
@@ -190,7 +190,7 @@ fn an_outer_one_waits_for_the_inner_one_and_its_callback() {
 
 #[test]
 fn an_outer_one_does_not_succeed_without_its_inner_one() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.all(vec![
         open(OUTER, None, &ALL),
         open(INNER, Some(OUTER), &[]),
@@ -202,7 +202,7 @@ fn an_outer_one_does_not_succeed_without_its_inner_one() {
 
 #[test]
 fn a_cancel_takes_a_thousand_jobs_an_entry_and_no_others() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 1);
     let opened = [
         open(OUTER, None, &ALL),
@@ -247,7 +247,7 @@ fn neither_quota_nor_suspension_keeps_a_callback_away() {
 
 #[test]
 fn it_belongs_to_its_tenant_and_goes_with_it() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.set_tenant("shop", TenantSettings::default());
     let own = |spec| JobSpec {
         tenant: "shop".into(),
@@ -297,7 +297,7 @@ fn a_job_of_a_forgotten_one_is_revived_without_it() {
 
 #[test]
 fn a_job_of_a_forgotten_inner_one_is_revived_in_the_outer_one() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     let opened = [open(OUTER, None, &[Success]), open(INNER, Some(OUTER), &[])];
     bed.all([opened, [add(of(INNER, 1)), seal(INNER)]].concat());
@@ -314,7 +314,7 @@ fn a_job_of_a_forgotten_inner_one_is_revived_in_the_outer_one() {
 
 #[test]
 fn depth_and_number_are_bounded() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let is_refused = |reply: &Reply| matches!(reply, Reply::Refused(Refusal::OutOfRange { .. }));
     let nested = (0..=BATCH_DEPTH_MAX as u128).map(|id| open(JobId(id), id.checked_sub(1).map(JobId), &[]));
     assert_eq!(
@@ -322,7 +322,7 @@ fn depth_and_number_are_bounded() {
         Some(BATCH_DEPTH_MAX)
     );
 
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let many = (0..=BATCHES_MAX as u128).map(|id| open(JobId(id), None, &[]));
     assert_eq!(
         bed.all(many.chain([seal(JobId(7))]).collect())
@@ -349,7 +349,7 @@ fn its_end_is_estimated_by_its_recent_pace() {
 fn a_retry_revives_no_job_of_a_cancelled_batch_and_a_cancel_stops_those_within() {
     // An ended batch around another one, of whose two jobs the first has died.
     let begun = |cancelled: bool, retried: JobId| {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.open(1, 9);
         bed.all(vec![open(OUTER, None, &[]), open(INNER, Some(OUTER), &[])]);
         bed.all(vec![add(of(INNER, 1)), add(of(INNER, 2)), seal(INNER), seal(OUTER)]);

@@ -43,7 +43,7 @@ fn followed(id: u128, by: u128) -> JobSpec {
 
 #[test]
 fn a_handler_that_ignores_a_cancel_loses_its_lease_after_the_grace() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 3);
     (1..=4).for_each(|id| bed.enqueue(job(id)));
     let lease = bed.row(1).lease.expect("it runs").id;
@@ -78,9 +78,9 @@ fn a_handler_that_ignores_a_cancel_loses_its_lease_after_the_grace() {
 
 #[test]
 fn the_caller_learns_how_it_came_out() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
-    let mut out = |id, end: &dyn Fn(&mut Bed) -> ReportReply| {
+    let mut out = |id, end: &dyn Fn(&mut Harness) -> ReportReply| {
         bed.enqueue(job(id));
         bed.one(cancel(&[id], None));
         assert_eq!(bed.row(id).cancel_until, 0, "nobody sets a grace");
@@ -91,7 +91,7 @@ fn the_caller_learns_how_it_came_out() {
     assert_eq!(out(1, &|bed| bed.end(1, AttemptOutcome::Cancelled)), Some(Cancelled));
     assert_eq!(out(2, &|bed| bed.end(2, succeeded())), Some(Succeeded));
     assert_eq!(out(3, &|bed| bed.end(3, failed(true, 0))), Some(Cancelled));
-    let lose = |bed: &mut Bed| {
+    let lose = |bed: &mut Harness| {
         bed.one(Command::LoseSession { session: SessionId(1) });
         ReportReply::LeaseLost
     };
@@ -104,11 +104,11 @@ fn the_caller_learns_how_it_came_out() {
 
 #[test]
 fn a_kind_comes_before_its_queue_and_the_call_before_both() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 99);
-    let set = |bed: &mut Bed, level, name, grace| assert_eq!(bed.one(set_grace(level, name, grace)), Reply::Done);
+    let set = |bed: &mut Harness, level, name, grace| assert_eq!(bed.one(set_grace(level, name, grace)), Reply::Done);
     let mut ids = 1..;
-    let mut grace_of = |bed: &mut Bed, of_call: Option<Millis>| {
+    let mut grace_of = |bed: &mut Harness, of_call: Option<Millis>| {
         let id = ids.next().unwrap_or_default();
         bed.enqueue(job(id));
         let plain = Command::Cancel {
@@ -136,7 +136,7 @@ fn a_kind_comes_before_its_queue_and_the_call_before_both() {
 
 #[test]
 fn what_cannot_be_kept_is_refused() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let far = Some(ranges::SPAN_MAX + 1);
     for command in [
         cancel(&[1], far),
@@ -155,9 +155,9 @@ fn what_cannot_be_kept_is_refused() {
 
 #[test]
 fn a_cancelled_job_brings_the_one_that_it_named_on_every_path_and_once() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 3);
-    let made = |bed: &Bed| {
+    let made = |bed: &Harness| {
         let made = bed.events.iter().filter_map(|event| match event {
             Event::JobMade { spec, .. } => Some(spec.id.0),
             _ => None,
@@ -190,7 +190,7 @@ fn a_cancelled_job_brings_the_one_that_it_named_on_every_path_and_once() {
 
 #[test]
 fn it_comes_though_the_quota_is_full_and_counts_for_it_from_the_start() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let mut spec = followed(1, 2);
     if let Some(next) = spec.extras.as_mut().and_then(|extras| extras.on_cancel.as_mut()) {
         next.payload.data = Bytes::from_static(b"twenty bytes of this");

@@ -57,7 +57,7 @@ pub(crate) struct Charts {
 
 /// Where a tenant is counted in the minute under way, if `round` is that of the minute.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Place {
+pub(crate) struct ChartSlot {
     round: u32,
     at: u32,
 }
@@ -74,7 +74,7 @@ impl Charts {
         self.changed = true;
     }
 
-    fn count(&mut self, tenant: TenantId, place: &mut Place, add: impl Fn(&mut ChartCounts)) {
+    fn count(&mut self, tenant: TenantId, place: &mut ChartSlot, add: impl Fn(&mut ChartCounts)) {
         if self.over_at == 0 {
             return;
         }
@@ -85,7 +85,7 @@ impl Charts {
                 self.open.left_out = true;
                 return;
             }
-            *place = Place {
+            *place = ChartSlot {
                 round: self.round,
                 at: self.open.tenants.len() as u32,
             };
@@ -198,7 +198,7 @@ impl Core {
         self.charts.round = 1;
         for at in 0..self.charts.open.tenants.len() {
             let number = self.number_of(self.charts.open.tenants[at].tenant, "a minute's counts")?;
-            self.tenants[number as usize].chart = Place {
+            self.tenants[number as usize].chart = ChartSlot {
                 round: 1,
                 at: at as u32,
             };

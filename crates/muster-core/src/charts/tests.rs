@@ -5,13 +5,13 @@ use crate::*;
 /// A whole number of steps after which minutes are easy to read.
 const START: u64 = 1_000 * TEN_MINUTES;
 
-fn bed() -> Bed {
-    let mut bed = Bed::new();
+fn bed() -> Harness {
+    let mut bed = Harness::new();
     bed.now = START;
     bed
 }
 
-fn all(bed: &Bed, since: u64) -> Chart {
+fn all(bed: &Harness, since: u64) -> Chart {
     bed.core.chart_of(None, bed.now, since)
 }
 
@@ -75,7 +75,7 @@ fn a_tenant_sees_what_it_did_itself() {
 #[test]
 fn minutes_become_steps_of_ten_and_leave_after_a_day() {
     let mut bed = bed();
-    let rows = |bed: &Bed| bed.core.charts.rows.len();
+    let rows = |bed: &Harness| bed.core.charts.rows.len();
     for id in 0..90 {
         bed.enqueue(job(id));
         bed.now += MINUTE;
@@ -123,7 +123,7 @@ fn a_step_keeps_the_tenants_that_did_the_most_and_says_so() {
         }))
     }));
     bed.all(commands);
-    let of = |bed: &Bed, number| {
+    let of = |bed: &Harness, number| {
         let chart = bed.core.chart_of(bed.core.tenant_id(&name(number)), bed.now, 0);
         (chart.points[0].counts.enqueued, chart.points[0].at_least)
     };
@@ -142,7 +142,7 @@ fn a_step_keeps_the_tenants_that_did_the_most_and_says_so() {
 
 #[test]
 fn nothing_is_counted_by_the_rules_of_the_first_release() {
-    let mut bed = Bed::at_level(LEVEL_MIN);
+    let mut bed = Harness::at_level(LEVEL_MIN);
     bed.enqueue(job(1));
     assert_eq!(bed.core.charts.stored().count(), 0);
     bed.one(Command::SetLevel { level: SECOND_RELEASE });

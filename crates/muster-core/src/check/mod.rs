@@ -7,7 +7,7 @@ use std::fmt::Debug;
 
 use crate::core::{Core, ENDED};
 use crate::job::JobState;
-use crate::live::Kept;
+use crate::live::Persistence;
 use crate::order::NO_ORDER;
 use crate::query::LiveCounts;
 use crate::step::STEPS_MAX;
@@ -173,7 +173,7 @@ impl Core {
         same("live jobs", self.live, all)?;
         let all_bytes: u64 = self.jobs.iter().map(|(_, job)| job.memory()).sum();
         same("bytes of live jobs", self.job_bytes, all_bytes)?;
-        let paged = self.jobs.iter().filter(|(_, job)| job.kept == Kept::Paged);
+        let paged = self.jobs.iter().filter(|(_, job)| job.kept == Persistence::Paged);
         let paged: u64 = paged.map(|(_, job)| job.spec.payload.data.len() as u64).sum();
         same("bytes of payloads in files", self.paged, paged)?;
         let mut named = 0;

@@ -117,7 +117,7 @@ mod tests {
     use crate::reply::{Event, Reply};
     use crate::testing::*;
 
-    fn died(bed: &mut Bed, id: u128, message: &str) -> GroupId {
+    fn died(bed: &mut Harness, id: u128, message: &str) -> GroupId {
         bed.enqueue(job(id));
         let error = JobError {
             class: "Refused".into(),
@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn jobs_that_died_of_the_same_are_one_group() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.open(1, 9);
         let first = died(&mut bed, 1, "order 17 is unknown");
         assert_eq!(died(&mut bed, 2, "order 4711 is unknown"), first);
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn a_tenant_has_so_many_new_groups_a_day() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.open(1, 9);
         let tenant = crate::ids::TenantId(1);
         let first = died(&mut bed, 1, "a");
@@ -167,7 +167,7 @@ mod tests {
 
     #[test]
     fn the_history_hears_who_revives_whom() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.open(1, 9);
         died(&mut bed, 1, "a");
         let spec = JobSpec {
@@ -180,7 +180,7 @@ mod tests {
             by: 0,
         };
         assert!(matches!(bed.one(redrive.clone()), Reply::Enqueued(_)));
-        let told = |bed: &Bed| {
+        let told = |bed: &Harness| {
             let removals = bed.events.iter().filter_map(|event| match event {
                 Event::HistoryRemoved(removal) => Some(removal.jobs.clone()),
                 _ => None,

@@ -210,7 +210,7 @@ mod tests {
     use crate::query::JobFilter;
     use crate::testing::*;
 
-    fn begun(bed: &mut Bed, rate: Option<RateLimit>, limit: u64) -> Reply {
+    fn begun(bed: &mut Harness, rate: Option<RateLimit>, limit: u64) -> Reply {
         let redrive = Redrive {
             id: 7,
             tenant: "default".into(),
@@ -222,11 +222,11 @@ mod tests {
         bed.one(DeadCommand::Redrive(Box::new(redrive)).into())
     }
 
-    fn row(bed: &Bed) -> RedriveRow {
+    fn row(bed: &Harness) -> RedriveRow {
         bed.core.redrives().next().unwrap().clone()
     }
 
-    fn revive(bed: &mut Bed, from: u128, id: u128) -> Reply {
+    fn revive(bed: &mut Harness, from: u128, id: u128) -> Reply {
         bed.one(Command::Redrive {
             from: JobId(from),
             spec: Box::new(job(id)),
@@ -236,7 +236,7 @@ mod tests {
 
     #[test]
     fn it_goes_on_where_it_stood_until_it_ends() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         let rate = RateLimit {
             count: 10,
             period: 1_000,
@@ -284,7 +284,7 @@ mod tests {
 
     #[test]
     fn nothing_is_revived_once_it_is_stopped() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         begun(&mut bed, None, 0);
         let stop = |tenant: &str| DeadCommand::StopRedrive {
             tenant: tenant.into(),

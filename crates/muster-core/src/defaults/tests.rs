@@ -15,7 +15,7 @@ fn set(level: LimitLevel, name: &str, set: JobDefaults, clear: OptionSet) -> Com
 }
 
 /// Gives the jobs of queue `q` or kind `mail` defaults.
-fn give(bed: &mut Bed, level: LimitLevel, defaults: &JobDefaults) {
+fn give(bed: &mut Harness, level: LimitLevel, defaults: &JobDefaults) {
     let name = if level == LimitLevel::Kind { "mail" } else { "q" };
     let reply = bed.one(set(level, name, defaults.clone(), OptionSet::NONE));
     assert!(matches!(reply, Reply::DefaultsSet(_)), "{reply:?}");
@@ -38,7 +38,7 @@ fn labels(labels: &[(&str, &str)]) -> Vec<(Name, Name)> {
 
 #[test]
 fn long_jobs_get_their_times() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let defaults = JobDefaults {
         heartbeat_timeout: Some(5_000),
         deadline: Some(60_000),
@@ -63,7 +63,7 @@ fn long_jobs_get_their_times() {
 
 #[test]
 fn the_job_comes_first_then_its_kind_then_its_queue() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let of_queue = JobDefaults {
         max_attempts: Some(7),
         max_crashes: Some(2),
@@ -107,7 +107,7 @@ fn the_job_comes_first_then_its_kind_then_its_queue() {
 
 #[test]
 fn a_repeat_is_known_after_the_defaults_have_changed() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let attempts = |count| JobDefaults {
         max_attempts: Some(count),
         ..JobDefaults::default()
@@ -135,7 +135,7 @@ fn a_repeat_is_known_after_the_defaults_have_changed() {
 
 #[test]
 fn a_unique_job_takes_the_policy_of_its_kind() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let defaults = JobDefaults {
         unique_until: Some(Until::Started),
         on_conflict: Some(OnConflict::ReturnExisting),
@@ -164,7 +164,7 @@ fn a_unique_job_takes_the_policy_of_its_kind() {
 
 #[test]
 fn a_revived_job_keeps_its_options_and_one_that_a_cancel_brings_gets_defaults() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 1);
     bed.enqueue(silent(1));
     bed.end(1, failed(false, 0));
@@ -197,7 +197,7 @@ fn a_revived_job_keeps_its_options_and_one_that_a_cancel_brings_gets_defaults() 
 
 #[test]
 fn a_change_leaves_the_others_and_what_is_empty_is_gone() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let (queue, none) = (LimitLevel::Queue, JobDefaults::default());
     let attempts = JobDefaults {
         max_attempts: Some(3),
@@ -229,7 +229,7 @@ fn a_change_leaves_the_others_and_what_is_empty_is_gone() {
 
 #[test]
 fn what_no_job_may_have_is_refused() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let (queue, none) = (LimitLevel::Queue, JobDefaults::default);
     let faults = [
         (
@@ -286,6 +286,6 @@ fn what_no_job_may_have_is_refused() {
         );
     }
     assert_eq!(bed.core.queues(TenantId(1)).len(), ranges::DEFAULTS_MAX);
-    let old = Bed::at_level(1).one(set(queue, "q", slots, OptionSet::NONE));
+    let old = Harness::at_level(1).one(set(queue, "q", slots, OptionSet::NONE));
     assert!(matches!(old, Reply::Refused(_)));
 }

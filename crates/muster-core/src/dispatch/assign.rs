@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::fair::slot_time;
 use super::gates::CLUSTER;
-use super::lane::Stand;
+use super::lane::LaneState;
 use crate::command::WorkerClass;
 use crate::core::Core;
 use crate::ids::LeaseId;
@@ -131,7 +131,7 @@ impl Core {
             self.dispatch.gates[gate].key.level,
             LimitLevel::Cluster | LimitLevel::Tenant
         ) {
-            self.park(lane, Stand::Parked(gate));
+            self.park(lane, LaneState::Parked(gate));
         }
         true
     }

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::class::{Gather, Standing};
+use super::class::{Gather, TenantRank};
 use super::gates::CLUSTER;
-use super::lane::Stand;
+use super::lane::LaneState;
 use super::route::matches;
 use crate::check::{holds, same};
 use crate::core::Core;
@@ -136,7 +136,7 @@ impl Core {
                 let route = &self.dispatch.routes.get(lane.route).key;
                 let serves = matches(&class.what, route) && class.accepts(&self.tenants[lane.tenant as usize].row.name);
                 same("a lane's class", lane.classes.contains(&number), serves)?;
-                if let (Some(turn), true, Stand::Shown) = (lane.head, serves, lane.stand) {
+                if let (Some(turn), true, LaneState::Ready) = (lane.head, serves, lane.stand) {
                     let shelf = heads.entry(lane.slots).or_default();
                     shelf.entry((lane.tenant, lane.line)).or_default().insert((turn, at));
                 }
@@ -146,7 +146,7 @@ impl Core {
                 holds(shelf.slots == 1 || !heads.is_empty(), || {
                     "nothing stands on a shelf".to_owned()
                 })?;
-                let runnable: BTreeSet<Standing> = heads
+                let runnable: BTreeSet<TenantRank> = heads
                     .keys()
                     .map(|(tenant, _)| tenant)
                     .filter(|tenant| self.tenant_is_open(**tenant))

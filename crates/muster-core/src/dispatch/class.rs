@@ -14,7 +14,7 @@ pub(crate) type Ready = (Reverse<u64>, u64, SessionId, u32);
 
 /// A class, a number of slots, and a line of a tenant: there stand the lanes of that line which the class serves and whose jobs
 /// take that many.
-pub(crate) type Place = (u32, u32, u32);
+pub(crate) type ReadyKey = (u32, u32, u32);
 
 #[derive(Debug)]
 pub(crate) struct Class {
@@ -28,7 +28,7 @@ pub(crate) struct Class {
     /// The detached ones by worker name. A polling worker has one for each fetch, and its poller.
     pub(super) polling: BTreeMap<Name, u32>,
     /// By the slots that a job takes, ascending. That for one slot is always there, others while lanes stand on them.
-    pub(crate) shelves: Vec<Shelf>,
+    pub(crate) shelves: Vec<WidthGroup>,
     /// Sessions with free slots, but for the one that gathers them.
     pub(crate) ready: BTreeSet<Ready>,
     /// A session whose free slots are kept together for a job that takes more than any session has free.
@@ -39,16 +39,16 @@ pub(crate) struct Class {
 
 /// Where a tenant stands among the runnable ones: whether it has all that it is guaranteed, its tag among those of which the same
 /// is true, its number.
-pub(crate) type Standing = (bool, u64, u32);
+pub(crate) type TenantRank = (bool, u64, u32);
 
 /// Who waits for a class with jobs that take one number of slots. The lanes themselves stand with their tenants.
 #[derive(Debug)]
-pub(crate) struct Shelf {
+pub(crate) struct WidthGroup {
     pub(crate) slots: u32,
     /// Places on it where tenants have lanes.
     pub(crate) places: u32,
     /// Tenants with lanes here and open gates, in the order in which they are served.
-    pub(crate) runnable: BTreeSet<Standing>,
+    pub(crate) runnable: BTreeSet<TenantRank>,
 }
 
 /// Which session keeps its free slots, for whom, and until how many are free.
@@ -59,7 +59,7 @@ pub(crate) struct Gather {
     pub(crate) slots: u32,
 }
 
-impl Shelf {
+impl WidthGroup {
     fn new(slots: u32) -> Self {
         Self {
             slots,
@@ -77,7 +77,7 @@ impl Class {
             sessions: 0,
             detached: 0,
             polling: BTreeMap::new(),
-            shelves: vec![Shelf::new(1)],
+            shelves: vec![WidthGroup::new(1)],
             ready: BTreeSet::new(),
             gather: None,
             hot: false,
@@ -94,17 +94,17 @@ impl Class {
         self.what.tenants.is_empty() || self.what.tenants.iter().any(|name| &**name == tenant)
     }
 
-    pub(crate) fn shelf(&self, slots: u32) -> Option<&Shelf> {
+    pub(crate) fn shelf(&self, slots: u32) -> Option<&WidthGroup> {
         let at = self.shelves.binary_search_by_key(&slots, |shelf| shelf.slots).ok()?;
         Some(&self.shelves[at])
     }
 
     /// The shelf for this many slots; made if it is not there.
-    pub(super) fn shelf_mut(&mut self, slots: u32) -> &mut Shelf {
+    pub(super) fn shelf_mut(&mut self, slots: u32) -> &mut WidthGroup {
         let at = match self.shelves.binary_search_by_key(&slots, |shelf| shelf.slots) {
             Ok(at) => at,
             Err(at) => {
-                self.shelves.insert(at, Shelf::new(slots));
+                self.shelves.insert(at, WidthGroup::new(slots));
                 at
             }
         };
@@ -124,7 +124,7 @@ impl Class {
     }
 
     /// Shelves of jobs that take at most this many slots.
-    fn within(&self, slots: u64) -> impl Iterator<Item = &Shelf> {
+    fn within(&self, slots: u64) -> impl Iterator<Item = &WidthGroup> {
         self.shelves
             .iter()
             .take_while(move |shelf| u64::from(shelf.slots) <= slots)

@@ -9,7 +9,7 @@
 
 use super::class::Gather;
 use super::fleets::FleetId;
-use super::lane::Stand;
+use super::lane::LaneState;
 use crate::core::Core;
 use crate::ids::TenantId;
 use crate::row::GatherRow;
@@ -135,7 +135,7 @@ impl Core {
     }
 
     /// Of the first lanes for which the class gathers, one that cannot start for other reasons.
-    fn stopped_lane(&self, class: u32) -> Option<(u32, Stand)> {
+    fn stopped_lane(&self, class: u32) -> Option<(u32, LaneState)> {
         let gather = self.dispatch.classes[class].gather?;
         let places = &self.tenants[gather.tenant as usize].places;
         let own = places

@@ -14,7 +14,7 @@
 //!
 //! Tags are persisted. Whether a tenant is below its guarantee is derived from its settings and running jobs.
 
-use super::class::Standing;
+use super::class::TenantRank;
 use super::fair::share_of;
 use super::fleets::FleetId;
 use crate::core::Core;
@@ -31,7 +31,7 @@ impl Core {
     }
 
     /// Where the tenant stands in a fleet.
-    pub(crate) fn standing(&self, number: u32, fleet: FleetId) -> Standing {
+    pub(crate) fn standing(&self, number: u32, fleet: FleetId) -> TenantRank {
         let shares = &self.tenants[number as usize].shares;
         match shares.iter().find(|share| share.row.fleet == fleet) {
             Some(share) => self.standing_of(number, &share.row),
@@ -39,7 +39,7 @@ impl Core {
         }
     }
 
-    pub(super) fn standing_of(&self, number: u32, share: &ShareRow) -> Standing {
+    pub(super) fn standing_of(&self, number: u32, share: &ShareRow) -> TenantRank {
         standing(number, self.is_below_guarantee(number), share)
     }
 
@@ -109,7 +109,7 @@ impl Core {
     }
 }
 
-fn standing(number: u32, below: bool, share: &ShareRow) -> Standing {
+fn standing(number: u32, below: bool, share: &ShareRow) -> TenantRank {
     let tag = if below { share.guarantee_tag } else { share.tag };
     (!below, tag, number)
 }

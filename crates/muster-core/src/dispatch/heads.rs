@@ -4,10 +4,10 @@
 //! tenant is runnable for a class while it has a ready lane there and its own gate is open.
 
 use super::gates::CLUSTER;
-use super::lane::{Stand, Turn};
+use super::lane::{LaneState, Turn};
 use crate::core::Core;
-use crate::few::Few;
-use crate::tenant::Shown;
+use crate::small_map::SmallMap;
+use crate::tenant::ReadyLanes;
 
 impl Core {
     /// Brings the lane's place up to date after its jobs or the tenant's aging changed.
@@ -38,12 +38,12 @@ impl Core {
             }
         }
         match stand {
-            Stand::Shown => self.move_shown(number, before, head),
-            Stand::Parked(gate) => self.move_parked(number, gate, before, head),
-            Stand::Never(gate) => {
+            LaneState::Ready => self.move_shown(number, before, head),
+            LaneState::Parked(gate) => self.move_parked(number, gate, before, head),
+            LaneState::Never(gate) => {
                 if head.is_none() {
                     self.dispatch.gates[gate].room.never.remove(&number);
-                    self.set_stand(number, Stand::Shown);
+                    self.set_stand(number, LaneState::Ready);
                 }
             }
         }
@@ -87,7 +87,7 @@ impl Core {
             }
         }
         if head.is_none() {
-            self.set_stand(number, Stand::Shown);
+            self.set_stand(number, LaneState::Ready);
         } else if head < before && !self.is_closed(gate) {
             // It may come before those that stand for the room.
             self.show(number);
@@ -103,8 +103,8 @@ impl Core {
         let found = tenant.places.binary_search_by_key(&place, |shown| shown.place);
         let was = found.is_ok();
         let at = found.unwrap_or_else(|at| {
-            let lanes = Few::default();
-            tenant.places.insert(at, Shown { place, lanes });
+            let lanes = SmallMap::default();
+            tenant.places.insert(at, ReadyLanes { place, lanes });
             at
         });
         let lanes = &mut tenant.places[at].lanes;

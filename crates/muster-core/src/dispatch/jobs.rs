@@ -9,23 +9,23 @@ use super::gates::CLUSTER;
 
 /// How the gates that hold up more than one lane stood before a job changed its state.
 #[derive(Clone, Copy)]
-pub(crate) struct Stood {
+pub(crate) struct GateSnapshot {
     cluster_closed: bool,
     tenant_closed: bool,
 }
 
 impl Core {
     /// Call before a job of the lane changes its state, and give the result to `after_change`.
-    pub(crate) fn before_change(&self, lane: u32) -> Stood {
+    pub(crate) fn before_change(&self, lane: u32) -> GateSnapshot {
         let limited = self.dispatch.gates.may_refuse();
-        Stood {
+        GateSnapshot {
             cluster_closed: limited && self.is_closed(CLUSTER),
             tenant_closed: limited && !self.tenant_is_open(self.dispatch.lanes[lane].tenant),
         }
     }
 
     /// After a job of the lane came, went or changed its state: its gates may have opened or closed, its head may be another.
-    pub(crate) fn after_change(&mut self, lane: u32, stood: Stood) {
+    pub(crate) fn after_change(&mut self, lane: u32, stood: GateSnapshot) {
         let tenant = self.dispatch.lanes[lane].tenant;
         if self.dispatch.gates.may_refuse() {
             self.follow_gate(CLUSTER, stood.cluster_closed);

@@ -2,7 +2,7 @@
 
 use smallvec::SmallVec;
 
-use crate::fifo::{Fifo, Place};
+use crate::fifo::{Fifo, FifoKey};
 use crate::ids::{Millis, Timestamp};
 use crate::job::{JobOptions, Priority};
 use crate::limit::JobLimits;
@@ -16,10 +16,10 @@ pub(crate) const COMMON: u32 = u32::MAX;
 
 /// Where a lane stands that could start a job.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Stand {
+pub(crate) enum LaneState {
     /// Before the classes that serve it.
     #[default]
-    Shown,
+    Ready,
     /// In the room of this gate.
     Parked(u32),
     /// In the room of this gate, whose burst is smaller than what its jobs cost.
@@ -59,7 +59,7 @@ pub(crate) struct Lane {
     pub(crate) classes: SmallVec<[u32; 4]>,
     /// The turn of its next job; `None` while it has none that is available.
     pub(crate) head: Option<Turn>,
-    pub(crate) stand: Stand,
+    pub(crate) stand: LaneState,
     /// Jobs that may start, of each priority that there has been one of, in the order of the priorities.
     levels: SmallVec<[(Priority, Fifo); 1]>,
 }
@@ -82,12 +82,12 @@ impl Lane {
             fetcher_seen_at: 0,
             classes: SmallVec::new(),
             head: None,
-            stand: Stand::default(),
+            stand: LaneState::default(),
             levels: SmallVec::new(),
         }
     }
 
-    pub(crate) fn insert(&mut self, priority: Priority, place: Place) {
+    pub(crate) fn insert(&mut self, priority: Priority, place: FifoKey) {
         let at = match self
             .levels
             .binary_search_by_key(&(priority as usize), |(own, _)| *own as usize)
@@ -101,7 +101,7 @@ impl Lane {
         self.levels[at].1.insert(place);
     }
 
-    pub(crate) fn remove(&mut self, priority: Priority, place: Place) {
+    pub(crate) fn remove(&mut self, priority: Priority, place: FifoKey) {
         if let Some((_, jobs)) = self.levels.iter_mut().find(|(own, _)| *own == priority) {
             jobs.remove(place);
         }
@@ -122,7 +122,7 @@ impl Lane {
     /// The next few jobs: their turns and numbers, in no order.
     pub(crate) fn first_few(&self, aging: Millis, few: usize) -> Vec<(Turn, u32)> {
         let levels = self.levels.iter().flat_map(|(priority, jobs)| {
-            let turn = move |(at, sequence, job): Place| {
+            let turn = move |(at, sequence, job): FifoKey| {
                 (
                     (at.saturating_add(priority.level().saturating_mul(aging)), sequence),
                     job,
@@ -153,7 +153,7 @@ impl Lane {
     }
 
     /// Jobs that may start, with their levels.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (Priority, Place)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Priority, FifoKey)> {
         self.levels
             .iter()
             .flat_map(|(priority, jobs)| jobs.iter().map(|place| (*priority, place)))

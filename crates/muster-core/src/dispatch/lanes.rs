@@ -241,7 +241,7 @@ mod tests {
     /// Costs that make up for the tenants' numbers in the hash.
     #[test]
     fn lanes_with_equal_hashes_are_told_apart() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         for name in ["a", "b"] {
             bed.set_tenant(name, TenantSettings::default());
         }

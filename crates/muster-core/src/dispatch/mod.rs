@@ -22,7 +22,6 @@
 //! `docs/internals/scheduling.md` explains the rules.
 
 mod assign;
-mod book;
 mod check;
 mod class;
 mod fair;
@@ -38,6 +37,7 @@ mod line;
 mod restore;
 mod reweigh;
 mod route;
+mod rule_set;
 mod sessions;
 mod settings;
 mod tags;
@@ -53,18 +53,18 @@ use crate::slab::Slab;
 use crate::table::Table;
 use crate::timer::Timers;
 
-use self::book::Book;
+use self::rule_set::RuleSet;
 
 use self::fleets::Fleets;
 use self::gates::Gates;
 use self::route::Routes;
 
-pub(crate) use self::book::fits;
-pub(crate) use self::class::{Class, Place, Ready, Standing};
+pub(crate) use self::class::{Class, Ready, ReadyKey, TenantRank};
 pub(crate) use self::fleets::FleetId;
 pub(crate) use self::gates::{Gate, GateKey};
-pub(crate) use self::lane::{COMMON, Lane, Stand, Turn};
+pub(crate) use self::lane::{COMMON, Lane, LaneState, Turn};
 pub(crate) use self::route::{Fit, fit};
+pub(crate) use self::rule_set::fits;
 
 /// What is known of lanes, workers and limits. All of it but fleets, rules and gates follows from jobs, sessions and settings.
 #[derive(Debug, Default)]
@@ -83,7 +83,7 @@ pub(crate) struct Dispatch {
     gathering: Vec<u32>,
     fleets: Fleets,
     gates: Gates,
-    book: Book,
+    book: RuleSet,
 }
 
 impl Dispatch {
@@ -143,7 +143,7 @@ impl Dispatch {
         &self.gates
     }
 
-    pub(crate) fn book(&self) -> &Book {
+    pub(crate) fn book(&self) -> &RuleSet {
         &self.book
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use super::book::fits;
+use super::rule_set::fits;
 use crate::command::WorkerClass;
 use crate::hash::FixedState;
 use crate::ids::Name;

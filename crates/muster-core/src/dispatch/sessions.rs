@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::class::Class;
 use super::gates::CLUSTER;
-use super::lane::Stand;
+use super::lane::LaneState;
 use crate::command::WorkerClass;
 use crate::core::Core;
 use crate::ids::SessionId;
@@ -95,8 +95,8 @@ impl Core {
         let Some(turn) = lane.head else { return };
         self.compete(tenant, class, true);
         match stand {
-            Stand::Shown => self.move_head(class, number, None, Some(turn)),
-            Stand::Parked(gate) => {
+            LaneState::Ready => self.move_head(class, number, None, Some(turn)),
+            LaneState::Parked(gate) => {
                 self.dispatch.gates[gate]
                     .room
                     .insert((class, slots, line), turn, number);
@@ -105,7 +105,7 @@ impl Core {
                     self.show(number);
                 }
             }
-            Stand::Never(_) => {}
+            LaneState::Never(_) => {}
         }
     }
 
@@ -153,14 +153,14 @@ impl Core {
         let unserved = lane.classes.is_empty();
         let Some(turn) = lane.head else { return };
         match stand {
-            Stand::Shown => self.move_head(class, number, Some(turn), None),
-            Stand::Parked(gate) => self.dispatch.gates[gate]
+            LaneState::Ready => self.move_head(class, number, Some(turn), None),
+            LaneState::Parked(gate) => self.dispatch.gates[gate]
                 .room
                 .remove((class, slots, line), turn, number),
-            Stand::Never(_) => {}
+            LaneState::Never(_) => {}
         }
-        if unserved && matches!(stand, Stand::Parked(_)) {
-            self.set_stand(number, Stand::Shown);
+        if unserved && matches!(stand, LaneState::Parked(_)) {
+            self.set_stand(number, LaneState::Ready);
         }
         self.retire(tenant, class);
     }

@@ -1,7 +1,7 @@
 //! Updates dispatch state when limit rules or the settings of a tenant, queue or kind change.
 
-use super::book::is_for;
-use super::lane::Stand;
+use super::lane::LaneState;
+use super::rule_set::is_for;
 use crate::command::TenantSettings;
 use crate::core::Core;
 use crate::ids::Name;
@@ -73,7 +73,7 @@ impl Core {
         };
         let classes = lane.classes.clone();
         match stand {
-            Stand::Shown => {
+            LaneState::Ready => {
                 for class in &classes {
                     self.move_head(*class, number, Some(turn), None);
                 }
@@ -82,7 +82,7 @@ impl Core {
                     self.move_head(*class, number, None, Some(turn));
                 }
             }
-            Stand::Parked(gate) => {
+            LaneState::Parked(gate) => {
                 let room = &mut self.dispatch.gates[gate].room;
                 for class in &classes {
                     room.remove((*class, slots, before), turn, number);
@@ -90,7 +90,7 @@ impl Core {
                 }
                 self.dispatch.lanes[number].line = line;
             }
-            Stand::Never(_) => self.dispatch.lanes[number].line = line,
+            LaneState::Never(_) => self.dispatch.lanes[number].line = line,
         }
         // It stood for others, or is to be stood for, in rooms that are open.
         self.refill_rooms_of(number);

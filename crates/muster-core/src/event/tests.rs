@@ -19,7 +19,7 @@ fn set(name: &str, filter: &[(&str, &str)], job: JobSpec) -> Command {
 }
 
 /// Kept for a second.
-fn paid(bed: &Bed, id: &str, key: &str) -> NewEvent {
+fn paid(bed: &Harness, id: &str, key: &str) -> NewEvent {
     let mut call = job(u128::from(bed.index + 1) << 64);
     (call.kind, call.payload.data) = ("paid".into(), "42".into());
     call.metadata = vec![
@@ -29,7 +29,7 @@ fn paid(bed: &Bed, id: &str, key: &str) -> NewEvent {
     NewEvent::new(id.into(), key.into(), 1_000, call)
 }
 
-fn publish(bed: &mut Bed, id: &str, key: &str) -> Reply {
+fn publish(bed: &mut Harness, id: &str, key: &str) -> Reply {
     bed.one(EventCommand::Publish(paid(bed, id, key)).into())
 }
 
@@ -46,13 +46,13 @@ fn waiting(id: u128, change: impl FnOnce(&mut EventWait)) -> JobSpec {
 }
 
 /// The id of the event that a job got.
-fn got(bed: &Bed, job: u128) -> Option<Name> {
+fn got(bed: &Harness, job: u128) -> Option<Name> {
     Some(bed.row(job).spec.wait()?.event.as_ref()?.id.clone())
 }
 
 #[test]
 fn the_rules_that_fit_make_their_jobs_once() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.all(vec![
         set("all", &[], job(0)),
         set("eu", &[("region", "eu-*")], job(0)),
@@ -96,7 +96,7 @@ fn the_rules_that_fit_make_their_jobs_once() {
 
 #[test]
 fn a_refused_event_does_nothing_and_may_come_again() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.all(vec![set("one", &[], job(0)), set("two", &[], job(0))]);
     bed.enqueue(waiting(1, |_| {}));
     bed.jobs_max(2);
@@ -112,7 +112,7 @@ fn a_refused_event_does_nothing_and_may_come_again() {
 
 #[test]
 fn an_id_that_the_core_has_forgotten_must_be_searched_for() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let mut event = paid(&bed, "a", "");
     event.call.history_searched = 0;
     let command = Command::from(EventCommand::Publish(event));
@@ -128,7 +128,7 @@ fn an_id_that_the_core_has_forgotten_must_be_searched_for() {
 
 #[test]
 fn jobs_of_rules_get_defaults_and_may_be_debounced() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let defaults = SetDefaults {
         tenant: "default".into(),
         level: LimitLevel::Kind,
@@ -159,7 +159,7 @@ fn jobs_of_rules_get_defaults_and_may_be_debounced() {
 
 #[test]
 fn a_job_waits_for_its_name_and_key() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     let mut spec = waiting(1, |_| {});
     spec.options.expires_in = 10;
@@ -184,7 +184,7 @@ fn a_job_waits_for_its_name_and_key() {
 
 #[test]
 fn an_event_that_came_just_before_the_job_counts() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     publish(&mut bed, "a", "order-7");
     publish(&mut bed, "b", "order-7");
     bed.now += 999;
@@ -200,7 +200,7 @@ fn an_event_that_came_just_before_the_job_counts() {
 
 #[test]
 fn at_its_timeout_a_job_expires_or_runs() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     bed.enqueue(waiting(1, |wait| wait.timeout = 500));
     bed.enqueue(waiting(2, |wait| (wait.timeout, wait.run_on_timeout) = (500, true)));
@@ -233,7 +233,7 @@ fn a_job_waits_for_its_parent_its_delay_and_its_event_in_any_order() {
                 .into(),
             );
         }
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.open(1, 9);
         bed.one(
             WorkflowCommand::Run {
@@ -244,8 +244,8 @@ fn a_job_waits_for_its_parent_its_delay_and_its_event_in_any_order() {
             }
             .into(),
         );
-        let mut steps: Vec<&dyn Fn(&mut Bed)> = Vec::new();
-        let ends = |bed: &mut Bed| assert_ne!(bed.end(parent, succeeded()), ReportReply::LeaseLost);
+        let mut steps: Vec<&dyn Fn(&mut Harness)> = Vec::new();
+        let ends = |bed: &mut Harness| assert_ne!(bed.end(parent, succeeded()), ReportReply::LeaseLost);
         steps.push(&ends);
         steps.push(&|bed| assert_eq!(bed.tick(), 100));
         steps.insert(comes_at, &|bed| drop(publish(bed, "a", "order-7")));
@@ -259,7 +259,7 @@ fn a_job_waits_for_its_parent_its_delay_and_its_event_in_any_order() {
 
 #[test]
 fn what_one_event_brings_about_is_bounded() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let is_refused = |reply: &Reply| matches!(reply, Reply::Refused(Refusal::OutOfRange { .. }));
     let rules = (0..=RULES_OF_EVENT_MAX).map(|number| set(&number.to_string(), &[], job(0)));
     assert_eq!(
@@ -275,7 +275,7 @@ fn what_one_event_brings_about_is_bounded() {
 
 #[test]
 fn events_and_rules_belong_to_their_tenant_and_go_with_it() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.set_tenant("shop", TenantSettings::default());
     bed.one(set(
         "all",
@@ -287,7 +287,7 @@ fn events_and_rules_belong_to_their_tenant_and_go_with_it() {
     ));
     bed.enqueue(waiting(1, |_| {}));
     publish(&mut bed, "a", "");
-    let of_shop = |bed: &mut Bed, id| {
+    let of_shop = |bed: &mut Harness, id| {
         let mut event = paid(bed, id, "order-7");
         event.call.tenant = "shop".into();
         bed.one(EventCommand::Publish(event).into())
@@ -306,7 +306,7 @@ fn events_and_rules_belong_to_their_tenant_and_go_with_it() {
 #[test]
 fn a_job_that_meets_the_holder_of_its_key_needs_no_room_in_the_quota() {
     for on_conflict in &OnConflict::ALL[1..] {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.one(set("once", &[], unique(0, "k", Until::Finished, *on_conflict)));
         bed.jobs_max(1);
         for id in ["a", "b"] {
@@ -330,7 +330,7 @@ fn an_event_id_cannot_be_reused_with_another_key() {
 
 #[test]
 fn an_event_published_before_the_upgrade_is_still_recognised() {
-    let mut bed = Bed::at_level(SECOND_RELEASE);
+    let mut bed = Harness::at_level(SECOND_RELEASE);
     publish(&mut bed, "e", "order-7");
     bed.one(Command::SetLevel { level: LEVEL_MAX });
     assert_eq!(publish(&mut bed, "e", "order-7"), Reply::Published(None));

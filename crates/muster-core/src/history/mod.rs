@@ -284,9 +284,9 @@ mod tests {
 
     #[test]
     fn a_job_leaves_by_the_rules_in_force_at_its_end() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.open(1, 9);
-        let ended = |bed: &mut Bed, id| {
+        let ended = |bed: &mut Harness, id| {
             bed.enqueue(job(id));
             bed.end(id, succeeded());
             bed.ended(id).leaves_at
@@ -307,7 +307,7 @@ mod tests {
 
     #[test]
     fn a_purge_spares_the_dead_for_whom_others_wait() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.open(1, 9);
         let strict = |id| {
             let mut spec = job(id);
@@ -339,7 +339,7 @@ mod tests {
 
     #[test]
     fn jobs_are_deleted_by_their_ids() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         let delete = |jobs| {
             let tenant = "default".into();
             Command::from(HistoryCommand::Delete { tenant, jobs })
@@ -364,7 +364,7 @@ mod tests {
 
     /// Job 1, ended.
     fn bed_row() -> crate::job::JobRow {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.open(1, 9);
         bed.enqueue(job(1));
         bed.end(1, succeeded());
@@ -373,7 +373,7 @@ mod tests {
 
     #[test]
     fn rules_that_cannot_be_followed_are_refused() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         for rules in [
             vec![rule("", Some(JobState::Running), 1)],
             vec![rule("", None, ranges::KEPT.end() + 1)],
@@ -385,13 +385,13 @@ mod tests {
                 Reply::Refused(Refusal::OutOfRange { .. })
             ));
         }
-        let mut old = Bed::at_level(1);
+        let mut old = Harness::at_level(1);
         assert!(matches!(old.one(set(vec![])), Reply::Refused(_)));
     }
 
     #[test]
     fn what_was_restored_stays_until_an_operator_says_how_long() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.one(set(vec![rule("", None, 60_000)]));
         let restored_at = bed.now;
         bed.core.refound(1_000_000, 8, &[]);

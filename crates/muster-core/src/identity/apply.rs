@@ -180,7 +180,7 @@ mod tests {
         Command::Identity(Box::new(command))
     }
 
-    fn refused(bed: &mut Bed, command: Command) -> bool {
+    fn refused(bed: &mut Harness, command: Command) -> bool {
         let refused = matches!(bed.one(command), Reply::Refused(_));
         bed.core.check_invariants().unwrap();
         refused
@@ -188,7 +188,7 @@ mod tests {
 
     #[test]
     fn a_key_is_made_once_used_and_revoked() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         let key = create(7, &[Some(1)], Role::Producer);
         assert!(!refused(&mut bed, key.clone()) && !refused(&mut bed, key));
         let first = bed.core.keys_revision();
@@ -208,7 +208,7 @@ mod tests {
 
     #[test]
     fn a_key_that_makes_no_sense_is_refused() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         let wrong: [(&[Option<u64>], Role); 5] = [
             (&[], Role::Viewer),
             (&[Some(1), Some(1)], Role::Viewer),
@@ -231,7 +231,7 @@ mod tests {
 
     #[test]
     fn a_tenant_has_so_many_keys_and_expired_ones_make_room() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         let replies = bed.all((0..1_000).map(|id| create(id, &[Some(1)], Role::Worker)).collect());
         assert!(replies.iter().all(|reply| *reply == Reply::Done));
         assert!(refused(&mut bed, create(2_000, &[Some(1)], Role::Worker)));

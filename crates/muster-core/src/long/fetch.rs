@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 
 use super::Detachment;
 use super::lease::check_lease_for;
-use crate::carried::session_bytes;
 use crate::command::{SessionSpec, WorkerClass};
+use crate::command_size::session_bytes;
 use crate::core::Core;
 use crate::hash::{Effect, digest};
 use crate::ids::{LeaseId, Millis, Name, SessionId, Timestamp};

@@ -1,7 +1,7 @@
 use crate::testing::*;
 use crate::*;
 
-fn fetch(bed: &mut Bed, session: u128, slots: u32) -> Vec<u128> {
+fn fetch(bed: &mut Harness, session: u128, slots: u32) -> Vec<u128> {
     let mut spec = hello(session, bed.index);
     spec.class.slots = slots;
     bed.one(
@@ -15,14 +15,14 @@ fn fetch(bed: &mut Bed, session: u128, slots: u32) -> Vec<u128> {
     jobs.iter().map(|job| job.spec.id.0).collect()
 }
 
-fn fetchable(bed: &Bed, slots: u32) -> Option<u64> {
+fn fetchable(bed: &Harness, slots: u32) -> Option<u64> {
     let spec = hello(0, 0);
     bed.core.fetchable(poller_id(&spec.worker, &spec.class), slots, bed.now)
 }
 
 #[test]
 fn a_fetch_is_one_entry_and_a_duplicate_gets_the_same_jobs() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     (1..=5).for_each(|id| bed.enqueue(job(id)));
     assert_eq!(fetchable(&bed, 2), None);
     assert_eq!(fetch(&mut bed, 1, 2), [1, 2]);
@@ -38,7 +38,7 @@ fn a_fetch_is_one_entry_and_a_duplicate_gets_the_same_jobs() {
 
 #[test]
 fn a_poller_outlasts_its_calls_by_a_minute() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     assert!(fetch(&mut bed, 1, 1).is_empty());
     assert_eq!(fetchable(&bed, 1), Some(0));
     // More slots replace the poller's class.
@@ -55,7 +55,7 @@ fn a_poller_outlasts_its_calls_by_a_minute() {
 
 #[test]
 fn an_abandoned_fetch_returns_its_jobs_even_if_it_arrives_later() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.enqueue(job(1));
     assert_eq!(fetch(&mut bed, 1, 1), [1]);
     bed.all(
@@ -69,7 +69,7 @@ fn an_abandoned_fetch_returns_its_jobs_even_if_it_arrives_later() {
 
 #[test]
 fn a_fetch_respects_limits_and_the_size_of_a_response() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for id in 1..=4 {
         let mut spec = job(id);
         spec.payload.data = vec![0; 400_000].into();

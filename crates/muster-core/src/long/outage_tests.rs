@@ -3,7 +3,7 @@ use crate::*;
 
 #[test]
 fn an_outage_restarts_heartbeat_timeouts_and_postpones_attempt_timeouts() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let (mut beating, mut timed) = (job(1), job(2));
     beating.extras.get_or_insert_default().heartbeat_timeout = 20_000;
     timed.options.attempt_timeout = 25_000;
@@ -20,7 +20,7 @@ fn an_outage_restarts_heartbeat_timeouts_and_postpones_attempt_timeouts() {
 
 #[test]
 fn a_lease_that_a_failed_node_never_received_is_not_a_crash() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.enqueue(job(1));
     bed.open(1, 1);
     bed.open(2, 1);
@@ -36,6 +36,6 @@ fn a_lease_that_a_failed_node_never_received_is_not_a_crash() {
 
 #[test]
 fn lease_commands_need_the_third_level() {
-    let reply = Bed::at_level(SECOND_RELEASE).one(LeaseCommand::ExtendAfterOutage.into());
+    let reply = Harness::at_level(SECOND_RELEASE).one(LeaseCommand::ExtendAfterOutage.into());
     assert!(matches!(reply, Reply::Refused(_)));
 }

@@ -14,7 +14,7 @@ fn long(id: u128, heartbeat_timeout: u64, deadline: u64) -> JobSpec {
     spec
 }
 
-fn beat(bed: &mut Bed, job: u128, lease: LeaseId) -> NoteReply {
+fn beat(bed: &mut Harness, job: u128, lease: LeaseId) -> NoteReply {
     let note = Note::heartbeat(JobId(job), lease);
     let idle = bed.core.answer_idle_note(&note);
     let said_at = bed.now;
@@ -25,7 +25,7 @@ fn beat(bed: &mut Bed, job: u128, lease: LeaseId) -> NoteReply {
     }
 }
 
-fn lease(bed: &Bed, job: u128) -> LeaseId {
+fn lease(bed: &Harness, job: u128) -> LeaseId {
     bed.row(job).lease.expect("it runs").id
 }
 
@@ -43,7 +43,7 @@ fn ends(row: &JobRow) -> Vec<AttemptEnd> {
 
 #[test]
 fn a_job_that_gives_no_sign_of_life_runs_elsewhere_and_each_one_gives_it_time() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     bed.enqueue(long(1, 30, 0));
     let first = lease(&bed, 1);
@@ -70,7 +70,7 @@ fn a_job_that_gives_no_sign_of_life_runs_elsewhere_and_each_one_gives_it_time() 
 
 #[test]
 fn signs_of_life_do_not_outlast_the_attempt() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     let mut spec = long(1, 40, 0);
     spec.options.attempt_timeout = 60 * SECOND;
@@ -89,7 +89,7 @@ fn signs_of_life_do_not_outlast_the_attempt() {
 
 #[test]
 fn leases_outlive_the_session_that_took_them() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 3);
     (1..=3).for_each(|id| bed.enqueue(job(id)));
     let kept = vec![lease(&bed, 1), lease(&bed, 2)];
@@ -139,7 +139,7 @@ fn leases_outlive_the_session_that_took_them() {
 
 #[test]
 fn without_a_time_of_its_own_a_lease_holds_until_the_attempt_times_out() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 1);
     bed.enqueue(job(1));
     let leases = vec![lease(&bed, 1)];
@@ -163,7 +163,7 @@ fn without_a_time_of_its_own_a_lease_holds_until_the_attempt_times_out() {
 
 #[test]
 fn a_cluster_that_begins_anew_takes_all_leases_back() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 1);
     bed.enqueue(long(1, 30, 60));
     let leases = vec![lease(&bed, 1)];
@@ -176,7 +176,7 @@ fn a_cluster_that_begins_anew_takes_all_leases_back() {
 
 #[test]
 fn past_its_deadline_a_job_ends_wherever_it_stands() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for id in 1..=4 {
         let mut spec = long(id, 0, 60);
         if id == 1 {
@@ -213,7 +213,7 @@ fn past_its_deadline_a_job_ends_wherever_it_stands() {
 
 #[test]
 fn who_stops_for_the_deadline_has_expired_and_who_stops_for_a_caller_was_cancelled() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     bed.enqueue(long(1, 0, 60));
     bed.enqueue(long(2, 20, 60));
@@ -247,10 +247,10 @@ fn who_stops_for_the_deadline_has_expired_and_who_stops_for_a_caller_was_cancell
 
 #[test]
 fn an_attempt_that_takes_ten_times_as_long_as_its_like_may_be_stuck() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     bed.enqueue(job(1));
-    let stuck = |bed: &Bed, after: u64| {
+    let stuck = |bed: &Harness, after: u64| {
         let at = bed.now + after * SECOND;
         let filter = JobFilter {
             stuck_at: at,
@@ -272,7 +272,7 @@ fn an_attempt_that_takes_ten_times_as_long_as_its_like_may_be_stuck() {
 
 #[test]
 fn times_out_of_range_are_refused() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for (spec, field) in [
         (long(1, 3_000_000, 0), "heartbeat_timeout"),
         (long(1, 0, 400_000_000), "deadline"),
@@ -287,7 +287,7 @@ fn times_out_of_range_are_refused() {
 
 #[test]
 fn a_unique_job_that_no_worker_received_still_expires() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 1);
     let mut spec = job(1);
     spec.options = JobOptions {

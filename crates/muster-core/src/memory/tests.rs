@@ -8,8 +8,8 @@ use crate::*;
 const LIMIT: u64 = 1 << 20;
 const PAYLOAD: usize = 10_000;
 
-fn limited(level: u32) -> Bed {
-    let mut bed = Bed::at_level(level);
+fn limited(level: u32) -> Harness {
+    let mut bed = Harness::at_level(level);
     bed.memory_limit = LIMIT;
     bed
 }
@@ -19,7 +19,7 @@ fn large(mut spec: JobSpec, bytes: usize) -> JobSpec {
     spec
 }
 
-fn publish(bed: &mut Bed) -> Reply {
+fn publish(bed: &mut Harness) -> Reply {
     let mut call = large(job(u128::from(bed.index + 1) << 64), PAYLOAD);
     call.kind = "paid".into();
     bed.one(EventCommand::Publish(NewEvent::new("id".into(), "today".into(), 60_000, call)).into())
@@ -39,7 +39,7 @@ fn waiting(count: u128) -> Vec<JobSpec> {
     (1..=count).map(spec).collect()
 }
 
-fn enqueue_many(bed: &mut Bed, jobs: Vec<JobSpec>, all_or_nothing: bool) -> Reply {
+fn enqueue_many(bed: &mut Harness, jobs: Vec<JobSpec>, all_or_nothing: bool) -> Reply {
     bed.one(Command::EnqueueMany { jobs, all_or_nothing })
 }
 
@@ -52,7 +52,7 @@ fn is_memory_full(reply: &Reply) -> bool {
 }
 
 /// The first tenant holds at most four fifths of the limit, and a second one can still enqueue.
-fn assert_others_are_admitted(bed: &mut Bed) {
+fn assert_others_are_admitted(bed: &mut Harness) {
     assert!(bed.core.memory() <= LIMIT * 81 / 100, "{}", bed.core.memory());
     bed.set_tenant("other", TenantSettings::default());
     bed.enqueue(JobSpec {
@@ -186,7 +186,7 @@ fn a_backfill_waits_for_memory() {
 
 #[test]
 fn labels_and_metadata_count() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let mut spec = job(1);
     spec.options.required_labels = (10..26)
         .map(|key| (key.to_string().into(), "x".repeat(128).into()))
@@ -198,7 +198,7 @@ fn labels_and_metadata_count() {
 
 #[test]
 fn a_timed_unique_key_counts_until_it_is_released() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.enqueue(unique(1, "key", Until::For(5_000), OnConflict::Reject));
     bed.open(1, 1);
     bed.end(1, succeeded());
@@ -209,7 +209,7 @@ fn a_timed_unique_key_counts_until_it_is_released() {
 
 #[test]
 fn errors_are_truncated_when_memory_is_exhausted() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.enqueue(job(1));
     bed.open(1, 1);
     bed.memory_limit = 1;

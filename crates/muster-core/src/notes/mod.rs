@@ -24,7 +24,7 @@ use crate::restore::{RestoreError, wrong};
 use crate::row::{Changes, Row};
 use crate::rows::Rows;
 
-/// What live jobs said. A job of which there is something here has its `Rare`, so that the others need not be looked for.
+/// What live jobs said. A job of which there is something here has its `ColdFields`, so that the others need not be looked for.
 #[derive(Debug, Default)]
 pub(crate) struct Notes {
     said: Rows<SaidRow>,

@@ -3,7 +3,7 @@ use bytes::Bytes;
 use crate::testing::*;
 use crate::*;
 
-fn note(bed: &Bed, job: u128) -> Note {
+fn note(bed: &Harness, job: u128) -> Note {
     let lease = bed.row(job).lease.expect("it runs").id;
     Note::heartbeat(JobId(job), lease)
 }
@@ -17,7 +17,7 @@ fn progress(done: u64, total: u64) -> Progress {
     }
 }
 
-fn say(bed: &mut Bed, said_at: u64, note: Note) -> NoteReply {
+fn say(bed: &mut Harness, said_at: u64, note: Note) -> NoteReply {
     match bed.one(Command::Notes {
         said_at,
         notes: vec![note],
@@ -27,13 +27,13 @@ fn say(bed: &mut Bed, said_at: u64, note: Note) -> NoteReply {
     }
 }
 
-fn done(bed: &Bed, job: u128) -> Option<u64> {
+fn done(bed: &Harness, job: u128) -> Option<u64> {
     bed.row(job).progress.map(|progress| progress.done)
 }
 
 #[test]
 fn the_next_attempt_receives_the_checkpoint_and_begins_its_progress_anew() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 1);
     bed.enqueue(job(1));
     let said = Note {
@@ -72,7 +72,7 @@ fn the_next_attempt_receives_the_checkpoint_and_begins_its_progress_anew() {
 
 #[test]
 fn the_checkpoint_of_a_later_attempt_counts_whatever_the_clocks_of_nodes_show() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     bed.enqueue(job(1));
     for (said_at, state) in [(900, "page 7"), (100, "page 8")] {
@@ -88,10 +88,10 @@ fn the_checkpoint_of_a_later_attempt_counts_whatever_the_clocks_of_nodes_show() 
 
 #[test]
 fn progress_never_goes_back_and_what_comes_late_changes_nothing() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 1);
     bed.enqueue(job(1));
-    let with = |bed: &Bed, done, state: &str| Note {
+    let with = |bed: &Harness, done, state: &str| Note {
         checkpoint: Some(Bytes::copy_from_slice(state.as_bytes())),
         progress: Some(progress(done, 10)),
         ..note(bed, 1)
@@ -116,7 +116,7 @@ fn progress_never_goes_back_and_what_comes_late_changes_nothing() {
 
 #[test]
 fn the_end_is_expected_by_progress_or_else_by_the_kind() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 1);
     bed.enqueue(job(1));
     assert_eq!(bed.row(1).expected_end, 0, "none of the kind has ended");
@@ -157,14 +157,14 @@ fn logs(row: &JobRow) -> Vec<(u64, Vec<String>)> {
     row.logs.iter().map(log).collect()
 }
 
-fn log(bed: &mut Bed, said_at: u64, lines: Option<Box<NewLines>>) {
+fn log(bed: &mut Harness, said_at: u64, lines: Option<Box<NewLines>>) {
     let note = Note { lines, ..note(bed, 1) };
     say(bed, said_at, note);
 }
 
 #[test]
 fn lines_are_kept_once_with_their_attempt_and_go_with_the_job() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 1);
     bed.enqueue(job(1));
     log(&mut bed, 1, lines(true, 0, &["a", "b"]));
@@ -190,14 +190,14 @@ fn lines_are_kept_once_with_their_attempt_and_go_with_the_job() {
 
 #[test]
 fn the_oldest_lines_leave_first_and_are_counted() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 1);
     bed.enqueue(job(1));
     let long = "x".repeat(1_000);
     for number in 0..40 {
         log(&mut bed, number, lines(true, number, &[&long]));
     }
-    let kept = |bed: &Bed| {
+    let kept = |bed: &Harness| {
         let logs = logs(&bed.row(1)).into_iter();
         logs.map(|(before, lines)| (before, lines.len())).collect::<Vec<_>>()
     };

@@ -18,7 +18,7 @@ fn later(id: u128, start: Start) -> JobSpec {
 
 #[test]
 fn a_job_starts_before_its_time_whatever_it_waits_for() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 1);
     bed.enqueue(job(1));
     bed.end(1, failed(true, 60_000));
@@ -46,7 +46,7 @@ fn a_job_starts_before_its_time_whatever_it_waits_for() {
 
 #[test]
 fn pauses_order_limits_and_expiry_hold() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.limit(LimitLevel::Queue, "q", None, 1);
     bed.open(1, 9);
     let ordered = |id| JobSpec {
@@ -87,7 +87,7 @@ fn pauses_order_limits_and_expiry_hold() {
 
 #[test]
 fn what_is_not_the_tenants_or_too_much_is_refused() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.enqueue(later(1, Start::After(60_000)));
     bed.set_tenant("other", TenantSettings::default());
     let by = |tenant: &str, jobs| {
@@ -100,13 +100,13 @@ fn what_is_not_the_tenants_or_too_much_is_refused() {
     assert_eq!(bed.one(by("nobody", vec![])), Reply::Refused(unknown));
     let many = bed.one(by("default", vec![JobId(1); JOBS_MAX + 1]));
     assert!(matches!(many, Reply::Refused(Refusal::OutOfRange { .. })));
-    let old = Bed::at_level(1).one(run_now(&[1]));
+    let old = Harness::at_level(1).one(run_now(&[1]));
     assert!(matches!(old, Reply::Refused(_)));
 }
 
 #[test]
 fn a_drained_worker_ends_what_it_has_and_gets_nothing_more() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 5);
     bed.enqueue(job(1));
     let drain = |session| {

@@ -41,12 +41,12 @@ fn pause(paused: bool) -> Command {
     .into()
 }
 
-fn view(bed: &Bed) -> ScheduleView {
+fn view(bed: &Harness) -> ScheduleView {
     bed.core.schedule(TenantId(1), &"s".into()).expect("it is there")
 }
 
 /// What a leader says that finds these instants, and another one ten seconds later.
-fn found(bed: &Bed, run: &[Timestamp]) -> Command {
+fn found(bed: &Harness, run: &[Timestamp]) -> Command {
     let seen = &bed.core.due_schedules(NEVER, 1)[0];
     let last = run.last().copied().unwrap_or(seen.done);
     let found = Advance {
@@ -61,8 +61,8 @@ fn found(bed: &Bed, run: &[Timestamp]) -> Command {
 }
 
 /// With schedule `s`, whose first instant is known.
-fn bed(overlap: Overlap) -> Bed {
-    let mut bed = Bed::new();
+fn bed(overlap: Overlap) -> Harness {
+    let mut bed = Harness::new();
     bed.open(1, 99);
     assert_eq!(bed.one(set("s", &spec(overlap), true)), Reply::Done);
     assert_eq!(bed.core.next_schedule(), Some(0), "a leader is to look at once");
@@ -71,14 +71,14 @@ fn bed(overlap: Overlap) -> Bed {
 }
 
 /// Goes to the next instant and lets it tick; returns it.
-fn tick(bed: &mut Bed) -> Timestamp {
+fn tick(bed: &mut Harness) -> Timestamp {
     bed.now = bed.core.next_schedule().expect("there is a next one");
     let command = found(bed, &[bed.now]);
     assert_eq!(bed.one(command), Reply::Done);
     bed.now
 }
 
-fn outcomes(bed: &Bed) -> Vec<(Timestamp, TickOutcome)> {
+fn outcomes(bed: &Harness) -> Vec<(Timestamp, TickOutcome)> {
     let records = view(bed).ticks.records;
     records
         .into_iter()
@@ -86,7 +86,7 @@ fn outcomes(bed: &Bed) -> Vec<(Timestamp, TickOutcome)> {
         .collect()
 }
 
-fn live(bed: &Bed) -> Vec<JobId> {
+fn live(bed: &Harness) -> Vec<JobId> {
     bed.core
         .rows()
         .iter()
@@ -129,7 +129,7 @@ fn instants_that_have_not_come_or_go_back_are_not_taken() {
 
 #[test]
 fn what_becomes_of_a_tick_while_another_runs_is_the_schedules_choice() {
-    let ends = |bed: &mut Bed, job: JobId| {
+    let ends = |bed: &mut Harness, job: JobId| {
         bed.end(job.0, succeeded());
     };
     for (overlap, at_once, after_one_ended) in [
@@ -208,7 +208,7 @@ fn somebody_may_run_it_now_and_for_the_past() {
         tenant: tenant.clone(),
         name: name.clone(),
     };
-    let run = |bed: &mut Bed| match bed.one(trigger.clone().into()) {
+    let run = |bed: &mut Harness| match bed.one(trigger.clone().into()) {
         Reply::Enqueued(job) => job.job,
         other => panic!("{other:?}"),
     };
@@ -373,7 +373,7 @@ fn what_makes_no_schedule_is_refused() {
         retry_after: 0,
     };
     assert_eq!(excess, expected);
-    let mut old = Bed::at_level(1);
+    let mut old = Harness::at_level(1);
     assert!(matches!(old.one(set("s", &good, true)), Reply::Refused(_)));
 }
 
@@ -399,7 +399,7 @@ fn a_deleted_schedule_leaves_its_jobs_and_comes_back_as_another() {
 /// Half of the ticks come later by up to a second.
 #[test]
 fn jitter_follows_from_schedule_and_instant() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let mut spread = spec(Overlap::Allow);
     spread.jitter = 1_000;
     bed.one(set("s", &spread, true));
@@ -490,7 +490,7 @@ fn a_tick_of_a_suspended_tenant_cancels_nothing() {
 
 #[test]
 fn a_clock_that_is_set_back_by_hours_is_followed_and_one_by_less_repeats_no_tick() {
-    let set_back = |bed: &mut Bed, by: Millis| {
+    let set_back = |bed: &mut Harness, by: Millis| {
         let offset = -by.cast_signed();
         bed.one(Command::Cluster(crate::ClusterCommand::SetClock { offset }.into()));
     };
@@ -514,7 +514,7 @@ fn a_clock_that_is_set_back_by_hours_is_followed_and_one_by_less_repeats_no_tick
 
 #[test]
 fn runs_go_on_whose_forerunner_a_waiting_run_of_another_schedule_superseded() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let superseding = ScheduleSpec {
         job: unique(0, "k", crate::Until::Finished, crate::OnConflict::Supersede),
         ..spec(Overlap::Skip)
@@ -542,13 +542,13 @@ fn runs_go_on_whose_forerunner_a_waiting_run_of_another_schedule_superseded() {
     assert_eq!(bed.core.next_schedule(), Some(0), "a leader is to look at once");
 }
 
-fn create(bed: &mut Bed, spec: &ScheduleSpec) {
+fn create(bed: &mut Harness, spec: &ScheduleSpec) {
     bed.open(1, 99);
     assert_eq!(bed.one(set("s", spec, true)), Reply::Done);
     bed.one(found(bed, &[]));
 }
 
-fn backfill_three(bed: &mut Bed) {
+fn backfill_three(bed: &mut Harness) {
     let (tenant, name, instants) = ("default".into(), "s".into(), vec![10_000, 20_000, 30_000]);
     assert_eq!(
         bed.one(ScheduleCommand::Backfill { tenant, name, instants }.into()),
@@ -598,7 +598,7 @@ fn a_backfill_can_be_stopped() {
 }
 
 /// The ticks, numbered from 1, that run after an outage of `ticks` periods of 20 s.
-fn after_outage(bed: &mut Bed, spec: &ScheduleSpec, ticks: u64) -> Vec<u64> {
+fn after_outage(bed: &mut Harness, spec: &ScheduleSpec, ticks: u64) -> Vec<u64> {
     create(bed, spec);
     let start = bed.now;
     let instants: Vec<_> = (1..=ticks).map(|nth| start + nth * 20_000).collect();

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::testing::*;
 use crate::*;
 
-fn report(bed: &Bed, job: u128, name: &str, result: &str) -> Command {
+fn report(bed: &Harness, job: u128, name: &str, result: &str) -> Command {
     let lease = bed.row(job).lease.expect("it runs").id;
     step(job, lease, name, result)
 }
@@ -22,7 +22,7 @@ fn step(job: u128, lease: LeaseId, name: &str, result: &str) -> Command {
     }))
 }
 
-fn given(bed: &Bed) -> Vec<String> {
+fn given(bed: &Harness) -> Vec<String> {
     let assigned = bed.events.iter().find_map(|event| match event {
         Event::Assigned(assignment) => Some(&assignment.steps),
         _ => None,
@@ -33,7 +33,7 @@ fn given(bed: &Bed) -> Vec<String> {
 
 #[test]
 fn a_job_with_another_payload_begins_anew() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     bed.enqueue(unique(1, "k", Until::Finished, OnConflict::Replace));
     bed.one(report(&bed, 1, "charge", "17"));
@@ -54,7 +54,7 @@ fn a_job_with_another_payload_begins_anew() {
 
 #[test]
 fn the_next_attempt_gets_the_steps_and_a_stale_one_adds_none() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     bed.enqueue(job(1));
     let lease = bed.row(1).lease.expect("it runs").id;
@@ -99,7 +99,7 @@ fn the_next_attempt_gets_the_steps_and_a_stale_one_adds_none() {
 
 #[test]
 fn steps_have_bounds() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     bed.enqueue(job(1));
     let refused = |reply: Reply| matches!(reply, Reply::Refused(Refusal::OutOfRange { .. }));

@@ -274,12 +274,12 @@ mod tests {
     use crate::testing::*;
     use crate::*;
 
-    fn suspend(bed: &mut Bed, name: &str) {
+    fn suspend(bed: &mut Harness, name: &str) {
         let (name, note) = (name.into(), "unpaid".into());
         assert_eq!(bed.one(TenancyCommand::Suspend { name, note }.into()), Reply::Done);
     }
 
-    fn resume(bed: &mut Bed, name: &str) {
+    fn resume(bed: &mut Harness, name: &str) {
         assert_eq!(
             bed.one(TenancyCommand::Resume { name: name.into() }.into()),
             Reply::Done
@@ -299,7 +299,7 @@ mod tests {
 
     #[test]
     fn nothing_of_a_suspended_tenant_is_accepted_or_started() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.set_tenant("shop", TenantSettings::default());
         bed.open(1, 1);
         bed.enqueue(of("shop", 1));
@@ -338,7 +338,7 @@ mod tests {
 
     #[test]
     fn running_jobs_are_asked_to_stop() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.set_tenant("shop", TenantSettings::default());
         bed.open(1, 5);
         for id in [1, 2] {
@@ -354,13 +354,13 @@ mod tests {
         assert!(bed.events.is_empty(), "they were asked before");
     }
 
-    fn remove(bed: &mut Bed, name: &str, ended_jobs: u64) -> Reply {
+    fn remove(bed: &mut Harness, name: &str, ended_jobs: u64) -> Reply {
         let name = name.into();
         bed.one(TenancyCommand::Remove { name, ended_jobs }.into())
     }
 
     /// A tenant with something of each kind.
-    fn full(bed: &mut Bed) {
+    fn full(bed: &mut Harness) {
         let settings = TenantSettings {
             weight: 7,
             ..TenantSettings::default()
@@ -456,7 +456,7 @@ mod tests {
 
     #[test]
     fn a_purge_leaves_nothing_and_its_name_begins_anew() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         full(&mut bed);
         bed.enqueue(job(100));
         let id = bed.core.tenant_id("shop").unwrap();
@@ -509,7 +509,7 @@ mod tests {
 
     #[test]
     fn jobs_go_so_many_at_a_time() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.set_tenant("shop", TenantSettings::default());
         bed.all((1..=2_500).map(|id| enqueue("shop", id)).collect());
         suspend(&mut bed, "shop");
@@ -521,7 +521,7 @@ mod tests {
 
     #[test]
     fn the_clusters_own_tenants_stay() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.enqueue(job(1));
         suspend(&mut bed, "default");
         bed.one(TenancyCommand::Empty { name: "default".into() }.into());
@@ -533,14 +533,14 @@ mod tests {
             remove(&mut bed, "default", 0),
             Reply::Refused(Refusal::OutOfRange { .. })
         ));
-        let mut old = Bed::at_level(1);
+        let mut old = Harness::at_level(1);
         let resume = TenancyCommand::Resume { name: "default".into() };
         assert!(matches!(old.one(resume.into()), Reply::Refused(_)));
     }
 
     #[test]
     fn a_worker_that_named_a_purged_tenant_gets_no_jobs_of_the_next_one() {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.set_tenant("shop", TenantSettings::default());
         let mut worker = hello(1, 0);
         worker.class.tenants = vec!["shop".into()];

@@ -11,13 +11,13 @@ use crate::hash::Effect;
 use crate::ids::{JobId, Timestamp};
 use crate::job::{JobRow, JobSpec, JobState, Start};
 use crate::level::THIRD_RELEASE;
-use crate::live::Kept;
+use crate::live::Persistence;
 use crate::reply::{Enqueued, Event, Refusal};
 use crate::row::EndedJob;
 use crate::schedule::marks;
 
 /// What a job with a unique key is to do.
-pub(crate) enum Meeting {
+pub(crate) enum UniqueDecision {
     /// It is accepted. `instead_of`: a waiting job that is cancelled for it.
     Accept { instead_of: Option<u32> },
     /// It changes this waiting job.
@@ -28,8 +28,8 @@ pub(crate) enum Meeting {
 
 impl Core {
     /// Decides without changing anything. `redriven`: it must not change what was enqueued after the dead job.
-    pub(crate) fn meet_holder(&self, tenant: u32, spec: &JobSpec, redriven: bool) -> Result<Meeting, Refusal> {
-        let accepted = Ok(Meeting::Accept { instead_of: None });
+    pub(crate) fn meet_holder(&self, tenant: u32, spec: &JobSpec, redriven: bool) -> Result<UniqueDecision, Refusal> {
+        let accepted = Ok(UniqueDecision::Accept { instead_of: None });
         let (Some(unique), Some(key)) = (spec.unique(), key_of(tenant, spec)) else {
             return accepted;
         };
@@ -40,15 +40,15 @@ impl Core {
             _ if redriven => Err(taken.refuse(&key)),
             OnConflict::Reject => Err(taken.refuse(&key)),
             OnConflict::ReturnExisting => Ok(match taken.next {
-                _ if !self.is_being_cancelled(taken.holder) => Meeting::Existed(self.existing(taken.holder)),
-                Some(next) => Meeting::Existed(self.existing(self.jobs[next].spec.id)),
-                None => Meeting::Accept { instead_of: None },
+                _ if !self.is_being_cancelled(taken.holder) => UniqueDecision::Existed(self.existing(taken.holder)),
+                Some(next) => UniqueDecision::Existed(self.existing(self.jobs[next].spec.id)),
+                None => UniqueDecision::Accept { instead_of: None },
             }),
             OnConflict::Replace | OnConflict::Debounce => Ok(match self.waiting_for_key(taken) {
-                Some(number) => Meeting::Change(number),
-                None => Meeting::Accept { instead_of: None },
+                Some(number) => UniqueDecision::Change(number),
+                None => UniqueDecision::Accept { instead_of: None },
             }),
-            OnConflict::Supersede => Ok(Meeting::Accept {
+            OnConflict::Supersede => Ok(UniqueDecision::Accept {
                 instead_of: self.waiting_for_key(taken),
             }),
         }
@@ -247,9 +247,9 @@ impl Core {
     /// Takes what a job came with out of the sums, since it changes.
     fn forget_bytes(&mut self, tenant: u32, number: u32) {
         let job = &mut self.jobs[number];
-        if job.kept == Kept::Paged {
+        if job.kept == Persistence::Paged {
             self.paged -= job.spec.payload.data.len() as u64;
-            job.kept = Kept::Row;
+            job.kept = Persistence::Row;
         }
         self.job_bytes -= job.memory();
         self.tenants[tenant as usize].bytes -= job.spec.bytes();

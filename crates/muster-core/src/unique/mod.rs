@@ -12,7 +12,7 @@ mod tests;
 
 use std::collections::BTreeSet;
 
-pub(crate) use apply::Meeting;
+pub(crate) use apply::UniqueDecision;
 pub use row::{OnConflict, Unique, UniqueRow, Until};
 
 use crate::core::Core;

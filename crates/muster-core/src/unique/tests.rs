@@ -18,11 +18,11 @@ fn cancel(job: u128) -> Command {
 }
 
 /// Enqueues a job with the key `k`; returns the job that the call stands for and whether it was there.
-fn call(bed: &mut Bed, id: u128, until: Until, on_conflict: OnConflict) -> Result<(u128, bool), u128> {
+fn call(bed: &mut Harness, id: u128, until: Until, on_conflict: OnConflict) -> Result<(u128, bool), u128> {
     again(bed, unique(id, "k", until, on_conflict))
 }
 
-fn again(bed: &mut Bed, spec: JobSpec) -> Result<(u128, bool), u128> {
+fn again(bed: &mut Harness, spec: JobSpec) -> Result<(u128, bool), u128> {
     match bed.one(enqueue(spec)) {
         Reply::Enqueued(job) => Ok((job.job.0, job.existed)),
         Reply::Refused(Refusal::UniqueConflict { holder, key }) if &*key == "k" => Err(holder.0),
@@ -30,14 +30,14 @@ fn again(bed: &mut Bed, spec: JobSpec) -> Result<(u128, bool), u128> {
     }
 }
 
-fn payload(bed: &Bed, job: u128) -> Bytes {
+fn payload(bed: &Harness, job: u128) -> Bytes {
     bed.row(job).spec.payload.data.clone()
 }
 
 /// Every way in which a job ends without success frees its key in the same entry; the harness looks for keys that nobody holds.
 #[test]
 fn a_key_is_free_however_its_job_ends() {
-    let ends: [fn(&mut Bed); 7] = [
+    let ends: [fn(&mut Harness); 7] = [
         |bed| assert_eq!(bed.one(cancel(1)), Reply::Cancelled(JobState::Cancelled)),
         |bed| {
             bed.open(1, 1);
@@ -74,7 +74,7 @@ fn a_key_is_free_however_its_job_ends() {
     ];
     for (way, end) in ends.into_iter().enumerate() {
         for until in [Until::Finished, Until::Started, Until::For(1 << 31)] {
-            let mut bed = Bed::new();
+            let mut bed = Harness::new();
             let mut spec = unique(1, "k", until, OnConflict::Reject);
             spec.options.expires_in = if way == 5 { 1_000 } else { 0 };
             bed.enqueue(spec);
@@ -94,7 +94,7 @@ fn a_key_is_free_however_its_job_ends() {
 
 #[test]
 fn a_key_is_of_a_kind_in_a_tenant() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.set_tenant("acme", TenantSettings::default());
     let first = unique(1, "k", Until::Finished, OnConflict::Reject);
     bed.enqueue(first.clone());
@@ -113,7 +113,7 @@ fn a_key_is_of_a_kind_in_a_tenant() {
 
 #[test]
 fn a_start_frees_a_key_that_is_taken_until_then() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let (until, policy) = (Until::Started, OnConflict::Reject);
     assert_eq!(call(&mut bed, 1, until, policy), Ok((1, false)));
     bed.open(1, 1);
@@ -125,7 +125,7 @@ fn a_start_frees_a_key_that_is_taken_until_then() {
 
 #[test]
 fn a_waiting_job_takes_the_payload_and_a_repeat_changes_nothing() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let later = |id, policy, delay| JobSpec {
         start: Start::After(delay),
         ..unique(id, "k", Until::Finished, policy)
@@ -162,7 +162,7 @@ fn a_waiting_job_takes_the_payload_and_a_repeat_changes_nothing() {
 /// The job that waits was available, alone in its lane; after the change it is due later.
 #[test]
 fn a_debounced_job_waits_again() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.enqueue(unique(1, "k", Until::Started, OnConflict::Debounce));
     assert_eq!(bed.state(1), Some(JobState::Available));
     let mut spec = unique(2, "k", Until::Started, OnConflict::Debounce);
@@ -176,7 +176,7 @@ fn a_debounced_job_waits_again() {
 #[test]
 fn one_job_waits_for_a_running_holder_and_later_calls_change_it() {
     for policy in [OnConflict::Replace, OnConflict::Debounce] {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.open(1, 9);
         assert_eq!(call(&mut bed, 1, Until::Finished, policy), Ok((1, false)));
         assert_eq!(bed.started(), [1]);
@@ -210,8 +210,8 @@ fn one_job_waits_for_a_running_holder_and_later_calls_change_it() {
 
 #[test]
 fn a_superseded_job_is_cancelled_and_the_new_one_starts_after_it() {
-    let mut bed = Bed::new();
-    let supersede = |bed: &mut Bed, id| call(bed, id, Until::Finished, OnConflict::Supersede);
+    let mut bed = Harness::new();
+    let supersede = |bed: &mut Harness, id| call(bed, id, Until::Finished, OnConflict::Supersede);
     assert_eq!(supersede(&mut bed, 1), Ok((1, false)));
     assert_eq!(supersede(&mut bed, 2), Ok((2, false)));
     assert_eq!(bed.ended(1).state, JobState::Cancelled);
@@ -240,7 +240,7 @@ fn a_superseded_job_is_cancelled_and_the_new_one_starts_after_it() {
 #[test]
 fn who_supersedes_a_running_job_waits_for_its_end_and_not_for_its_time() {
     for time in [1_000, 3_600_000] {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.open(1, 9);
         for id in [1, 2] {
             assert_eq!(
@@ -258,7 +258,7 @@ fn who_supersedes_a_running_job_waits_for_its_end_and_not_for_its_time() {
 
 #[test]
 fn a_key_taken_for_a_time_is_free_to_the_millisecond() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let (until, reject) = (Until::For(60_000), OnConflict::Reject);
     bed.open(1, 9);
     assert_eq!(call(&mut bed, 1, until, reject), Ok((1, false)));
@@ -281,7 +281,7 @@ fn a_key_taken_for_a_time_is_free_to_the_millisecond() {
 
 #[test]
 fn a_dead_job_is_not_revived_over_a_later_one() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let spec = |id| unique(id, "k", Until::Finished, OnConflict::Supersede);
     bed.open(1, 1);
     bed.enqueue(spec(1));
@@ -306,7 +306,7 @@ fn a_dead_job_is_not_revived_over_a_later_one() {
 
 #[test]
 fn all_or_nothing_counts_keys_that_earlier_items_take() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let spec = |id, policy| unique(id, "k", Until::Finished, policy);
     let many = |jobs| Command::EnqueueMany {
         jobs,
@@ -334,7 +334,7 @@ fn all_or_nothing_counts_keys_that_earlier_items_take() {
 /// The tenant may have one job: a replaced or superseded one makes room for what comes instead.
 #[test]
 fn a_job_that_takes_anothers_place_takes_it_in_the_quota() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let quota = Quota {
         jobs_max: 1,
         ..Quota::default()
@@ -395,7 +395,7 @@ fn replacing_restarts_the_expiry() {
 
 #[test]
 fn debouncing_stops_at_the_maximum_wait() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     let accepted_at = bed.now;
     for id in 1..=4 {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::core::Core;
-use crate::dispatch::{Gate, GateKey, Lane, Stand, Turn, fits};
+use crate::dispatch::{Gate, GateKey, Lane, LaneState, Turn, fits};
 use crate::gcra;
 use crate::ids::{JobId, Name, SessionId, TenantId, Timestamp};
 use crate::limit::{LimitLevel, LimitRule, LimitSelector};
@@ -148,7 +148,7 @@ impl Core {
         let with_turns = |lanes: &mut dyn Iterator<Item = u32>| -> BTreeSet<(Turn, u32)> {
             let lanes = lanes.take(PASSED_MAX);
             lanes
-                .filter(|lane| self.dispatch.lanes()[*lane].stand == Stand::Shown)
+                .filter(|lane| self.dispatch.lanes()[*lane].stand == LaneState::Ready)
                 .filter_map(|lane| Some((self.dispatch.lanes()[lane].head?, lane)))
                 .take(most)
                 .collect()

@@ -60,12 +60,12 @@ fn cancel() -> Command {
 
 const ACCEPTED: Reply = Reply::WorkflowRun { existed: false };
 
-fn flow(bed: &Bed) -> WorkflowRow {
+fn flow(bed: &Harness) -> WorkflowRow {
     bed.core.workflow(TenantId(1), FLOW).expect("it is known").clone()
 }
 
 /// What the jobs started in the last entry know of their parents: names, states, results.
-fn parents(bed: &Bed) -> Vec<(String, JobState, Bytes)> {
+fn parents(bed: &Harness) -> Vec<(String, JobState, Bytes)> {
     let started = bed.events.iter().filter_map(|event| match event {
         Event::Assigned(assignment) => Some(assignment.parents.clone()),
         _ => None,
@@ -83,7 +83,7 @@ fn dead() -> AttemptOutcome {
 #[test]
 fn a_job_starts_in_the_entry_in_which_the_last_parent_ends_and_gets_the_results() {
     use Need::Succeeded;
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     let jobs = graph(&[&[], &[], &[(0, Succeeded), (1, Succeeded)], &[(2, Succeeded)]]);
     assert_eq!(bed.one(run(jobs)), ACCEPTED);
@@ -112,7 +112,7 @@ fn a_job_starts_in_the_entry_in_which_the_last_parent_ends_and_gets_the_results(
 #[test]
 fn a_failure_runs_its_branch_and_cancels_the_others() {
     use Need::{Ended, Failed, Succeeded};
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     // 0 fails: 1 and behind it 2 are cancelled, 3 and 4 run; 5 waits for a cancelled one to fail.
     let edges: &[&[_]] = &[
@@ -159,7 +159,7 @@ fn a_failure_runs_its_branch_and_cancels_the_others() {
 
 #[test]
 fn a_long_chain_is_cancelled_in_one_entry() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let chain = (0..ranges::WORKFLOW_JOBS_MAX as u32).map(|position| match position {
         0 => member(0, &[]),
         _ => member(position, &[(position - 1, Need::Succeeded)]),
@@ -175,7 +175,7 @@ fn a_long_chain_is_cancelled_in_one_entry() {
 
 #[test]
 fn times_of_a_job_begin_with_the_end_of_its_parents() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     let mut jobs = graph(&[&[], &[(0, Need::Succeeded)], &[(0, Need::Succeeded)]]);
     jobs[1].start = Start::After(500);
@@ -196,7 +196,7 @@ fn times_of_a_job_begin_with_the_end_of_its_parents() {
 
 #[test]
 fn jobs_of_one_ordering_key_do_not_wait_for_each_other_in_a_circle() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     let mut jobs = graph(&[&[], &[(0, Need::Succeeded)], &[]]);
     for spec in &mut jobs {
@@ -212,7 +212,7 @@ fn jobs_of_one_ordering_key_do_not_wait_for_each_other_in_a_circle() {
 
 #[test]
 fn a_repeat_changes_nothing_and_another_graph_is_refused() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let jobs = graph(&[&[], &[(0, Need::Succeeded)]]);
     assert_eq!(
         bed.all(vec![run(jobs.clone()), run(jobs.clone())])[1],
@@ -229,7 +229,7 @@ fn a_repeat_changes_nothing_and_another_graph_is_refused() {
 #[test]
 fn what_is_no_graph_is_refused() {
     use Need::Succeeded;
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let mut refused = |jobs: Vec<JobSpec>| match bed.one(run(jobs)) {
         Reply::Refused(Refusal::OutOfRange { field, .. }) => field.to_string(),
         other => format!("{other:?}"),
@@ -253,13 +253,13 @@ fn what_is_no_graph_is_refused() {
     // A job alone is of no workflow, whatever it says.
     bed.enqueue(member(7, &[(3, Succeeded)]));
     assert_eq!(bed.state(at(7)), Some(JobState::Available));
-    let mut old = Bed::at_level(1);
+    let mut old = Harness::at_level(1);
     assert!(matches!(old.one(run(graph(&[&[]]))), Reply::Refused(_)));
 }
 
 #[test]
 fn all_jobs_fit_into_the_quota_or_none_is_accepted() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let quota = Quota {
         jobs_max: 2,
         ..Quota::default()
@@ -278,7 +278,7 @@ fn all_jobs_fit_into_the_quota_or_none_is_accepted() {
 
 #[test]
 fn a_cancel_ends_what_waits_and_tells_what_runs() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 1);
     bed.one(run(graph(&[&[], &[], &[(0, Need::Ended)]])));
     let (cancelled, running) = (2, 1);
@@ -297,7 +297,7 @@ fn a_cancel_ends_what_waits_and_tells_what_runs() {
 #[test]
 fn a_retry_runs_what_failed_and_what_was_behind_it() {
     use Need::Succeeded;
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     bed.one(run(graph(&[&[], &[(0, Succeeded)], &[(0, Succeeded), (1, Succeeded)]])));
     bed.end(at(0), succeeded());
@@ -355,7 +355,7 @@ fn a_retry_runs_what_failed_and_what_was_behind_it() {
 
 #[test]
 fn a_job_gets_so_much_of_the_results_and_the_rest_by_id() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 99);
     let mut jobs: Vec<JobSpec> = (0..18).map(|position| member(position, &[])).collect();
     let all: Vec<_> = (0..18).map(|position| (position, Need::Succeeded)).collect();
@@ -376,7 +376,7 @@ fn a_job_gets_so_much_of_the_results_and_the_rest_by_id() {
 
 #[test]
 fn a_purged_tenant_has_no_workflows() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.set_tenant("shop", TenantSettings::default());
     let mut jobs = graph(&[&[], &[(0, Need::Ended)]]);
     for spec in &mut jobs {
@@ -415,7 +415,7 @@ fn random_graphs_come_to_what_their_edges_say() {
         random % below
     };
     for _ in 0..40 {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.open(1, 1_000);
         let jobs = 2 + next(12) as u32;
         let mut edges: Vec<Vec<(u32, Need)>> = Vec::new();
@@ -460,7 +460,7 @@ fn random_graphs_come_to_what_their_edges_say() {
 
 #[test]
 fn a_restored_cluster_decides_about_the_children_of_what_it_ends() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     bed.one(run(graph(&[&[], &[(0, Need::Ended)]])));
     bed.one(Command::Cancel {
@@ -473,7 +473,7 @@ fn a_restored_cluster_decides_about_the_children_of_what_it_ends() {
 
 #[test]
 fn a_list_may_go_on_from_any_id() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.one(run(graph(&[&[]])));
     assert_eq!(bed.core.workflows(TenantId(1), Some(JobId(0))).count(), 0);
 }
@@ -491,7 +491,7 @@ fn a_retried_job_that_waits_for_parents_does_not_stand_before_them_in_its_order(
         };
         graph(&[&[], &[(0, Need::Ended)]]).into_iter().map(strict).collect()
     };
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     bed.one(run(ordered(|id| id)));
     let tenant = Name::from("default");
@@ -523,7 +523,7 @@ fn a_retried_job_that_waits_for_parents_does_not_stand_before_them_in_its_order(
 #[test]
 fn errors_of_parents_count_like_their_results() {
     const PARENTS: u32 = 300;
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 999);
     let edges: Vec<_> = (0..PARENTS).map(|position| (position, Need::Ended)).collect();
     let parents = (0..PARENTS).map(|position| member(position, &[]));
@@ -562,8 +562,8 @@ fn any_failed_runs_after_a_failure_anywhere_and_finally_always() {
         let all = |need, count| (0..count).map(|position| (position, need)).collect::<Vec<_>>();
         run(graph(&[&[], &[(0, Succeeded)], &all(AnyFailed, 2), &all(Finally, 3)]))
     };
-    let after = |change: &dyn Fn(&mut Bed)| {
-        let mut bed = Bed::new();
+    let after = |change: &dyn Fn(&mut Harness)| {
+        let mut bed = Harness::new();
         bed.open(1, 9);
         bed.one(steps());
         change(&mut bed);
@@ -597,7 +597,7 @@ fn a_failure_step_runs_although_its_dependency_holds_their_strict_key() {
 
 #[test]
 fn a_retry_replaces_steps_that_are_blocked_behind_a_dead_step_and_keeps_their_order() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     let mut steps: Vec<_> = graph(&[&[], &[], &[(1, Need::Succeeded)]])
         .into_iter()

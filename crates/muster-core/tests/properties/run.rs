@@ -11,7 +11,7 @@ use crate::audit::{Chain, audited};
 use crate::effort::Effort;
 use crate::model::{Answer, Check, Model, same_past};
 use crate::resolve::{Resolver, founding};
-use crate::script::{Move, Step};
+use crate::script::{Move, ScriptEntry};
 
 /// Rows as a store would hold them after the changes taken so far.
 #[derive(Default)]
@@ -81,7 +81,7 @@ impl Run {
     }
 
     /// Runs a script; at step `cut` a core is restored from rows, which then follows the rest of the log.
-    pub fn follow(mut self, script: &[Step], cut: usize) -> Result<Effort, String> {
+    pub fn follow(mut self, script: &[ScriptEntry], cut: usize) -> Result<Effort, String> {
         for (at, step) in script.iter().enumerate() {
             self.step(step)
                 .map_err(|fault| format!("at step {at}, index {}: {fault}", self.model.index))?;
@@ -128,7 +128,7 @@ impl Run {
         Ok(())
     }
 
-    fn step(&mut self, step: &Step) -> Check {
+    fn step(&mut self, step: &ScriptEntry) -> Check {
         match step.time {
             Move::Forward(by) => self.clock = self.clock.max(self.model.now) + by,
             Move::Back(by) => self.clock = self.model.now.saturating_sub(by),

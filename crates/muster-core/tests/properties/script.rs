@@ -9,7 +9,7 @@ use proptest::prelude::*;
 
 /// One log entry.
 #[derive(Clone, Debug)]
-pub struct Step {
+pub struct ScriptEntry {
     pub time: Move,
     pub acts: Vec<Act>,
 }
@@ -310,17 +310,17 @@ fn act() -> impl Strategy<Value = Act> {
     ]
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = ScriptEntry> {
     let time = prop_oneof![
         6 => (0..1_000u64).prop_map(Move::Forward),
         2 => (0..70_000u64).prop_map(Move::Forward),
         4 => Just(Move::ToDue),
         1 => (0..5_000u64).prop_map(Move::Back),
     ];
-    (time, vec(act(), 0..5)).prop_map(|(time, acts)| Step { time, acts })
+    (time, vec(act(), 0..5)).prop_map(|(time, acts)| ScriptEntry { time, acts })
 }
 
 /// A whole script.
-pub fn script() -> impl Strategy<Value = Vec<Step>> {
+pub fn script() -> impl Strategy<Value = Vec<ScriptEntry>> {
     vec(step(), 1..70)
 }

@@ -7,7 +7,7 @@ use muster_failpoint::failpoint;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::time::Instant;
 
-use super::inbox::{Flight, Step};
+use super::inbox::{Flight, NextProposal};
 use super::shared::SharedSession;
 use super::types::SessionEnd;
 use crate::context::Context;
@@ -102,26 +102,26 @@ impl Actor for SessionActor {
 }
 
 /// Makes one proposal until it is answered, then tells the actor.
-async fn propose(context: Arc<Context>, link: Arc<SharedSession>, step: Step, actor: ActorRef<SessionMsg>) {
+async fn propose(context: Arc<Context>, link: Arc<SharedSession>, step: NextProposal, actor: ActorRef<SessionMsg>) {
     let session = link.id;
-    if let Step::Report(flight) = &step {
+    if let NextProposal::Report(flight) = &step {
         // What an attempt said last counts only as long as its lease is in force.
         settle(&context, &flight.reports).await;
     }
     let command = match &step {
-        Step::Report(flight) => Command::Report {
+        NextProposal::Report(flight) => Command::Report {
             session,
             results: flight.reports.as_ref().clone(),
             credit_total: flight.credit_total,
         },
-        Step::Quiet => Command::QuietSession { session },
-        Step::Close(SessionEnd::Lost) => Command::LoseSession { session },
-        Step::Close(_) => Command::CloseSession { session },
+        NextProposal::Quiet => Command::QuietSession { session },
+        NextProposal::Close(SessionEnd::Lost) => Command::LoseSession { session },
+        NextProposal::Close(_) => Command::CloseSession { session },
     };
     match &step {
-        Step::Report(_) => failpoint!("report.propose.before"),
-        Step::Quiet => failpoint!("session.quiet.before"),
-        Step::Close(_) => failpoint!("session.close.before"),
+        NextProposal::Report(_) => failpoint!("report.propose.before"),
+        NextProposal::Quiet => failpoint!("session.quiet.before"),
+        NextProposal::Close(_) => failpoint!("session.close.before"),
     }
     let Answer::Reply(reply) = insist(&context, command, None).await else {
         // Raft has stopped: the node goes down, its sessions with it.
@@ -131,12 +131,12 @@ async fn propose(context: Arc<Context>, link: Arc<SharedSession>, step: Step, ac
     };
     // A send fails only when the actor is gone; then its successor makes the proposal again.
     let _ = match step {
-        Step::Report(flight) => {
+        NextProposal::Report(flight) => {
             failpoint!("report.propose.after");
             actor.cast(landed(&flight, reply, &link))
         }
-        Step::Quiet => actor.cast(SessionMsg::Quieted),
-        Step::Close(end) => {
+        NextProposal::Quiet => actor.cast(SessionMsg::Quieted),
+        NextProposal::Close(end) => {
             failpoint!("session.close.after");
             link.finish(end);
             actor.cast(SessionMsg::Over)

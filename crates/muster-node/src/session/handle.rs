@@ -8,7 +8,7 @@ use muster_core::SessionId;
 use super::shared::SharedSession;
 use super::types::{SessionEnd, SessionInput, SessionOutput};
 use crate::context::Context;
-use crate::notes::{Hearer, say};
+use crate::notes::{NoteRecipient, say};
 
 /// The session is closing or over; the frame was not heard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -94,7 +94,7 @@ impl SessionSender {
     pub async fn send(&self, mut input: SessionInput) -> Result<(), SessionOver> {
         // Before the reports, which may end the same attempts.
         for note in std::mem::take(&mut input.notes) {
-            say(&self.context, note, Hearer::Session(self.link.id)).await;
+            say(&self.context, note, NoteRecipient::Session(self.link.id)).await;
         }
         if self.link.send(input).await {
             Ok(())

@@ -44,7 +44,7 @@ enum Progress {
 
 /// The next proposal to make.
 #[derive(Clone, Debug)]
-pub(crate) enum Step {
+pub(crate) enum NextProposal {
     Report(Flight),
     Quiet,
     Close(SessionEnd),
@@ -93,13 +93,13 @@ impl Inbox {
     }
 
     /// The next proposal to make now, if any; it counts as under way from here on.
-    pub(crate) fn next(&mut self, batch_max: usize) -> Option<Step> {
+    pub(crate) fn next(&mut self, batch_max: usize) -> Option<NextProposal> {
         if let Some(flight) = self.next_flight(batch_max) {
-            return Some(Step::Report(flight));
+            return Some(NextProposal::Report(flight));
         }
         if self.quiet == Some(Progress::Asked) {
             self.quiet = Some(Progress::UnderWay);
-            return Some(Step::Quiet);
+            return Some(NextProposal::Quiet);
         }
         let (end, progress) = self.close?;
         // What the worker still reported is made durable before its leases are taken away.
@@ -107,7 +107,7 @@ impl Inbox {
             return None;
         }
         self.close = Some((end, Progress::UnderWay));
-        Some(Step::Close(end))
+        Some(NextProposal::Close(end))
     }
 
     fn next_flight(&mut self, batch_max: usize) -> Option<Flight> {
@@ -199,7 +199,7 @@ mod tests {
 
     fn flight(inbox: &mut Inbox) -> Flight {
         match inbox.next(100) {
-            Some(Step::Report(flight)) => flight,
+            Some(NextProposal::Report(flight)) => flight,
             other => panic!("expected a flight, not {other:?}"),
         }
     }
@@ -227,7 +227,7 @@ mod tests {
         let mut inbox = Inbox::default();
         inbox.take(frame(0..5, 0));
         let mut sizes = Vec::new();
-        while let Some(Step::Report(flight)) = inbox.next(2) {
+        while let Some(NextProposal::Report(flight)) = inbox.next(2) {
             sizes.push(flight.reports.iter().map(|r| r.lease.index).collect::<Vec<_>>());
             inbox.landed(flight.number);
         }
@@ -246,7 +246,7 @@ mod tests {
         assert_eq!(last.credit_total, 0, "a session that closes asks for no jobs");
         assert!(inbox.next(100).is_none());
         inbox.landed(last.number);
-        assert!(matches!(inbox.next(100), Some(Step::Close(SessionEnd::Bye))));
+        assert!(matches!(inbox.next(100), Some(NextProposal::Close(SessionEnd::Bye))));
         assert!(inbox.next(100).is_none());
     }
 
@@ -258,21 +258,21 @@ mod tests {
             ..frame(0..2, 4)
         });
         let _lost = flight(&mut inbox);
-        assert!(matches!(inbox.next(100), Some(Step::Quiet)));
+        assert!(matches!(inbox.next(100), Some(NextProposal::Quiet)));
         inbox.take(frame(2..3, 1));
         inbox.recover();
         assert_eq!(inbox.reported().count(), 3);
         let again = flight(&mut inbox);
         assert_eq!((again.reports.len(), again.credit_total), (3, 5));
-        assert!(matches!(inbox.next(100), Some(Step::Quiet)));
+        assert!(matches!(inbox.next(100), Some(NextProposal::Quiet)));
         inbox.quieted();
         inbox.landed(again.number);
         inbox.take(SessionInput {
             bye: true,
             ..SessionInput::default()
         });
-        assert!(matches!(inbox.next(100), Some(Step::Close(_))));
+        assert!(matches!(inbox.next(100), Some(NextProposal::Close(_))));
         inbox.recover();
-        assert!(matches!(inbox.next(100), Some(Step::Close(_))));
+        assert!(matches!(inbox.next(100), Some(NextProposal::Close(_))));
     }
 }

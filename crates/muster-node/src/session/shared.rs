@@ -14,7 +14,7 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::Instant;
 
 use super::actor::SessionMsg;
-use super::inbox::{Inbox, Step};
+use super::inbox::{Inbox, NextProposal};
 use super::outbox::{Delivery, Held, Outbox};
 use super::payloads::{PayloadSource, load, not_here};
 use super::size::too_large;
@@ -262,7 +262,7 @@ impl SharedSession {
         self.poked.store(false, Ordering::Release);
     }
 
-    pub(crate) fn next_step(&self, batch_max: usize) -> Option<Step> {
+    pub(crate) fn next_step(&self, batch_max: usize) -> Option<NextProposal> {
         self.inbox.lock().next(batch_max)
     }
 

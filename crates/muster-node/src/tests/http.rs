@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::local::run;
-use crate::testing::{Stand, eventually, options, spec, start_with};
+use crate::testing::{FakeConsensus, eventually, options, spec, start_with};
 use crate::{HandlerRegistry, HttpWorkerOptions, Node, Secret, signature};
 
 const SECRET: &str = "topsecret";
@@ -130,7 +130,7 @@ pub(super) fn worker(url: String) -> HttpWorkerOptions {
     }
 }
 
-async fn start(worker: HttpWorkerOptions) -> (Node, Arc<Stand>) {
+async fn start(worker: HttpWorkerOptions) -> (Node, Arc<FakeConsensus>) {
     let mut options = options();
     options.http_workers = vec![worker];
     start_with(options, HandlerRegistry::default()).await

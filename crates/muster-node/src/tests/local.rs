@@ -11,7 +11,7 @@ use ractor::ActorCell;
 use super::crash::find;
 use crate::local::{LocalWorkersMsg, WorkerMsg};
 use crate::supervisor::Part;
-use crate::testing::{PATIENCE, Stand, eventually, options, spec, start_with};
+use crate::testing::{FakeConsensus, PATIENCE, eventually, options, spec, start_with};
 use crate::{EmbeddedWorker, HandlerError, HandlerRegistry, JobChange, JobWatch, Node};
 
 pub(super) async fn ended(mut watch: JobWatch) -> Arc<JobRow> {
@@ -28,7 +28,7 @@ pub(super) async fn ended(mut watch: JobWatch) -> Arc<JobRow> {
 }
 
 /// Enqueues a job and waits for its end.
-pub(super) async fn run(node: &Node, stand: &Stand, job: muster_core::JobSpec) -> Arc<JobRow> {
+pub(super) async fn run(node: &Node, stand: &FakeConsensus, job: muster_core::JobSpec) -> Arc<JobRow> {
     let watch = node.watch_job(job.id);
     stand.enqueue(job);
     ended(watch).await

@@ -110,7 +110,7 @@ async fn a_node_that_cannot_vouch_has_its_sessions_closed_by_the_leader() {
 #[tokio::test(flavor = "multi_thread")]
 async fn sessions_left_over_from_the_last_run_are_given_up_at_start() {
     let hub = crate::NodeHub::new();
-    let stand = crate::testing::Stand::new(hub.clone());
+    let stand = crate::testing::FakeConsensus::new(hub.clone());
     stand.apply(Command::OpenSession(Box::new(SessionSpec {
         session: SessionId(5),
         node: 1,

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::handover::{HandOver, hand_over};
-use super::step::{self, Step, View};
+use super::step::{self, MembershipAction, View};
 use super::{Membership, Parts};
 use crate::silence::answered;
 use crate::types::{Address, LogId};
@@ -31,7 +31,7 @@ pub(super) async fn run(parts: Parts, stop: CancellationToken) {
             leads = role.wait_for(|role| role.is_leader()) => if leads.is_err() { return },
             () = stop.cancelled() => return,
         }
-        let reign = Reign {
+        let reign = LeaderState {
             parts: parts.clone(),
             seen: None,
             heard_at: Instant::now(),
@@ -46,7 +46,7 @@ pub(super) async fn run(parts: Parts, stop: CancellationToken) {
 }
 
 /// What a leader remembers from look to look.
-struct Reign {
+struct LeaderState {
     parts: Parts,
     /// The change under way, and when it was first seen.
     seen: Option<(LogIndex, Instant)>,
@@ -54,7 +54,7 @@ struct Reign {
     heard_at: Instant,
 }
 
-impl Reign {
+impl LeaderState {
     async fn run(mut self) {
         let mut changed = self.parts.changed.clone();
         loop {
@@ -63,12 +63,12 @@ impl Reign {
             let step = step::next(&view);
             self.say(&view, &step);
             match step {
-                Step::Idle => {
+                MembershipAction::Idle => {
                     if changed.changed().await.is_err() {
                         return;
                     }
                 }
-                Step::Wait(_) => {
+                MembershipAction::Wait(_) => {
                     let _news = tokio::time::timeout(LOOK, changed.changed()).await;
                 }
                 step => {
@@ -158,17 +158,17 @@ impl Reign {
     }
 
     /// Tells people, here and through the status.
-    fn say(&self, view: &View, step: &Step) {
+    fn say(&self, view: &View, step: &MembershipAction) {
         let change = view.change.as_ref().map(|row| row.change.to_string());
         let stage = match step {
-            Step::Idle => None,
-            Step::Wait(what) => Some(format!("waiting {what}")),
-            Step::Change { change, .. } => Some(in_words(change)),
-            Step::HandOver(to) => Some(format!("node {to} takes the lead")),
-            Step::Drain(node) => Some(format!("draining node {node}")),
-            Step::Abort(reason) => Some(format!("giving up: {reason}")),
-            Step::End(ChangeOutcome::Done) => Some("done".to_owned()),
-            Step::End(ChangeOutcome::Undone { reason }) => Some(format!("undone: {reason}")),
+            MembershipAction::Idle => None,
+            MembershipAction::Wait(what) => Some(format!("waiting {what}")),
+            MembershipAction::Change { change, .. } => Some(in_words(change)),
+            MembershipAction::HandOver(to) => Some(format!("node {to} takes the lead")),
+            MembershipAction::Drain(node) => Some(format!("draining node {node}")),
+            MembershipAction::Abort(reason) => Some(format!("giving up: {reason}")),
+            MembershipAction::End(ChangeOutcome::Done) => Some("done".to_owned()),
+            MembershipAction::End(ChangeOutcome::Undone { reason }) => Some(format!("undone: {reason}")),
         };
         let new = self.parts.stage.send_if_modified(|known| {
             // A number that shrinks is worth showing, not logging.
@@ -182,11 +182,11 @@ impl Reign {
         }
     }
 
-    async fn take(&self, view: &View, membership: Option<LogId>, step: Step) -> Result<(), String> {
+    async fn take(&self, view: &View, membership: Option<LogId>, step: MembershipAction) -> Result<(), String> {
         failpoint!("membership.step.before", Injected::into_text);
         match step {
-            Step::Idle | Step::Wait(_) => Ok(()),
-            Step::Change { change, retain } => {
+            MembershipAction::Idle | MembershipAction::Wait(_) => Ok(()),
+            MembershipAction::Change { change, retain } => {
                 // Decided on this membership and no other.
                 let same = Precondition::LastMembershipLogId {
                     last_membership_log_id: membership,
@@ -196,11 +196,11 @@ impl Reign {
                 failpoint!("membership.change.after", Injected::into_text);
                 changed.map(drop).map_err(|error| error.to_string())
             }
-            Step::HandOver(to) => match hand_over(&self.parts, to).await {
+            MembershipAction::HandOver(to) => match hand_over(&self.parts, to).await {
                 HandOver::Done => Ok(()),
                 other => Err(format!("node {to} did not take the lead: {other:?}")),
             },
-            Step::Drain(node) => {
+            MembershipAction::Drain(node) => {
                 let replaced = view
                     .change
                     .as_ref()
@@ -213,12 +213,12 @@ impl Reign {
                 })
                 .await
             }
-            Step::Abort(reason) => {
+            MembershipAction::Abort(reason) => {
                 let change = id(view)?;
                 let reason = reason.into();
                 self.propose(ClusterCommand::AbortChange { change, reason }).await
             }
-            Step::End(outcome) => {
+            MembershipAction::End(outcome) => {
                 let change = id(view)?;
                 failpoint!("membership.end.before", Injected::into_text);
                 self.propose(ClusterCommand::EndChange { change, outcome }).await?;

@@ -2,12 +2,12 @@
 //!
 //! The planned change is replicated state ([`muster_core::ChangesRow`]), and Raft holds the actual membership. The
 //! leader compares them and performs one step at a time ([`driver`], [`step`]), so a new leader can complete or undo a
-//! partial change. A joint membership is always completed. On every node, [`place`] stops a removed node and prevents a
+//! partial change. A joint membership is always completed. On every node, [`own_status`] stops a removed node and prevents a
 //! drained node from leading.
 
 mod driver;
 mod handover;
-mod place;
+mod own_status;
 mod step;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -95,7 +95,7 @@ pub(crate) struct Parts {
 
 pub(crate) fn spawn(parts: &Parts, stop: &CancellationToken) {
     tokio::spawn(driver::run(parts.clone(), stop.clone()));
-    tokio::spawn(place::run(parts.clone(), stop.clone()));
+    tokio::spawn(own_status::run(parts.clone(), stop.clone()));
     tokio::spawn(follow(parts.clone(), stop.clone()));
 }
 

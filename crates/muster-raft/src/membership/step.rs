@@ -49,7 +49,7 @@ pub(super) struct View {
 
 /// What to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum MembershipAction {
     /// Nothing is to change.
     Idle,
     /// Look again soon; in words what is waited for.
@@ -69,29 +69,29 @@ pub(super) enum Step {
     End(ChangeOutcome),
 }
 
-fn wait(what: impl Into<String>) -> Step {
-    Step::Wait(what.into())
+fn wait(what: impl Into<String>) -> MembershipAction {
+    MembershipAction::Wait(what.into())
 }
 
-fn change(change: ChangeMembers<NodeId, Address>, retain: bool) -> Step {
-    Step::Change { change, retain }
+fn change(change: ChangeMembers<NodeId, Address>, retain: bool) -> MembershipAction {
+    MembershipAction::Change { change, retain }
 }
 
 /// By the reason of whoever gave the change up, or another.
-fn undone(row: &ChangeRow, otherwise: &str) -> Step {
+fn undone(row: &ChangeRow, otherwise: &str) -> MembershipAction {
     let reason = if row.reason.is_empty() {
         otherwise.into()
     } else {
         row.reason.clone()
     };
-    Step::End(ChangeOutcome::Undone { reason })
+    MembershipAction::End(ChangeOutcome::Undone { reason })
 }
 
 fn only(node: NodeId) -> BTreeSet<NodeId> {
     BTreeSet::from([node])
 }
 
-pub(super) fn next(view: &View) -> Step {
+pub(super) fn next(view: &View) -> MembershipAction {
     if !view.committed {
         return wait("for the membership to be stored by a majority");
     }
@@ -108,21 +108,21 @@ pub(super) fn next(view: &View) -> Step {
         MembershipChange::Replace { old, new } => view.replace(row, *old, *new),
         MembershipChange::Promote { node } => match () {
             () if !view.nodes.contains_key(node) => undone(row, "it is no member any more"),
-            () if view.votes(*node) => Step::End(ChangeOutcome::Done),
+            () if view.votes(*node) => MembershipAction::End(ChangeOutcome::Done),
             () if row.aborted => undone(row, "given up"),
             () => view
                 .caught_up(*node)
                 .unwrap_or_else(|| change(ChangeMembers::AddVoterIds(only(*node)), true)),
         },
         MembershipChange::Demote { node } => match () {
-            () if !view.votes(*node) => Step::End(ChangeOutcome::Done),
+            () if !view.votes(*node) => MembershipAction::End(ChangeOutcome::Done),
             () if row.aborted => undone(row, "given up"),
             () => view
                 .hand_over_from(*node)
                 .unwrap_or_else(|| change(ChangeMembers::RemoveVoters(only(*node)), true)),
         },
         MembershipChange::Remove { node } => match () {
-            () if !view.nodes.contains_key(node) => Step::End(ChangeOutcome::Done),
+            () if !view.nodes.contains_key(node) => MembershipAction::End(ChangeOutcome::Done),
             () if row.aborted => undone(row, "given up"),
             () => view
                 .hand_over_from(*node)
@@ -137,7 +137,9 @@ pub(super) fn next(view: &View) -> Step {
         },
         MembershipChange::SetAddress { node, peer, api } => match view.nodes.get(node) {
             None => undone(row, "it is no member any more"),
-            Some(address) if address.peer == **peer && address.api == **api => Step::End(ChangeOutcome::Done),
+            Some(address) if address.peer == **peer && address.api == **api => {
+                MembershipAction::End(ChangeOutcome::Done)
+            }
             Some(_) if row.aborted => undone(row, "given up"),
             Some(_) => {
                 let address = Address {
@@ -151,12 +153,12 @@ pub(super) fn next(view: &View) -> Step {
 }
 
 /// Without a change a leader has one thing to do: if it is drained, to leave the lead to another.
-fn idle(view: &View) -> Step {
+fn idle(view: &View) -> MembershipAction {
     if !view.drained.contains(&view.me) {
-        return Step::Idle;
+        return MembershipAction::Idle;
     }
     match view.successor(None) {
-        Some(to) if !view.drained.contains(&to) => Step::HandOver(to),
+        Some(to) if !view.drained.contains(&to) => MembershipAction::HandOver(to),
         _ => wait("for a voter that is not drained and can lead"),
     }
 }
@@ -171,9 +173,9 @@ impl View {
             .saturating_sub(self.matched.get(&node).copied().unwrap_or_default())
     }
 
-    fn add(&self, row: &ChangeRow, node: NodeId, voter: bool) -> Step {
+    fn add(&self, row: &ChangeRow, node: NodeId, voter: bool) -> MembershipAction {
         if self.votes(node) {
-            return Step::End(ChangeOutcome::Done);
+            return MembershipAction::End(ChangeOutcome::Done);
         }
         if let Some(step) = self.enter(row, node) {
             return step;
@@ -181,17 +183,17 @@ impl View {
         match self.caught_up(node) {
             Some(step) => step,
             None if voter => change(ChangeMembers::AddVoterIds(only(node)), true),
-            None => Step::End(ChangeOutcome::Done),
+            None => MembershipAction::End(ChangeOutcome::Done),
         }
     }
 
-    fn replace(&self, row: &ChangeRow, old: NodeId, new: NodeId) -> Step {
+    fn replace(&self, row: &ChangeRow, old: NodeId, new: NodeId) -> MembershipAction {
         if self.votes(new) {
             return if self.nodes.contains_key(&old) {
                 // Kept as a learner by whoever completed the change.
                 change(ChangeMembers::RemoveNodes(only(old)), false)
             } else {
-                Step::End(ChangeOutcome::Done)
+                MembershipAction::End(ChangeOutcome::Done)
             };
         }
         if let Some(step) = self.enter(row, new).or_else(|| self.caught_up(new)) {
@@ -204,7 +206,7 @@ impl View {
         // Now that the new one is there, the old one lets go.
         let mut others = self.voters.iter().flatten().filter(|node| **node != old);
         if !self.drained.contains(&old) && others.any(|node| !self.drained.contains(node)) {
-            return Step::Drain(old);
+            return MembershipAction::Drain(old);
         }
         let swap = vec![
             ChangeMembers::AddVoterIds(only(new)),
@@ -216,7 +218,7 @@ impl View {
     }
 
     /// Makes a new node a learner, or takes it out again when it is given up.
-    fn enter(&self, row: &ChangeRow, node: NodeId) -> Option<Step> {
+    fn enter(&self, row: &ChangeRow, node: NodeId) -> Option<MembershipAction> {
         match (self.nodes.contains_key(&node), row.aborted) {
             (false, true) => Some(undone(row, "given up")),
             (true, true) => Some(change(ChangeMembers::RemoveNodes(only(node)), false)),
@@ -224,15 +226,15 @@ impl View {
                 Some(address) => change(ChangeMembers::AddNodes(BTreeMap::from([(node, address.clone())])), true),
                 None => undone(row, "its address is not known"),
             }),
-            (true, false) if self.silence >= SILENCE_MAX => {
-                Some(Step::Abort(format!("node {node} did not answer for {SILENCE_MAX:?}")))
-            }
+            (true, false) if self.silence >= SILENCE_MAX => Some(MembershipAction::Abort(format!(
+                "node {node} did not answer for {SILENCE_MAX:?}"
+            ))),
             (true, false) => None,
         }
     }
 
     /// `None`: the node has caught up.
-    fn caught_up(&self, node: NodeId) -> Option<Step> {
+    fn caught_up(&self, node: NodeId) -> Option<MembershipAction> {
         if !self.answering.contains(&node) {
             return Some(wait(format!("for node {node} to answer")));
         }
@@ -250,12 +252,12 @@ impl View {
     }
 
     /// `None`: the node does not lead, or nobody else could.
-    fn hand_over_from(&self, node: NodeId) -> Option<Step> {
+    fn hand_over_from(&self, node: NodeId) -> Option<MembershipAction> {
         if node != self.me {
             return None;
         }
         Some(match self.successor(Some(node)) {
-            Some(to) => Step::HandOver(to),
+            Some(to) => MembershipAction::HandOver(to),
             None => wait(format!("for another voter that can lead in place of node {node}")),
         })
     }
@@ -270,7 +272,7 @@ impl View {
     }
 
     /// `None`: no worker session is left on the node, or it is not worth waiting for them.
-    fn sessions_left(&self, node: NodeId) -> Option<Step> {
+    fn sessions_left(&self, node: NodeId) -> Option<MembershipAction> {
         let worthwhile = self.sessions > 0 && self.since < SESSIONS_WAIT && self.answering.contains(&node);
         worthwhile.then(|| wait(format!("for {} worker sessions to leave node {node}", self.sessions)))
     }

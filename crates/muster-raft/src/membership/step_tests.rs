@@ -58,28 +58,28 @@ fn abort(view: &mut View) {
 
 fn waits_for(view: &View, what: &str) {
     match next(view) {
-        Step::Wait(text) => assert!(text.contains(what), "{text}"),
+        MembershipAction::Wait(text) => assert!(text.contains(what), "{text}"),
         other => panic!("{other:?}"),
     }
 }
 
-fn vote(nodes: &[NodeId]) -> Step {
+fn vote(nodes: &[NodeId]) -> MembershipAction {
     change(ChangeMembers::AddVoterIds(ids(nodes)), true)
 }
 
-fn gone() -> Step {
-    Step::End(ChangeOutcome::Undone {
+fn gone() -> MembershipAction {
+    MembershipAction::End(ChangeOutcome::Undone {
         reason: "given up".into(),
     })
 }
 
 const ADD: MembershipChange = MembershipChange::Add { node: 4, voter: true };
 const REPLACE: MembershipChange = MembershipChange::Replace { old: 3, new: 4 };
-const DONE: Step = Step::End(ChangeOutcome::Done);
+const DONE: MembershipAction = MembershipAction::End(ChangeOutcome::Done);
 
 #[test]
 fn nothing_to_do_is_nothing_done() {
-    assert_eq!(next(&view()), Step::Idle);
+    assert_eq!(next(&view()), MembershipAction::Idle);
     let mut uncommitted = view();
     uncommitted.committed = false;
     waits_for(&uncommitted, "majority");
@@ -129,7 +129,7 @@ fn a_new_node_can_be_given_up_until_it_votes() {
     learner(&mut silent, 500);
     silent.answering.remove(&4);
     silent.silence = SILENCE_MAX;
-    assert!(matches!(next(&silent), Step::Abort(_)));
+    assert!(matches!(next(&silent), MembershipAction::Abort(_)));
 }
 
 #[test]
@@ -168,13 +168,17 @@ fn a_learner_leaves_at_once() {
 fn a_leader_that_leaves_hands_over_first() {
     let mut view = with(MembershipChange::Remove { node: 1 });
     view.matched.insert(2, 990);
-    assert_eq!(next(&view), Step::HandOver(3), "to the one that has most");
+    assert_eq!(next(&view), MembershipAction::HandOver(3), "to the one that has most");
     view.drained = ids(&[1, 3]);
-    assert_eq!(next(&view), Step::HandOver(2), "rather to one that is not drained");
+    assert_eq!(
+        next(&view),
+        MembershipAction::HandOver(2),
+        "rather to one that is not drained"
+    );
     view.answering.clear();
     waits_for(&view, "another voter");
     let mut demoted = with(MembershipChange::Demote { node: 1 });
-    assert_eq!(next(&demoted), Step::HandOver(3));
+    assert_eq!(next(&demoted), MembershipAction::HandOver(3));
     demoted.me = 2;
     assert_eq!(next(&demoted), change(ChangeMembers::RemoveVoters(ids(&[1])), true));
 }
@@ -182,11 +186,11 @@ fn a_leader_that_leaves_hands_over_first() {
 #[test]
 fn a_replacement_is_one_change() {
     let mut view = with(REPLACE);
-    assert!(matches!(next(&view), Step::Change { .. }));
+    assert!(matches!(next(&view), MembershipAction::Change { .. }));
     learner(&mut view, 500);
     waits_for(&view, "catch up");
     learner(&mut view, 0);
-    assert_eq!(next(&view), Step::Drain(3), "now the old one lets go");
+    assert_eq!(next(&view), MembershipAction::Drain(3), "now the old one lets go");
     view.drained = ids(&[3]);
     view.sessions = 1;
     waits_for(&view, "1 worker sessions");
@@ -209,26 +213,29 @@ fn a_replaced_leader_hands_over_and_a_dead_one_need_not() {
     let mut view = with(MembershipChange::Replace { old: 1, new: 4 });
     learner(&mut view, 0);
     view.drained = ids(&[1]);
-    assert_eq!(next(&view), Step::HandOver(3), "a learner cannot lead yet");
+    assert_eq!(next(&view), MembershipAction::HandOver(3), "a learner cannot lead yet");
     let mut dead = with(REPLACE);
     learner(&mut dead, 0);
     dead.answering.remove(&3);
     dead.sessions = 5;
     dead.drained = ids(&[3]);
-    assert!(matches!(next(&dead), Step::Change { .. }));
+    assert!(matches!(next(&dead), MembershipAction::Change { .. }));
     let mut alone = with(MembershipChange::Replace { old: 2, new: 4 });
     alone.voters = vec![ids(&[1, 2])];
     learner(&mut alone, 0);
-    assert_eq!(next(&alone), Step::Drain(2), "this leader is not drained");
+    assert_eq!(next(&alone), MembershipAction::Drain(2), "this leader is not drained");
     alone.drained = ids(&[1]);
-    assert!(matches!(next(&alone), Step::Change { .. }), "nobody else would be left");
+    assert!(
+        matches!(next(&alone), MembershipAction::Change { .. }),
+        "nobody else would be left"
+    );
 }
 
 #[test]
 fn roles_and_addresses_change_in_place() {
     let mut view = with(MembershipChange::Promote { node: 4 });
     assert!(
-        matches!(next(&view), Step::End(ChangeOutcome::Undone { .. })),
+        matches!(next(&view), MembershipAction::End(ChangeOutcome::Undone { .. })),
         "it left"
     );
     learner(&mut view, 500);
@@ -247,16 +254,19 @@ fn roles_and_addresses_change_in_place() {
     assert_eq!(next(&view), change(to, true));
     view.nodes.insert(3, address(9));
     assert_eq!(next(&view), DONE);
-    assert!(matches!(next(&with(moved(9))), Step::End(ChangeOutcome::Undone { .. })));
+    assert!(matches!(
+        next(&with(moved(9))),
+        MembershipAction::End(ChangeOutcome::Undone { .. })
+    ));
 }
 
 #[test]
 fn a_drained_leader_leaves_the_lead_to_another() {
     let mut view = view();
     view.drained = ids(&[1]);
-    assert!(matches!(next(&view), Step::HandOver(_)));
+    assert!(matches!(next(&view), MembershipAction::HandOver(_)));
     view.drained = ids(&[1, 3]);
-    assert_eq!(next(&view), Step::HandOver(2));
+    assert_eq!(next(&view), MembershipAction::HandOver(2));
     view.matched.insert(2, 1);
     waits_for(&view, "not drained");
 }

@@ -3,18 +3,18 @@
 use tokio_util::sync::CancellationToken;
 
 use super::Started;
-use crate::agreement::{Agreement, HashBook};
+use crate::agreement::{Agreement, StateHashes};
 use crate::clock_watch::ClockWatch;
+use crate::disk_space::{DiskAlarm, DiskWatcher};
 use crate::history::HistoryWatch;
 use crate::membership::Parts;
 use crate::memory::MemoryWatch;
 use crate::purge::Purger;
 use crate::refill::Refill;
-use crate::room::{DiskAlarm, RoomWatch};
 use crate::silence::report_silence;
 use crate::succession::{Ours, watch_succession};
 
-pub(super) fn spawn_watchers(handle: &Started, disk_alarm: DiskAlarm, book: HashBook, stop: &CancellationToken) {
+pub(super) fn spawn_watchers(handle: &Started, disk_alarm: DiskAlarm, book: StateHashes, stop: &CancellationToken) {
     let Started { facts, memory, .. } = handle;
     let Parts {
         options,
@@ -28,7 +28,7 @@ pub(super) fn spawn_watchers(handle: &Started, disk_alarm: DiskAlarm, book: Hash
         ..
     } = &handle.membership;
     tokio::spawn(handle.availability.clone().watch(stop.clone()));
-    let room = RoomWatch {
+    let room = DiskWatcher {
         node: options.node,
         raft: raft.clone(),
         store: store.clone(),

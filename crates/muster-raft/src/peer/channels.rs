@@ -11,9 +11,9 @@ use parking_lot::{Mutex, RwLock};
 use tonic::transport::{Channel, Endpoint};
 
 use crate::convert;
+use crate::environment::Connect;
 use crate::options::{MemberConfig, RaftOptions};
 use crate::peer::{GROUP, MESSAGE_BYTES_MAX, WINDOW};
-use crate::surroundings::Connect;
 use crate::types::Address;
 
 /// What a connection is for. Each has its own, so that a heartbeat or a vote never queues behind megabytes of log.

@@ -16,7 +16,7 @@ use tonic::{Status, Streaming};
 use crate::error::{ProposeError, Waits};
 use crate::leadership::Lead;
 use crate::peer::server::Running;
-use crate::proposer::{Call, CallResult, Fate, Full, new_jobs};
+use crate::proposer::{Call, CallResult, Full, ProposalStatus, new_jobs};
 
 /// Groups of one node that may wait here; it sends fewer at a time.
 const DEPTH: usize = 64;
@@ -85,7 +85,7 @@ fn submit(running: &Running, from: NodeId, batch: &[u8]) -> Result<oneshot::Rece
         commands: batch.commands,
         line,
         bytes,
-        fate: Arc::new(Fate::default()),
+        fate: Arc::new(ProposalStatus::default()),
         reply,
         since: Instant::now(),
         deadline: Instant::now() + DEADLINE,

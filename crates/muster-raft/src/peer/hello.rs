@@ -9,7 +9,7 @@ use tonic::{Code, Request};
 use crate::convert;
 use crate::error::Error;
 use crate::peer::{Channels, Lane};
-use crate::witness::Witness;
+use crate::rollback_detection::SeenPosition;
 
 /// One question to one node.
 pub(crate) const ASK: Duration = Duration::from_secs(1);
@@ -25,16 +25,16 @@ pub(crate) struct Hello {
     pub(crate) members: Vec<NodeId>,
     pub(crate) configured: Vec<NodeId>,
     /// `None`: it does not take part itself, so it cannot say.
-    pub(crate) standing: Option<Standing>,
+    pub(crate) standing: Option<MemberStatus>,
     /// The lowest id above all that were ever used; 0: not known.
     pub(crate) next_node: NodeId,
     /// What it has seen of the one that asks.
-    pub(crate) witness: Option<Witness>,
+    pub(crate) witness: Option<SeenPosition>,
 }
 
 /// What a member's applied state says of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum MemberStatus {
     /// Nothing.
     Unknown,
     /// It is a member, or about to become one, and is to be found there.
@@ -43,7 +43,7 @@ pub(crate) enum Standing {
     Removed { index: u64 },
 }
 
-impl Standing {
+impl MemberStatus {
     pub(crate) fn out(core: &Core, node: NodeId) -> wire::Standing {
         use wire::standing::State;
         let Some(row) = core.node(node) else {
@@ -109,8 +109,8 @@ pub(crate) async fn hello(channels: &Channels, from: NodeId, to: NodeId) -> Resu
         initialised: reply.initialised,
         members: reply.members,
         configured: reply.configured,
-        standing: reply.standing.map(Standing::read),
+        standing: reply.standing.map(MemberStatus::read),
         next_node: reply.next_node,
-        witness: Witness::from_wire(reply.witnessed_vote, reply.witnessed_log),
+        witness: SeenPosition::from_wire(reply.witnessed_vote, reply.witnessed_log),
     }))
 }

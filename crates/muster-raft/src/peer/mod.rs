@@ -17,7 +17,7 @@ use std::time::Duration;
 pub(crate) use channels::{Channels, Client, Lane};
 pub(crate) use client::Network;
 pub(crate) use guard::{Caller, Guard};
-pub(crate) use hello::{ASK, Hello, Standing, hello};
+pub(crate) use hello::{ASK, Hello, MemberStatus, hello};
 pub(crate) use joins::{ask_hand_over, ask_progress, own_progress};
 pub(crate) use server::{PeerServer, Running, session_out};
 

@@ -9,7 +9,7 @@ use muster_core::{NodeId, SessionId};
 use muster_failpoint::failpoint;
 use muster_proto::peer as wire;
 use muster_proto::peer::peer_server::Peer;
-use muster_store::{Identity, Room, Store};
+use muster_store::{Identity, SpaceLevel, Store};
 use muster_tls::Tls;
 use openraft::errors::Fatal;
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, TransferLeaderRequest, VoteRequest, VoteResponse};
@@ -28,15 +28,15 @@ use crate::facts::Facts;
 use crate::leadership::Lead;
 use crate::membership;
 use crate::peer::transfer;
-use crate::peer::{Caller, GROUP, Standing, forwarded, joins};
+use crate::peer::{Caller, GROUP, MemberStatus, forwarded, joins};
 use crate::proposer::{Admission, Call};
 use crate::reads::ReadCall;
 use crate::refill::log_end;
 use crate::role::Role;
+use crate::rollback_detection::SeenPositions;
 use crate::sink::ApplySink;
 use crate::storage::SnapshotData;
 use crate::types::{LogId, OpenRaft, SnapshotMeta, TypeConfig};
-use crate::witness::Witnesses;
 
 /// A read index that another node waits for; its own deadline is shorter.
 const READ_DEADLINE: Duration = Duration::from_secs(5);
@@ -53,10 +53,10 @@ pub(crate) struct Running {
     pub(crate) lead: watch::Receiver<Lead>,
     pub(crate) role: watch::Receiver<Role>,
     pub(crate) membership: membership::Parts,
-    pub(crate) witnesses: Witnesses,
+    pub(crate) witnesses: SeenPositions,
     pub(crate) facts: Facts,
     pub(crate) clock: Arc<ReplicatedClock>,
-    /// Told of each try to hand over the lead: see `pulse.rs`.
+    /// Told of each try to hand over the lead: see `tick_driver.rs`.
     pub(crate) handover: Arc<Notify>,
 }
 
@@ -229,12 +229,12 @@ struct Check {
     node: NodeId,
     cluster: u128,
     contact: Contact,
-    room: Arc<dyn Fn() -> Room + Send + Sync>,
+    room: Arc<dyn Fn() -> SpaceLevel + Send + Sync>,
 }
 
 /// A node without room accepts nothing that its disk could not take.
-fn refuse_without_room(node: NodeId, room: Room) -> Result<(), Status> {
-    if room == Room::Out {
+fn refuse_without_room(node: NodeId, room: SpaceLevel) -> Result<(), Status> {
+    if room == SpaceLevel::Out {
         return Err(Status::resource_exhausted(format!("the disk of node {node} is full")));
     }
     Ok(())
@@ -306,7 +306,7 @@ impl Peer for PeerServer {
                 Lead::Other { node, .. } => node,
             };
             let state = running.membership.state.lock();
-            reply.standing = Some(Standing::out(&state.core, request.from));
+            reply.standing = Some(MemberStatus::out(&state.core, request.from));
             reply.next_node = state.core.next_node_id();
             if let Some(witness) = running.witnesses.of(&running.raft, request.from) {
                 reply.witnessed_vote = Some(convert::vote_out(witness.vote));

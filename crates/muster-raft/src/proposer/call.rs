@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::error::{ProposeError, Waits};
 use crate::proposer::Line;
 use crate::proposer::admission::Permit;
-use crate::{memory, room};
+use crate::{disk_space, memory};
 
 pub(crate) type CallResult = Result<Vec<Reply>, ProposeError>;
 
@@ -34,7 +34,7 @@ impl Full {
     pub(crate) fn error(self) -> ProposeError {
         match self {
             Self::Disk => ProposeError::DiskFull {
-                retry_after: room::RETRY_AFTER,
+                retry_after: disk_space::RETRY_AFTER,
             },
             Self::Memory { used, limit } => ProposeError::MemoryFull {
                 used,
@@ -78,14 +78,14 @@ pub(crate) fn brings_jobs(commands: &[Command]) -> bool {
 
 /// What the caller may conclude when its deadline passes. Shared between the caller and the proposer.
 #[derive(Debug, Default)]
-pub(crate) struct Fate(AtomicU8);
+pub(crate) struct ProposalStatus(AtomicU8);
 
 const WAITING: u8 = 0;
 const HANDED_OVER: u8 = 1;
 const UNCERTAIN: u8 = 2;
 const WITHDRAWN: u8 = 3;
 
-impl Fate {
+impl ProposalStatus {
     fn step(&self, from: u8, to: u8) -> bool {
         self.0
             .compare_exchange(from, to, Ordering::AcqRel, Ordering::Acquire)
@@ -131,7 +131,7 @@ pub(crate) struct Call {
     pub(crate) bytes: usize,
     /// What its line pays: the bytes of the tenant that brings most. A group that another node forwards has the jobs of many.
     pub(crate) cost: usize,
-    pub(crate) fate: Arc<Fate>,
+    pub(crate) fate: Arc<ProposalStatus>,
     pub(crate) reply: oneshot::Sender<CallResult>,
     /// When it began to wait here.
     pub(crate) since: Instant,
@@ -273,7 +273,7 @@ pub(crate) mod testing {
             count: 1,
             bytes,
             cost: bytes,
-            fate: Arc::new(Fate::default()),
+            fate: Arc::new(ProposalStatus::default()),
             reply,
             since: Instant::now(),
             deadline: Instant::now(),
@@ -290,7 +290,7 @@ mod tests {
 
     #[test]
     fn a_caller_concludes_only_what_is_certain() {
-        let fate = Fate::default();
+        let fate = ProposalStatus::default();
         assert!(fate.certain());
         assert!(fate.hand_over());
         assert!(!fate.withdraw(), "handed over: may take effect");
@@ -306,7 +306,7 @@ mod tests {
 
     #[test]
     fn a_withdrawn_call_is_not_handed_over() {
-        let fate = Fate::default();
+        let fate = ProposalStatus::default();
         assert!(fate.withdraw());
         assert!(!fate.hand_over());
         assert!(fate.certain());

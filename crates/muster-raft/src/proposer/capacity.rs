@@ -7,9 +7,9 @@ use super::Proposer;
 use super::call::{Call, Full, Group};
 use super::entry;
 use super::waiting::Line;
+use crate::disk_space;
 use crate::leadership::Lead;
 use crate::memory::Memory;
-use crate::room;
 use crate::silence::without_majority;
 
 /// A leader of which nothing was applied for so long is not slow, it is cut off: its clients find out by its silence.
@@ -18,7 +18,7 @@ const GOES_ON: Duration = Duration::from_secs(1);
 /// What decides about new jobs on the leader.
 #[derive(Clone, Default)]
 pub(crate) struct Capacity {
-    pub(crate) room: room::DiskAlarm,
+    pub(crate) room: disk_space::DiskAlarm,
     pub(crate) memory: Memory,
 }
 

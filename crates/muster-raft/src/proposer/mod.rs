@@ -28,7 +28,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use admission::{Admission, for_jobs};
 #[cfg(test)]
 pub(crate) use call::testing;
-pub(crate) use call::{Call, CallResult, Fate, Full, brings_jobs, new_jobs};
+pub(crate) use call::{Call, CallResult, Full, ProposalStatus, brings_jobs, new_jobs};
 pub(crate) use submit::Submitter;
 pub(crate) use waiting::Line;
 

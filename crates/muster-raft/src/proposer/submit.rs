@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use crate::error::ProposeError;
 use crate::options::RaftOptions;
 use crate::proposer::admission::Permit;
-use crate::proposer::{Admission, Call, CallResult, Fate, Line};
+use crate::proposer::{Admission, Call, CallResult, Line, ProposalStatus};
 
 /// Hands calls to the proposer and waits for them, on any runtime. Cheap to clone.
 #[derive(Clone)]
@@ -32,7 +32,7 @@ struct Admitted {
 
 /// A call on its way.
 struct Pending {
-    fate: Arc<Fate>,
+    fate: Arc<ProposalStatus>,
     answer: oneshot::Receiver<CallResult>,
 }
 
@@ -103,7 +103,7 @@ impl Submitter {
 
     fn send(&self, admitted: Admitted, deadline: Instant) -> Result<Pending, ProposeError> {
         let (reply, answer) = oneshot::channel();
-        let fate = Arc::new(Fate::default());
+        let fate = Arc::new(ProposalStatus::default());
         let call = Call {
             count: admitted.commands.len(),
             commands: admitted.commands,

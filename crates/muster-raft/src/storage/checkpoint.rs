@@ -12,7 +12,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::error::Error;
 use crate::handle::CheckpointStats;
-use crate::storage::held::StateUser;
+use crate::storage::lock_metrics::StateUser;
 use crate::storage::snapshot::SnapshotData;
 use crate::storage::state::{AppliedState, StateFacts};
 

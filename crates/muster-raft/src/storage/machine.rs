@@ -17,13 +17,13 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::agreement::{HashBook, comparable};
+use crate::agreement::{StateHashes, comparable};
 use crate::blocking::blocking;
 use crate::clock::ReplicatedClock;
 use crate::error::Error;
 use crate::memory::Memory;
 use crate::proposer::Proposed;
-use crate::sink::{AppliedEntry, ApplySink, WitnessedEntry};
+use crate::sink::{AppliedEntry, ApplySink, ObservedEntry};
 use crate::storage::checkpoint::CheckpointWriter;
 use crate::storage::snapshot::{Builder, SnapshotData, StateSnapshot, own};
 use crate::storage::state::{AppliedState, Decoded};
@@ -54,7 +54,7 @@ pub(crate) struct Machine {
     clock: Arc<ReplicatedClock>,
     proposed: Proposed,
     memory: Memory,
-    book: HashBook,
+    book: StateHashes,
     /// This node, and the highest feature level it understands.
     node: NodeId,
     level_max: u32,
@@ -74,7 +74,7 @@ pub(crate) struct MachineParts {
     pub(crate) clock: Arc<ReplicatedClock>,
     pub(crate) proposed: Proposed,
     pub(crate) memory: Memory,
-    pub(crate) book: HashBook,
+    pub(crate) book: StateHashes,
     pub(crate) node: NodeId,
     pub(crate) level_max: u32,
     pub(crate) fatal: Arc<watch::Sender<Option<Error>>>,
@@ -183,7 +183,7 @@ impl Machine {
         let ended = state.ended.len();
         let outcome = state.apply(entry)?;
         if let Some((witness, data, commands)) = witnessed {
-            witness.applied(&WitnessedEntry {
+            witness.applied(&ObservedEntry {
                 index: id.index,
                 term: id.leader_id.term,
                 data,

@@ -1,7 +1,7 @@
 //! Implements openraft's storage traits and holds the applied state.
 
 mod checkpoint;
-mod held;
+mod lock_metrics;
 mod log;
 mod machine;
 mod snapshot;
@@ -12,7 +12,7 @@ mod suite;
 
 pub(crate) use checkpoint::CheckpointWriter;
 pub use checkpoint::PinnedState;
-pub(crate) use held::StateUser;
+pub(crate) use lock_metrics::StateUser;
 pub(crate) use log::LogAdapter;
 pub(crate) use machine::{Machine, MachineParts, Watches};
 pub(crate) use snapshot::{SnapshotData, StateSnapshot};

@@ -19,18 +19,18 @@ use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::sync::watch;
 
-use crate::agreement::HashBook;
+use crate::agreement::StateHashes;
 use crate::clock::ReplicatedClock;
+use crate::environment::wall_clock;
 use crate::memory::Memory;
 use crate::proposer::Proposed;
 use crate::sink::{AppliedEntry, ApplySink};
 use crate::storage::{AppliedState, CheckpointWriter, LogAdapter, Machine, MachineParts, Watches};
-use crate::surroundings::wall_clock;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
-struct Deaf;
+struct NullSink;
 
-impl ApplySink for Deaf {
+impl ApplySink for NullSink {
     fn applied(&self, _applied: &AppliedEntry) {}
     fn restored(&self) {}
     fn vouched(&self, _from: NodeId, _sessions: &[SessionId]) {}
@@ -141,7 +141,7 @@ impl StoreBuilder<TypeConfig, FromFirst, Machine, Guard> for Builder {
             state,
             store: store.clone(),
             checkpointer,
-            sink: Arc::new(Deaf),
+            sink: Arc::new(NullSink),
             watches: Watches {
                 term_start: Arc::default(),
                 applied: watch::Sender::new(0),
@@ -151,7 +151,7 @@ impl StoreBuilder<TypeConfig, FromFirst, Machine, Guard> for Builder {
             clock: Arc::new(ReplicatedClock::new(0, wall_clock())),
             proposed: Proposed::default(),
             memory: Memory::default(),
-            book: HashBook::new(1),
+            book: StateHashes::new(1),
             node: 0,
             level_max: muster_core::LEVEL_MAX,
             fatal: Arc::new(watch::Sender::new(None)),

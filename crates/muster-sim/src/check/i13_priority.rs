@@ -16,18 +16,18 @@ type Labels = Vec<(Name, Name)>;
 /// What decides who may start a job: tenant, queue, kind, version, labels, cost and slots, limit keys.
 type Alike = (Name, Name, Name, u32, [Labels; 2], [u32; 2], Vec<(Name, u32)>);
 /// When it became available, in which place it was accepted.
-type Place = (u64, u64);
+type QueuePosition = (u64, u64);
 
 struct Job {
     line_of: usize,
-    place: Place,
+    place: QueuePosition,
     priority: Priority,
     waits: bool,
 }
 
 struct Lined {
     tenant: Name,
-    levels: [BTreeSet<Place>; LEVELS],
+    levels: [BTreeSet<QueuePosition>; LEVELS],
 }
 
 #[derive(Default)]
@@ -84,7 +84,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
 }
 
 impl Lines {
-    fn accepted(&mut self, job: &AcceptedJob, place: Place) {
+    fn accepted(&mut self, job: &AcceptedJob, place: QueuePosition) {
         if job.claims.ordering_key.is_some() {
             return;
         }
@@ -152,7 +152,7 @@ impl Lines {
         let Some(job) = self.jobs.get(&id) else { return };
         let lined = &self.all[job.line_of];
         let aging = self.aging.get(&lined.tenant).copied().unwrap_or(AGING);
-        let turn = |level: u64, (at, number): Place| (at.saturating_add(level.saturating_mul(aging)), number);
+        let turn = |level: u64, (at, number): QueuePosition| (at.saturating_add(level.saturating_mul(aging)), number);
         let own = turn(job.priority.level(), job.place);
         let heads = (0..)
             .zip(&lined.levels)

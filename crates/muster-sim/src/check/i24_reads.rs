@@ -20,7 +20,7 @@ struct Floor {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Step {
+enum ReadEvent {
     /// The read of this row begins.
     Begin(u32),
     /// The read of this row is answered.
@@ -44,10 +44,10 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     for (_, line, job, step) in steps(facts) {
         let floor = &mut floors[job as usize];
         match step {
-            Step::Begin(row) => known[row as usize] = *floor,
-            Step::There => floor.there = floor.there.or(Some(line)),
-            Step::Ended(state) => floor.ended = Some((state, line)),
-            Step::Answer(row) => {
+            ReadEvent::Begin(row) => known[row as usize] = *floor,
+            ReadEvent::There => floor.there = floor.there.or(Some(line)),
+            ReadEvent::Ended(state) => floor.ended = Some((state, line)),
+            ReadEvent::Answer(row) => {
                 findings.judge(1);
                 let seen = facts.reads[row as usize].seen;
                 // I22 says from when on such a job may be missing.
@@ -67,33 +67,38 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
 }
 
 /// All that happened, in the order of the recording clock; what begins at an instant begins before what is told then.
-fn steps(facts: &Facts) -> Vec<(Micros, Line, JobNo, Step)> {
+fn steps(facts: &Facts) -> Vec<(Micros, Line, JobNo, ReadEvent)> {
     let mut steps = Vec::new();
     for (row, read) in facts.reads.iter().enumerate() {
         let call = facts.call(read.call);
         if let (End::Ok, Some(told)) = (call.end, call.completed) {
-            steps.push((call.invoked.at, call.invoked.line, read.job, Step::Begin(row as u32)));
-            steps.push((told.at, told.line, read.job, Step::Answer(row as u32)));
+            steps.push((
+                call.invoked.at,
+                call.invoked.line,
+                read.job,
+                ReadEvent::Begin(row as u32),
+            ));
+            steps.push((told.at, told.line, read.job, ReadEvent::Answer(row as u32)));
         }
     }
     for ask in &facts.asks {
         if let (Some((job, ..)), Some(told)) = (ask.answer, facts.call(ask.call).completed) {
-            steps.push((told.at, told.line, job, Step::There));
+            steps.push((told.at, told.line, job, ReadEvent::There));
         }
     }
     for cancel in &facts.cancels {
         if let (Some(state), Some(told)) = (cancel.state, facts.call(cancel.call).completed)
             && state.is_terminal()
         {
-            steps.push((told.at, told.line, cancel.job, Step::Ended(state)));
+            steps.push((told.at, told.line, cancel.job, ReadEvent::Ended(state)));
         }
     }
     for attempt in &facts.attempts {
         if let (true, Some(told)) = (attempt.accepted_as(|how| how == How::Succeeded), attempt.accepted) {
-            steps.push((told.at, told.line, attempt.job, Step::Ended(JobState::Succeeded)));
+            steps.push((told.at, told.line, attempt.job, ReadEvent::Ended(JobState::Succeeded)));
         }
     }
-    steps.sort_unstable_by_key(|(at, line, _, step)| (*at, !matches!(step, Step::Begin(_)), *line));
+    steps.sort_unstable_by_key(|(at, line, _, step)| (*at, !matches!(step, ReadEvent::Begin(_)), *line));
     steps
 }
 

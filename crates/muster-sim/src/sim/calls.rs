@@ -7,7 +7,7 @@ use muster_core::{
 
 use crate::history::{Claims, Id, JobArgs, Operation, OperationKind};
 use crate::sim::rng::{Rng, mix};
-use crate::sim::{kept, limits};
+use crate::sim::{job_history, limits};
 
 pub(crate) const TENANTS: [&str; 4] = ["default", "acme", "umbra", "zeta"];
 /// The tenant without a quota. Its jobs have children: a worker is not told that they were refused, so its history would be wrong.
@@ -261,7 +261,7 @@ pub(super) fn settings(tenant: &str, rng: &mut Rng) -> Call {
         },
         aging: aging(rng),
         guaranteed_slots: guaranteed_slots(rng),
-        retention: kept::retention(rng),
+        retention: job_history::retention(rng),
         ..TenantSettings::default()
     };
     let operation = Operation::SetTenant {

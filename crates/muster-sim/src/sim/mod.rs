@@ -7,7 +7,7 @@ mod calls;
 mod clients;
 mod events;
 mod faults;
-mod kept;
+mod job_history;
 mod limits;
 mod log;
 mod node;

@@ -98,7 +98,7 @@ impl Ord for Due {
 
 /// Disturbances in force, each counted as often as it was begun and is not over.
 #[derive(Default)]
-pub(crate) struct Weather {
+pub(crate) struct ActiveFaults {
     pub(crate) delay: u32,
     pub(crate) drop: u32,
     pub(crate) duplicate: u32,
@@ -176,7 +176,7 @@ pub(crate) struct World<'w> {
     pub(crate) hashes: Vec<u64>,
     /// Highest fence the fenced resource has seen of each job.
     pub(crate) resource: HashMap<JobId, u64, Fast>,
-    pub(crate) weather: Weather,
+    pub(crate) weather: ActiveFaults,
     pub(crate) in_force: BTreeMap<usize, InForce>,
     pub(crate) facts: Option<Facts>,
     /// Where the history goes besides.
@@ -230,7 +230,7 @@ impl<'w> World<'w> {
             requests: BTreeMap::new(),
             hashes: Vec::new(),
             resource: HashMap::default(),
-            weather: Weather::default(),
+            weather: ActiveFaults::default(),
             in_force: BTreeMap::new(),
             facts: options.judged.then(|| Facts::new(header.clone())),
             copy,

@@ -1,6 +1,6 @@
 //! Encoded log records for the fixtures.
 
-use super::mark::{Owner, Refill};
+use super::high_water_mark::{Owner, Refill};
 use super::record::{Record, Vote, begin_at, decode_link, encode_link};
 use super::*;
 
@@ -13,7 +13,7 @@ pub(crate) fn all(entry: LogEntry) -> Vec<(&'static str, String, Vec<u8>, Decode
         number: 6,
         data: Bytes::from_static(b"vote"),
     };
-    let mark = Mark {
+    let mark = HighWaterMark {
         sequence: 8,
         owner: Some(Owner {
             cluster: 0xabcd,
@@ -40,7 +40,7 @@ pub(crate) fn all(entry: LogEntry) -> Vec<(&'static str, String, Vec<u8>, Decode
             format!("{:?}", Vote::decode(bytes).unwrap())
         }),
         ("log-mark-1", format!("{mark:?}"), mark.encode(), |bytes| {
-            format!("{:?}", Mark::decode(bytes).unwrap())
+            format!("{:?}", HighWaterMark::decode(bytes).unwrap())
         }),
     ]
 }

@@ -1,6 +1,6 @@
 //! Fuzz targets for the log's stored records.
 
-use super::mark::Mark;
+use super::high_water_mark::HighWaterMark;
 use super::record::{Record, Vote, decode_link, encode_link, seal};
 use crate::fuzz::again;
 
@@ -24,7 +24,7 @@ pub(crate) fn records(bytes: &[u8]) {
         ),
         1 => again(input, decode_link, |link| Ok(encode_link(link))),
         2 => again(input, Vote::decode, |vote| Ok(vote.encode())),
-        _ => again(input, Mark::decode, |mark| Ok(mark.encode())),
+        _ => again(input, HighWaterMark::decode, |mark| Ok(mark.encode())),
     }
 }
 

@@ -10,7 +10,7 @@ use super::types::LogBounds;
 
 /// A record and the number of the append that brought it.
 #[derive(Clone, Debug)]
-struct Kept {
+struct CachedRecord {
     record: Record,
     append: u64,
 }
@@ -24,7 +24,7 @@ pub(super) struct Index {
     pub end: Option<ChainEnd>,
     /// The vote saved last.
     pub vote: Option<Vote>,
-    tail: VecDeque<Kept>,
+    tail: VecDeque<CachedRecord>,
     tail_bytes: usize,
     /// Number of the last append made, and of the last one synced. Indexes would not do: after a truncation an index
     /// comes twice, and the entry that was not synced must stay.
@@ -43,7 +43,7 @@ impl Index {
             .map(|link| link.position)
             .filter(|end| Some(*end) != purged);
         let tail_bytes = recovered.tail.iter().map(Record::size).sum();
-        let kept = |record| Kept { record, append: 0 };
+        let kept = |record| CachedRecord { record, append: 0 };
         Self {
             purged: recovered.purged,
             end: recovered.end,
@@ -76,7 +76,7 @@ impl Index {
             self.tail_bytes += record.size();
             self.extent.push(record.entry.position, record.size() as u64, now);
             self.end = Some(record.link());
-            self.tail.push_back(Kept {
+            self.tail.push_back(CachedRecord {
                 record: record.clone(),
                 append: self.appends,
             });

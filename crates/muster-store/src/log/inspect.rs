@@ -6,7 +6,7 @@ use std::path::Path;
 use rocksdb::{DB, ReadOptions};
 
 use super::disk;
-use super::mark::Mark;
+use super::high_water_mark::HighWaterMark;
 use super::record::{ChainEnd, Record, VOTE_BYTES_MAX};
 use super::types::{EntryKind, LogEntry, LogPosition};
 use crate::codec::decode_batch;
@@ -92,7 +92,7 @@ fn entries(db: &DB, from: u64) -> impl Iterator<Item = (u64, Result<Record>)> {
 pub(crate) fn inspect(
     dir: &Path,
     scratch: &Path,
-    mark: &Mark,
+    mark: &HighWaterMark,
     report: &mut dyn FnMut(Error) -> ControlFlow<()>,
     read: &mut dyn FnMut(u64),
 ) -> LogSummary {
@@ -105,7 +105,7 @@ pub(crate) fn inspect(
 fn walk(
     dir: &Path,
     scratch: &Path,
-    mark: &Mark,
+    mark: &HighWaterMark,
     summary: &mut LogSummary,
     report: &mut dyn FnMut(Error) -> ControlFlow<()>,
     read: &mut dyn FnMut(u64),

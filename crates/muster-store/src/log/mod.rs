@@ -13,9 +13,9 @@ mod extent;
 pub(crate) mod fixture;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzz;
+pub(crate) mod high_water_mark;
 mod index;
 pub(crate) mod inspect;
-pub(crate) mod mark;
 mod queue;
 pub(crate) mod record;
 mod types;
@@ -38,9 +38,9 @@ use muster_failpoint::failpoint;
 use parking_lot::Mutex;
 use rocksdb::DB;
 
+use self::high_water_mark::{HighWaterMark, HighWaterMarkFiles, Owner};
 use self::index::Index;
-use self::mark::{Mark, MarkFiles, Owner};
-use self::queue::{MarkChange, Op, Queue};
+use self::queue::{HighWaterMarkChange, Op, Queue};
 use self::record::{ChainEnd, Record, VOTE_BYTES_MAX, Vote, entry_key};
 pub use self::types::{AppendDone, EntryKind, LogBounds, LogEntry, LogPosition};
 use self::writer::Writer;
@@ -93,8 +93,8 @@ impl LogStore {
     /// directory is new: log and mark are made.
     pub(crate) fn open(
         options: &StoreOptions,
-        files: MarkFiles,
-        mark: Option<Mark>,
+        files: HighWaterMarkFiles,
+        mark: Option<HighWaterMark>,
         alarm: Arc<Alarm>,
     ) -> Result<Self> {
         let path = options.dir.join(DIR);
@@ -325,24 +325,24 @@ impl LogStore {
 
     /// Notes in the mark whom the directory belongs to.
     pub(crate) fn bind(&self, owner: Owner) -> Result<()> {
-        self.change_mark(MarkChange::Owner(owner))
+        self.change_mark(HighWaterMarkChange::Owner(owner))
     }
 
     /// Notes in the mark that the log holds again what the node had, after all that was appended is synced.
     pub(crate) fn end_refill(&self) -> Result<()> {
-        self.change_mark(MarkChange::Refilled)
+        self.change_mark(HighWaterMarkChange::Refilled)
     }
 
     /// Notes in the mark that data of a feature level is about to come.
     pub(crate) fn raise_level(&self, level: u32) -> Result<()> {
-        self.change_mark(MarkChange::Level(level))
+        self.change_mark(HighWaterMarkChange::Level(level))
     }
 
-    fn change_mark(&self, change: MarkChange) -> Result<()> {
+    fn change_mark(&self, change: HighWaterMarkChange) -> Result<()> {
         let shared = &self.handle.shared;
         shared.usable()?;
         let (done, wait) = sync_channel(1);
-        if let Err(op) = shared.queue.push(Op::Mark { change, done }) {
+        if let Err(op) = shared.queue.push(Op::HighWaterMark { change, done }) {
             op.refuse(&shared.closed());
         }
         wait.recv().unwrap_or_else(|_| Err(shared.closed()))
@@ -482,7 +482,7 @@ impl Drop for Handle {
     }
 }
 
-fn start(shared: Arc<Shared>, files: MarkFiles, mark: Mark, path: &Path) -> Result<JoinHandle<()>> {
+fn start(shared: Arc<Shared>, files: HighWaterMarkFiles, mark: HighWaterMark, path: &Path) -> Result<JoinHandle<()>> {
     std::thread::Builder::new()
         .name("log-writer".into())
         .spawn(move || {
@@ -497,16 +497,21 @@ fn start(shared: Arc<Shared>, files: MarkFiles, mark: Mark, path: &Path) -> Resu
 }
 
 /// Compares what was found with the mark; makes the mark of a new log.
-fn check_mark(db: &DB, recovered: &disk::Recovered, mark: Option<Mark>, files: &MarkFiles) -> Result<Mark> {
+fn check_mark(
+    db: &DB,
+    recovered: &disk::Recovered,
+    mark: Option<HighWaterMark>,
+    files: &HighWaterMarkFiles,
+) -> Result<HighWaterMark> {
     let Some(mark) = mark else {
         if recovered.end.is_some() || recovered.vote.is_some() {
             return Err(Error::MarkLost {
                 detail: "they are missing beside a log that is not empty".into(),
             });
         }
-        let mark = Mark {
+        let mark = HighWaterMark {
             sequence: 1,
-            ..Mark::default()
+            ..HighWaterMark::default()
         };
         files.sync(&mark)?;
         return Ok(mark);

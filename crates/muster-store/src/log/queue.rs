@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
-use super::mark::Owner;
+use super::high_water_mark::Owner;
 use super::record::{ChainEnd, Record, Vote};
 use super::types::AppendDone;
 use crate::{Error, Result};
@@ -31,15 +31,15 @@ pub(super) enum Op {
     /// Store a vote.
     Vote { vote: Vote, done: SyncSender<Result<()>> },
     /// Change what the mark says beside end and vote, after all that came before is synced.
-    Mark {
-        change: MarkChange,
+    HighWaterMark {
+        change: HighWaterMarkChange,
         done: SyncSender<Result<()>>,
     },
 }
 
 /// A change of the mark that no change of the log brings along.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum MarkChange {
+pub(super) enum HighWaterMarkChange {
     /// The directory belongs to a node.
     Owner(Owner),
     /// What the node had is here again.
@@ -60,7 +60,7 @@ impl Op {
     pub fn refuse(self, error: &Error) {
         match self {
             Self::Append { done, .. } => done(Err(error.clone())),
-            Self::Truncate { done, .. } | Self::Vote { done, .. } | Self::Mark { done, .. } => {
+            Self::Truncate { done, .. } | Self::Vote { done, .. } | Self::HighWaterMark { done, .. } => {
                 drop(done.send(Err(error.clone())));
             }
             Self::Purge { .. } => {}

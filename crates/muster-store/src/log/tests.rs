@@ -21,7 +21,7 @@ fn open(dir: &Path) -> Result<LogStore> {
 }
 
 fn open_with(options: &StoreOptions) -> Result<LogStore> {
-    let (files, mark) = MarkFiles::open(&options.dir)?;
+    let (files, mark) = HighWaterMarkFiles::open(&options.dir)?;
     LogStore::open(options, files, mark, Arc::new(Alarm::new(&options.dir)))
 }
 
@@ -62,7 +62,7 @@ fn copy(from: &Path) -> TempDir {
 fn copy_marked(from: &Path, end: LogPosition) -> TempDir {
     for _ in 0..1_000 {
         let image = copy(from);
-        let (_, mark) = MarkFiles::open(image.path()).unwrap();
+        let (_, mark) = HighWaterMarkFiles::open(image.path()).unwrap();
         if mark.is_some_and(|mark| mark.end.is_some_and(|found| found.position == end)) {
             return image;
         }
@@ -349,7 +349,7 @@ fn the_mark_holds_the_vote_itself_and_the_end_of_a_snapshot() {
     ));
     log.purge(position(90, 2)).unwrap();
     drop(log);
-    let mark = MarkFiles::look(dir.path()).unwrap().unwrap();
+    let mark = HighWaterMarkFiles::look(dir.path()).unwrap().unwrap();
     assert_eq!(mark.vote.unwrap().data, "one");
     assert_eq!(mark.end.unwrap().position, position(90, 2));
     assert_eq!(open(dir.path()).unwrap().bounds().last, Some(position(90, 2)));
@@ -364,8 +364,8 @@ fn an_empty_log_with_a_vote_goes_on_from_it() {
         log.save_vote(Bytes::copy_from_slice(vote)).unwrap();
     }
     drop(log);
-    let (files, mark) = MarkFiles::open(dir.path()).unwrap();
-    let mark = Mark {
+    let (files, mark) = HighWaterMarkFiles::open(dir.path()).unwrap();
+    let mark = HighWaterMark {
         end: None,
         ..mark.unwrap()
     };
@@ -475,7 +475,7 @@ fn the_newest_entries_stay_in_memory_while_they_are_not_synced() {
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+enum LogOperation {
     Append(u8, u16),
     Truncate(u8),
     Purge(u8),
@@ -484,14 +484,14 @@ enum Step {
     Reopen,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = LogOperation> {
     prop_oneof![
-        6 => (1_u8..6, 0_u16..300).prop_map(|(count, size)| Step::Append(count, size)),
-        2 => (0_u8..12).prop_map(Step::Truncate),
-        2 => (0_u8..12).prop_map(Step::Purge),
-        4 => (any::<u8>(), any::<u8>(), 0_u16..2000).prop_map(|(from, to, bytes)| Step::Read(from, to, bytes)),
-        1 => any::<u8>().prop_map(Step::Vote),
-        1 => Just(Step::Reopen),
+        6 => (1_u8..6, 0_u16..300).prop_map(|(count, size)| LogOperation::Append(count, size)),
+        2 => (0_u8..12).prop_map(LogOperation::Truncate),
+        2 => (0_u8..12).prop_map(LogOperation::Purge),
+        4 => (any::<u8>(), any::<u8>(), 0_u16..2000).prop_map(|(from, to, bytes)| LogOperation::Read(from, to, bytes)),
+        1 => any::<u8>().prop_map(LogOperation::Vote),
+        1 => Just(LogOperation::Reopen),
     ]
 }
 
@@ -534,38 +534,38 @@ proptest! {
         let mut term = 1;
         for step in steps {
             match step {
-                Step::Append(count, size) => {
+                LogOperation::Append(count, size) => {
                     let from = model.last().map_or(0, |last| last.index + 1);
                     let new: Vec<_> =
                         (from..from + u64::from(count)).map(|index| entry(index, term, size.into())).collect();
                     append(&log, new.clone()).unwrap();
                     model.entries.extend(new);
                 }
-                Step::Truncate(back) => {
+                LogOperation::Truncate(back) => {
                     term += 1;
                     let keep = model.entries.len().saturating_sub(back.into());
                     model.entries.truncate(keep);
                     log.truncate_after(model.last()).unwrap();
                 }
-                Step::Purge(count) => {
+                LogOperation::Purge(count) => {
                     let upto = usize::from(count).min(model.entries.len());
                     if let Some(last) = model.entries.drain(..upto).next_back() {
                         model.purged = Some(last.position);
                         log.purge(last.position).unwrap();
                     }
                 }
-                Step::Read(from, to, bytes) => {
+                LogOperation::Read(from, to, bytes) => {
                     let begin = model.purged.map_or(0, |purged| purged.index + 1);
                     let (from, to) = (begin + u64::from(from % 32), begin + u64::from(to % 32));
                     let found = log.read(from, to, bytes.into()).unwrap();
                     prop_assert_eq!(found, model.read(from, to, bytes.into()));
                 }
-                Step::Vote(byte) => {
+                LogOperation::Vote(byte) => {
                     let vote = Bytes::from(vec![byte; 9]);
                     log.save_vote(vote.clone()).unwrap();
                     model.vote = Some(vote);
                 }
-                Step::Reopen => {
+                LogOperation::Reopen => {
                     drop(log);
                     log = open_with(&options).unwrap();
                 }

@@ -8,8 +8,8 @@ use muster_failpoint::failpoint;
 use rocksdb::{WriteBatch, WriteOptions};
 
 use super::Shared;
-use super::mark::{Mark, MarkFiles, Refill};
-use super::queue::{MarkChange, Op, Taken};
+use super::high_water_mark::{HighWaterMark, HighWaterMarkFiles, Refill};
+use super::queue::{HighWaterMarkChange, Op, Taken};
 use super::record::{ChainEnd, PURGED_KEY, VOTE_KEY, encode_link, entry_key};
 use crate::{Error, Result};
 
@@ -26,8 +26,8 @@ struct Written {
 
 pub(super) struct Writer {
     shared: Arc<Shared>,
-    files: MarkFiles,
-    mark: Mark,
+    files: HighWaterMarkFiles,
+    mark: HighWaterMark,
     /// The mark changed since it was synced last.
     mark_due: bool,
     mark_synced: Instant,
@@ -35,7 +35,7 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    pub fn new(shared: Arc<Shared>, files: MarkFiles, mark: Mark) -> Self {
+    pub fn new(shared: Arc<Shared>, files: HighWaterMarkFiles, mark: HighWaterMark) -> Self {
         Self {
             shared,
             files,
@@ -106,7 +106,9 @@ impl Writer {
                     done(Ok(()));
                 }
                 // Nobody waits any more only if the waiting thread is gone.
-                Op::Truncate { done, .. } | Op::Vote { done, .. } | Op::Mark { done, .. } => drop(done.send(Ok(()))),
+                Op::Truncate { done, .. } | Op::Vote { done, .. } | Op::HighWaterMark { done, .. } => {
+                    drop(done.send(Ok(())))
+                }
                 Op::Purge { .. } => {}
             }
         }
@@ -162,11 +164,11 @@ impl Writer {
                     self.mark.vote = Some(vote.clone());
                     (written.synced, written.mark) = (true, true);
                 }
-                Op::Mark { change, .. } => {
+                Op::HighWaterMark { change, .. } => {
                     match change {
-                        MarkChange::Owner(owner) => self.mark.owner = Some(*owner),
-                        MarkChange::Refilled => self.mark.refill = Refill::No,
-                        MarkChange::Level(level) => self.mark.level = self.mark.level.max(*level),
+                        HighWaterMarkChange::Owner(owner) => self.mark.owner = Some(*owner),
+                        HighWaterMarkChange::Refilled => self.mark.refill = Refill::No,
+                        HighWaterMarkChange::Level(level) => self.mark.level = self.mark.level.max(*level),
                     }
                     (written.synced, written.mark) = (true, true);
                 }

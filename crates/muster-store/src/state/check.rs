@@ -33,7 +33,7 @@ pub struct StateCounts {
 pub(crate) type Report<'a> = &'a mut dyn FnMut(Error) -> ControlFlow<()>;
 
 /// Looks at a key and its value.
-type Look<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<()>;
+type RecordVisitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<()>;
 
 /// Reads all records. `read` is called with every 1,000th record.
 pub(super) fn records(state: &Generation, report: Report<'_>, read: &mut dyn FnMut(u64)) -> Result<StateCounts> {
@@ -156,7 +156,7 @@ pub(super) fn indexes(state: &Generation, report: Report<'_>) -> Result<()> {
 }
 
 /// Calls `look` with all pairs of a family. A fault of the database itself ends the scan of the family.
-fn scan(state: &Generation, family: &ColumnFamily, report: Report<'_>, look: Look<'_>) -> ControlFlow<()> {
+fn scan(state: &Generation, family: &ColumnFamily, report: Report<'_>, look: RecordVisitor<'_>) -> ControlFlow<()> {
     let mut options = ReadOptions::default();
     options.fill_cache(false);
     options.set_readahead_size(READAHEAD);

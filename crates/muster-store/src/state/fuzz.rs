@@ -19,7 +19,7 @@ pub(crate) fn snapshot(bytes: &[u8]) {
     } else {
         rest.to_vec()
     };
-    let place = Place::make();
+    let place = ScratchDirectory::make();
     std::fs::write(place.0.join("packed"), stream).expect("the temporary directory is writable");
     let to = place.0.join("unpacked");
     drop(pack::unpack(&place.0.join("packed"), &to));
@@ -40,9 +40,9 @@ pub(crate) fn indexes(bytes: &[u8]) {
 }
 
 /// A directory that goes with its owner; in memory where there is such a place, since each input needs one.
-struct Place(PathBuf);
+struct ScratchDirectory(PathBuf);
 
-impl Place {
+impl ScratchDirectory {
     fn make() -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let memory = Path::new("/dev/shm");
@@ -58,7 +58,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for ScratchDirectory {
     fn drop(&mut self) {
         drop(std::fs::remove_dir_all(&self.0));
     }

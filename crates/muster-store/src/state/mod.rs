@@ -48,7 +48,7 @@ use crate::alarm::Alarm;
 use crate::codec::{Meta, encode_key, encode_meta, encode_row};
 use crate::database::FEW_FILES;
 use crate::log::LogPosition;
-use crate::space::{Room, SpaceGuard};
+use crate::space::{SpaceGuard, SpaceLevel};
 use crate::{Error, Result, StoreOptions};
 
 /// Directory of snapshots in the data directory.
@@ -302,7 +302,7 @@ impl StateStore {
         let due =
             writing.unflushed_bytes >= options.flush_bytes || writing.flushed_at.elapsed() >= options.flush_interval;
         // The log has it all; a flush that finds no room would end the node.
-        let room = |space: &SpaceGuard| space.look().map_or(true, |space| space.room != Room::Out);
+        let room = |space: &SpaceGuard| space.look().map_or(true, |space| space.room != SpaceLevel::Out);
         let flushed = due && room(&self.shared.space);
         if flushed {
             self.flush_locked(&mut writing, &state)?;
@@ -511,7 +511,7 @@ impl StateStore {
         budget: usize,
     ) -> Result<(Vec<Arc<JobRow>>, Option<HistoryCursor>)> {
         let (limit, budget) = (limit.max(1), budget.max(1));
-        let from = page.map_or(history::Place::FIRST, HistoryCursor::after);
+        let from = page.map_or(history::HistoryPosition::FIRST, HistoryCursor::after);
         // One more than can be looked at, to know whether there is more.
         let (unwritten, gone) = {
             let mut overlay = self.shared.overlay.lock();
@@ -536,7 +536,7 @@ impl StateStore {
         let _writing = self.shared.writing.lock();
         let (unwritten, gone) = {
             let mut overlay = self.shared.overlay.lock();
-            let unwritten = overlay.from(tenant, history::Place::FIRST, usize::MAX);
+            let unwritten = overlay.from(tenant, history::HistoryPosition::FIRST, usize::MAX);
             (unwritten, self.gone(&overlay))
         };
         self.shared

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use muster_core::{AuditRecord, JobId, JobRow, Name, TenantId};
 
 use super::generation::Generation;
-use super::history::{Place, Removals};
+use super::history::{HistoryPosition, Removals};
 use super::types::KeyHolder;
 use crate::Result;
 
-type Key = (TenantId, Place);
+type Key = (TenantId, HistoryPosition);
 
 fn key_of(row: &JobRow) -> Key {
-    (row.tenant, Place::of(row))
+    (row.tenant, HistoryPosition::of(row))
 }
 
 #[derive(Debug, Default)]
@@ -89,7 +89,12 @@ impl Overlay {
     }
 
     /// Jobs of a tenant from a place on, at most `limit`.
-    pub fn from(&mut self, tenant: TenantId, place: Place, limit: usize) -> Vec<(Place, Arc<JobRow>)> {
+    pub fn from(
+        &mut self,
+        tenant: TenantId,
+        place: HistoryPosition,
+        limit: usize,
+    ) -> Vec<(HistoryPosition, Arc<JobRow>)> {
         self.index_fresh();
         let jobs = self.jobs.range((tenant, place)..);
         let own = jobs.take_while(|((owner, _), _)| *owner == tenant);

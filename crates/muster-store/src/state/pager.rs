@@ -11,7 +11,7 @@ use muster_core::{Core, JobRow, JobSpec, RestoreError, Row};
 use muster_paging::Pages;
 use parking_lot::Mutex;
 
-use crate::space::{Room, SpaceGuard};
+use crate::space::{SpaceGuard, SpaceLevel};
 
 /// Payloads that share a file. Less would make many files, each of which takes an entry in the process's table of mappings.
 const FILE: u64 = 4 << 20;
@@ -70,7 +70,7 @@ impl Pager {
         }
         let jobs = std::mem::take(&mut *gathered);
         drop(gathered);
-        if self.pages.bytes() > WASTE.0 * paged + WASTE.1 || self.space.room_for(size) != Room::Enough {
+        if self.pages.bytes() > WASTE.0 * paged + WASTE.1 || self.space.room_for(size) != SpaceLevel::Enough {
             return Vec::new();
         }
         let payloads: Vec<Bytes> = jobs.iter().map(|job| job.spec.payload.data.clone()).collect();
@@ -145,7 +145,7 @@ impl Loader<'_> {
     }
 
     fn write_payloads(&mut self) {
-        if self.pager.space.room_for(std::mem::take(&mut self.held_bytes)) != Room::Enough {
+        if self.pager.space.room_for(std::mem::take(&mut self.held_bytes)) != SpaceLevel::Enough {
             return;
         }
         let payloads: Vec<Bytes> = self.held.iter().map(|job| job.spec.payload.data.clone()).collect();

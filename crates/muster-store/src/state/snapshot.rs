@@ -80,12 +80,12 @@ impl Drop for PinnedSnapshot {
 pub(super) struct Snapshots {
     dir: PathBuf,
     number: u64,
-    kept: Option<Kept>,
+    kept: Option<RetainedSnapshot>,
 }
 
 /// A snapshot for transfers.
 #[derive(Debug)]
-struct Kept {
+struct RetainedSnapshot {
     snapshot: Arc<PinnedSnapshot>,
     used: Instant,
 }
@@ -123,7 +123,7 @@ impl Snapshots {
 
     /// Keeps a snapshot for later transfers.
     pub fn keep(&mut self, snapshot: &Arc<PinnedSnapshot>) {
-        self.kept = Some(Kept {
+        self.kept = Some(RetainedSnapshot {
             snapshot: snapshot.clone(),
             used: Instant::now(),
         });

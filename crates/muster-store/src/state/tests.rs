@@ -456,13 +456,13 @@ fn without_room_a_checkpoint_is_written_and_not_flushed() {
         ..options(dir.path())
     };
     let store = open_with(&options).unwrap();
-    assert_eq!(store.shared.space.look().unwrap().room, Room::Out);
+    assert_eq!(store.shared.space.look().unwrap().room, SpaceLevel::Out);
     assert!(!store.write(with_rows(5)).unwrap().flushed);
     assert_eq!(store.load().unwrap().rows.len(), rows().len());
     assert_eq!(store.durable_applied(), None);
     drop(store);
     options.disk_reserve = Some(0);
     let store = open_with(&options).unwrap();
-    assert_eq!(store.shared.space.look().unwrap().room, Room::Enough);
+    assert_eq!(store.shared.space.look().unwrap().room, SpaceLevel::Enough);
     assert!(store.write(with_rows(5)).unwrap().flushed);
 }

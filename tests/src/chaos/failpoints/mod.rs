@@ -5,7 +5,7 @@ mod outcome;
 mod plan;
 mod points;
 mod trial;
-mod ways;
+mod triggers;
 
 use std::path::Path;
 

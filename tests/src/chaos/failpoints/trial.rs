@@ -10,8 +10,8 @@ use muster_sim::history::{Fault as Written, FaultKind, OperationKind, Record};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::plan::{Action, Role, Trial, Way};
-use super::ways::Pusher;
+use super::plan::{Action, Role, Trial, Trigger};
+use super::triggers::Pusher;
 use crate::chaos::faults::{BACK, Injector, REFUSED};
 
 /// Exit code of a node that met damage, or another failure, while it ran.
@@ -35,14 +35,14 @@ pub(super) struct Tried {
 }
 
 /// How long it is waited for a node to pass a point.
-fn budget(way: Way) -> Duration {
+fn budget(way: Trigger) -> Duration {
     let seconds = match way {
-        Way::Load | Way::Drain => 6,
-        Way::HandOver | Way::Workers => 10,
-        Way::Fall | Way::Down | Way::Backup => 15,
-        Way::Purge | Way::Feed | Way::CutOff => 25,
+        Trigger::Load | Trigger::Drain => 6,
+        Trigger::HandOver | Trigger::Workers => 10,
+        Trigger::Fall | Trigger::Down | Trigger::Backup => 15,
+        Trigger::Purge | Trigger::Feed | Trigger::CutOff => 25,
         // As long as it takes: these are done once.
-        Way::Start | Way::Refill | Way::Members | Way::Join => 150,
+        Trigger::Start | Trigger::Refill | Trigger::Members | Trigger::Join => 150,
     };
     Duration::from_secs(seconds)
 }
@@ -206,7 +206,7 @@ impl<'a> Armed<'a> {
         injector.cluster().ended(node);
         // Damage that is met late ends a node that is to refill itself.
         let for_point = self.last_word().is_some_and(|word| word.contains("failpoint "));
-        if self.trial.way != Way::Refill || status.code() != Some(FAILED_RUNNING) || for_point {
+        if self.trial.way != Trigger::Refill || status.code() != Some(FAILED_RUNNING) || for_point {
             if self.active {
                 self.ended = Some(status);
             } else {

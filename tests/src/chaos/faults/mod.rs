@@ -1,13 +1,13 @@
 //! Defines and schedules faults, and records whether they took effect.
 
+mod availability;
 mod deck;
 mod disk;
-mod lacking;
 mod machines;
 mod members;
 mod network;
 mod node;
-mod places;
+mod requirements;
 mod schedule;
 mod workers;
 
@@ -16,11 +16,11 @@ use std::str::FromStr;
 
 use muster_sim::history::FaultKind;
 
+pub(in crate::chaos) use availability::{BACK, REFUSED};
 use disk::Disk;
-pub(crate) use lacking::lacking;
 pub(crate) use machines::Machines;
 pub(in crate::chaos) use members::Operator;
-pub(in crate::chaos) use places::{BACK, REFUSED};
+pub(crate) use requirements::lacking;
 pub(crate) use schedule::{Injector, Log};
 pub(in crate::chaos) use workers::inject as trouble_workers;
 

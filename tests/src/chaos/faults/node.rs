@@ -8,7 +8,7 @@ use rand::seq::SliceRandom;
 use tokio::time::Instant;
 
 use super::Fault;
-use super::places::BACK;
+use super::availability::BACK;
 use super::schedule::{Effect, Injector};
 use crate::Clock;
 use crate::damage;

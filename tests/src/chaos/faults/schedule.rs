@@ -13,8 +13,8 @@ use rand::rngs::StdRng;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::availability::Exceptions;
 use super::deck::Deck;
-use super::places::Exceptions;
 use super::{Fault, Machines, Sort, members, network, node, workers};
 use crate::Cluster;
 use crate::chaos::net::Net;

@@ -4,8 +4,8 @@ mod sweep;
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
-use muster_backup::Payloads;
 use muster_core::{Blob, Core, JobSpec, SECOND_RELEASE};
+use muster_object_storage::Payloads;
 use muster_proto::v1;
 use tokio::time::{Instant, timeout_at};
 
@@ -79,7 +79,7 @@ impl Api {
                 spec.set_blob(Some(to));
                 Ok(true)
             }
-            Ok(Err(muster_backup::Error::Missing { .. })) => Ok(false),
+            Ok(Err(muster_object_storage::Error::Missing { .. })) => Ok(false),
             Ok(Err(error)) => Err(Error::NotDone(format!("the payload cannot be copied: {error}"))),
             Err(_) => Err(Error::DeadlinePassed("the payload was being copied")),
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use muster_backup::{Backups, Payloads};
+use muster_object_storage::{Backups, Payloads};
 use muster_raft::Role;
 
 use crate::api::WeakApi;

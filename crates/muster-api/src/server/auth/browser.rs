@@ -8,7 +8,7 @@ use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
-use muster_oidc::{Departure, LoginError, Voucher};
+use muster_oidc::{Departure, LoginError, LoginGrant};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
@@ -28,9 +28,9 @@ const STEPS_MAX: usize = 16;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-enum Step {
+enum LoginAction {
     Begin(Departure),
-    Redeem(Voucher),
+    Redeem(LoginGrant),
     /// With the refresh token.
     End(String),
 }
@@ -70,12 +70,12 @@ async fn take(guard: &Guard, steps: &Semaphore, body: Body) -> Result<Value, Err
     let busy = |_| LoginError::Unusable(format!("{STEPS_MAX} logins wait for it already"));
     let _turn = steps.try_acquire().map_err(busy)?;
     Ok(match step {
-        Step::Begin(departure) => json!({ "page": provider.login_page(&client, &departure).await?.as_str() }),
-        Step::Redeem(voucher) => {
+        LoginAction::Begin(departure) => json!({ "page": provider.login_page(&client, &departure).await?.as_str() }),
+        LoginAction::Redeem(voucher) => {
             let given = provider.redeem(&client, &voucher).await?;
             json!({ "token": given.token, "refreshToken": given.refresh_token, "seconds": given.good_for.as_secs() })
         }
-        Step::End(refresh_token) => {
+        LoginAction::End(refresh_token) => {
             provider.end_login(&client, &refresh_token).await?;
             json!({})
         }

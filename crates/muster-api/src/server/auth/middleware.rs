@@ -28,13 +28,13 @@ const FRAME_HEADER: usize = 5;
 
 /// Lets calls in.
 #[derive(Clone)]
-pub(crate) struct Door {
+pub(crate) struct AuthMiddleware {
     guard: Arc<Guard>,
     json: JsonLayer,
     local: bool,
 }
 
-impl Door {
+impl AuthMiddleware {
     /// `json` words refusals for callers without gRPC. `local`: for the socket in the data directory, which only administrators can open.
     pub(crate) fn new(guard: &Arc<Guard>, json: &JsonLayer, local: bool) -> Self {
         Self {
@@ -60,7 +60,7 @@ impl Door {
     }
 }
 
-impl<S> Layer<S> for Door {
+impl<S> Layer<S> for AuthMiddleware {
     type Service = Guarded<S>;
 
     fn layer(&self, service: S) -> Guarded<S> {
@@ -74,7 +74,7 @@ impl<S> Layer<S> for Door {
 /// Services behind a door.
 #[derive(Clone)]
 pub(crate) struct Guarded<S> {
-    door: Door,
+    door: AuthMiddleware,
     service: S,
 }
 

@@ -6,6 +6,6 @@ mod manual;
 pub(crate) mod middleware;
 mod socket;
 
-pub(crate) use crate::server::auth::middleware::Door;
+pub(crate) use crate::server::auth::middleware::AuthMiddleware;
 pub(crate) use browser::logins;
 pub(crate) use socket::listen;

@@ -11,7 +11,7 @@ use tonic::codegen::http::request::Parts;
 use tonic::codegen::http::{Method, Request, Version};
 use url::form_urlencoded;
 
-use super::Door;
+use super::JsonGateway;
 use super::calls::Call;
 use crate::bounds::MESSAGE_BYTES_MAX;
 use crate::caller::access::Access;
@@ -107,7 +107,7 @@ impl super::JsonLayer {
     }
 }
 
-impl Door {
+impl JsonGateway {
     /// The text of a request, when it is here, and what it holds of the memory for such.
     pub(super) async fn arrive(
         &self,

@@ -9,7 +9,7 @@ use prost_reflect::{DescriptorError, DescriptorPool, DynamicMessage, MessageDesc
 use serde_json::value::RawValue;
 
 use super::parse::parse;
-use super::payload::{self, Way};
+use super::payload::{self, Direction};
 
 use crate::errors::Error;
 
@@ -76,7 +76,7 @@ impl Calls {
         let text = text.trim_start_matches('\u{feff}');
         let text = if text.trim().is_empty() { "{}" } else { text };
         let whole: &RawValue = serde_json::from_str(text).map_err(|error| Error::Unreadable(error.to_string()))?;
-        let moved = payload::walk(&self.holders, Way::In, kind, whole)?;
+        let moved = payload::walk(&self.holders, Direction::In, kind, whole)?;
         let message = parse(kind, &moved).map_err(|error| {
             let as_sent = (text.len() <= EXACT_MAX).then(|| parse(kind, text).err()).flatten();
             as_sent.unwrap_or(error)
@@ -90,7 +90,7 @@ impl Calls {
             |error: &dyn std::error::Error| Error::Internal(format!("the answer cannot be written as JSON: {error}"));
         let message = DynamicMessage::decode(kind.clone(), message).map_err(|error| failed(&error))?;
         let text = serde_json::value::to_raw_value(&message).map_err(|error| failed(&error))?;
-        payload::walk(&self.holders, Way::Out, kind, &text)
+        payload::walk(&self.holders, Direction::Out, kind, &text)
     }
 }
 

@@ -41,9 +41,9 @@ const OPENAPI: &str = "/openapi.json";
 
 /// Puts the JSON door before the services of gRPC. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct JsonLayer(Arc<Door>);
+pub(crate) struct JsonLayer(Arc<JsonGateway>);
 
-struct Door {
+struct JsonGateway {
     calls: Calls,
     /// Bounds the memory of requests that arrive and are read.
     arriving: Permits,
@@ -59,7 +59,7 @@ impl JsonLayer {
     /// # Errors
     /// When the descriptors built into the program cannot be read, which a test rules out.
     pub(crate) fn new(options: &ApiOptions) -> Result<Self, DescriptorError> {
-        Ok(Self(Arc::new(Door {
+        Ok(Self(Arc::new(JsonGateway {
             calls: Calls::new()?,
             arriving: Permits::new(
                 "bytes of JSON that arrive",
@@ -103,7 +103,7 @@ impl<S> Layer<S> for JsonLayer {
 #[derive(Clone)]
 pub(crate) struct Json<S> {
     inner: S,
-    door: Arc<Door>,
+    door: Arc<JsonGateway>,
 }
 
 /// An answer of either door.
@@ -153,7 +153,7 @@ fn answered<F>(answer: Answer) -> Either<F, BoxFuture<'static, Result<Answer, In
     Either::Right(Box::pin(std::future::ready(Ok(answer))))
 }
 
-impl Door {
+impl JsonGateway {
     async fn serve<S>(self: &Arc<Self>, call: Call, request: Request<Body>, inner: S) -> Result<Answer, Status>
     where
         S: Service<Request<Body>, Response = Answer, Error = Infallible>,

@@ -26,40 +26,40 @@ const KEYS_MAX: usize = 256;
 const INLINE_DEPTH_MAX: usize = 48;
 
 /// Bytes that are shown as JSON where they are JSON.
-struct Shown {
+struct JsonBytesField {
     message: &'static str,
     bytes: &'static str,
     /// The field that stands for them.
     json: &'static str,
 }
 
-const SHOWN: [Shown; 6] = [
-    Shown {
+const SHOWN: [JsonBytesField; 6] = [
+    JsonBytesField {
         message: "muster.v1.ParentResult",
         bytes: "result",
         json: "result_json",
     },
-    Shown {
+    JsonBytesField {
         message: "muster.v1.Payload",
         bytes: "data",
         json: "json",
     },
-    Shown {
+    JsonBytesField {
         message: "muster.v1.Job",
         bytes: "result",
         json: "result_json",
     },
-    Shown {
+    JsonBytesField {
         message: "muster.v1.LeasedJob",
         bytes: "checkpoint",
         json: "checkpoint_json",
     },
-    Shown {
+    JsonBytesField {
         message: "muster.v1.JobNote",
         bytes: "checkpoint",
         json: "checkpoint_json",
     },
-    Shown {
+    JsonBytesField {
         message: "muster.v1.Succeeded",
         bytes: "result",
         json: "result_json",
@@ -68,7 +68,7 @@ const SHOWN: [Shown; 6] = [
 
 /// To the bytes, or from them.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum Direction {
     In,
     Out,
 }
@@ -96,7 +96,7 @@ pub(super) fn holders(pool: &DescriptorPool) -> HashSet<String> {
 /// Writes a message anew, with its payloads moved. What is not as the message has it stays as it is, for the reader to refuse.
 pub(super) fn walk(
     holders: &HashSet<String>,
-    way: Way,
+    way: Direction,
     kind: &MessageDescriptor,
     text: &RawValue,
 ) -> Result<String, Error> {
@@ -114,7 +114,7 @@ pub(super) fn walk(
 
 struct Walk<'a> {
     holders: &'a HashSet<String>,
-    way: Way,
+    way: Direction,
     /// The output so far.
     text: String,
     /// How much of the output is payloads.
@@ -136,7 +136,7 @@ impl Walk<'_> {
     /// Rejects a request that is too long with `more` bytes added to the output.
     fn check_length(&self, more: usize) -> Result<(), Error> {
         let length = (self.text.len() + more).saturating_sub(self.payload_bytes);
-        if self.way == Way::In && length > REQUEST_BYTES_MAX {
+        if self.way == Direction::In && length > REQUEST_BYTES_MAX {
             return Err(too_large(format!("at least {length} bytes long without its payloads")));
         }
         Ok(())
@@ -207,7 +207,7 @@ impl Walk<'_> {
             return self.message(&kind, value);
         }
         // Each item takes at least two bytes, so a request with this many fails the length check.
-        let most = if self.way == Way::In {
+        let most = if self.way == Direction::In {
             REQUEST_BYTES_MAX / 2
         } else {
             usize::MAX
@@ -232,7 +232,7 @@ impl Walk<'_> {
     fn moves(
         &mut self,
         kind: &MessageDescriptor,
-        shown: &Shown,
+        shown: &JsonBytesField,
         field: &FieldDescriptor,
         value: &RawValue,
         fields: &[(String, &RawValue)],
@@ -250,7 +250,7 @@ impl Walk<'_> {
                 .map(|(_, value)| *value)
         };
         match self.way {
-            Way::In if field.name() == shown.json && value.get() != "null" => {
+            Direction::In if field.name() == shown.json && value.get() != "null" => {
                 if given(shown.bytes).is_some() {
                     let both = format!("given beside {}", shown.bytes);
                     return Err(Violation::new(Reason::FieldsExclusive, shown.json, both, "one of the two").into());
@@ -266,11 +266,11 @@ impl Walk<'_> {
                 }
                 Ok(true)
             }
-            Way::In if field.name() == shown.bytes && value.get().starts_with('"') => {
+            Direction::In if field.name() == shown.bytes && value.get().starts_with('"') => {
                 self.payload_bytes += value.get().len();
                 Ok(false)
             }
-            Way::Out if field.name() == shown.bytes => {
+            Direction::Out if field.name() == shown.bytes => {
                 let other = given("content_type").is_some_and(|kind| !kind.get().contains("json"));
                 let text = (!other && given("encoding").is_none()).then(|| json(value)).flatten();
                 let (Some(text), Some(json)) = (text, kind.get_field_by_name(shown.json)) else {

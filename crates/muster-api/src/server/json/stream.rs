@@ -14,12 +14,12 @@ use tonic::codegen::http::header::{self, HeaderValue};
 use super::answer::{failure, forget_grpc};
 use super::ask::{Form, HEADER};
 use super::calls::Call;
-use super::{Answer, Door, refusal};
+use super::{Answer, JsonGateway, refusal};
 
 /// Something is sent this often, so that neither this node nor a proxy on the way takes the silence for an end.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
 
-pub(super) fn many(door: Arc<Door>, call: Call, form: Form, answer: Answer) -> Answer {
+pub(super) fn many(door: Arc<JsonGateway>, call: Call, form: Form, answer: Answer) -> Answer {
     let (mut parts, mut body) = answer.into_parts();
     let mut end = failure(&parts.headers);
     // Connect and `EventSource` read an error in the body. Others look at the status.

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use muster_core::{ChangeOutcome, ChangeRow, Core, NodeId, NodeRow};
 use muster_proto::v1;
 use muster_raft::{ClockStatus, MemberConfig, RaftStatus};
-use muster_store::Room;
+use muster_store::SpaceLevel;
 
 use crate::api::Api;
 use crate::caller::Caller;
@@ -144,9 +144,9 @@ fn change(row: &ChangeRow, time: TimeOfDay) -> v1::MembershipChange {
 fn storage(status: &RaftStatus) -> v1::NodeStorage {
     use v1::node_storage::Room as Wire;
     let room = match status.space.room {
-        Room::Enough => Wire::Enough,
-        Room::Low => Wire::Low,
-        Room::Out => Wire::Out,
+        SpaceLevel::Enough => Wire::Enough,
+        SpaceLevel::Low => Wire::Low,
+        SpaceLevel::Out => Wire::Out,
     };
     v1::NodeStorage {
         refilling: status.refilling,

@@ -16,7 +16,7 @@ use super::order::{Page, Sorting};
 use crate::api::{Api, WeakApi};
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
-use crate::ids::Mint;
+use crate::ids::IdGenerator;
 
 /// Between two looks at what is under way, and after something was in the way.
 const LOOK: Duration = Duration::from_millis(250);
@@ -150,7 +150,7 @@ impl Api {
             .await?
             .settings
             .payload_bytes_max as usize;
-        let (level, mut mint) = (self.raft().read(Core::level), Mint::new());
+        let (level, mut mint) = (self.raft().read(Core::level), IdGenerator::new());
         let (mut visits, mut bytes) = (Vec::<Visit>::new(), 0);
         let mut rounds: HashMap<(Name, Name), usize> = HashMap::new();
         for (position, job) in page.jobs {

@@ -7,7 +7,7 @@ use muster_core::{EventCommand, LogIndex, Millis, NewEvent, Published, Refusal, 
 use muster_proto::v1;
 use tokio::time::Instant;
 
-use crate::admission::duplicates::{self, Wanted};
+use crate::admission::duplicates::{self, DuplicateQuery};
 use crate::admission::pending::count_accepted;
 use crate::admission::search::unless_stale;
 use crate::api::{Api, unexpected};
@@ -64,7 +64,7 @@ impl Api {
     /// Whether the history has this event. It is an error if the history has another event with the same id.
     async fn was_published(&self, tenant: TenantId, event: &NewEvent) -> Result<bool, Error> {
         let now = self.raft().read(|core| core.meta().now);
-        let wanted = vec![Wanted::new(tenant, event.call.clone(), false)];
+        let wanted = vec![DuplicateQuery::new(tenant, event.call.clone(), false)];
         let (_, mut found) = duplicates::search(self.history(), now, wanted).await?;
         // The search compares the fingerprint without the key, under which release 0.2 stored events.
         let first = match found.pop().flatten() {

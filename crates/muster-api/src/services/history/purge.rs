@@ -12,7 +12,7 @@ use crate::caller::Caller;
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::services::jobs::list::HISTORY_BUDGET;
-use crate::services::jobs::list::token::{self, BEGIN, Place};
+use crate::services::jobs::list::token::{self, BEGIN, PageCursor};
 use crate::validate;
 use crate::validate::filter;
 use crate::validate::filter::group_id;
@@ -57,8 +57,8 @@ impl Api {
         let cursor = match request.page_token.as_str() {
             "" => BEGIN,
             text => match token::parse(text, query)?.place {
-                Place::Ended(cursor) => cursor,
-                Place::Live(_) => {
+                PageCursor::Ended(cursor) => cursor,
+                PageCursor::Live(_) => {
                     let allowed = "the next_page_token of the part before";
                     return Err(
                         Violation::new(Reason::PageTokenInvalid, "page_token", "one of a list", allowed).into(),
@@ -73,7 +73,7 @@ impl Api {
             Ok(Err(error)) => return Err(Error::Internal(format!("reading the history: {error}"))),
             Err(_) => return Err(Error::DeadlinePassed("the history was being read")),
         };
-        let next = next.map(|cursor| token::text(query, &Place::Ended(cursor).into()));
+        let next = next.map(|cursor| token::text(query, &PageCursor::Ended(cursor).into()));
         let holders = request
             .purgeable
             .then(|| self.raft().read(|core| core.order_holders(tenant)));

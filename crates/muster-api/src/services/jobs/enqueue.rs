@@ -2,12 +2,12 @@
 
 use std::ops::ControlFlow;
 
-use muster_backup::Payloads;
 use muster_core::{Command, Enqueued, JobId, JobSpec, Refusal, Reply, TenantId};
+use muster_object_storage::Payloads;
 use muster_proto::v1;
 use tokio::time::Instant;
 
-use crate::admission::duplicates::{self, Wanted};
+use crate::admission::duplicates::{self, DuplicateQuery};
 use crate::admission::owners::check_one_owner;
 use crate::admission::pending::{Outcome, Pending, check_size, count_accepted};
 use crate::admission::quota::count_refused;
@@ -98,7 +98,7 @@ impl Api {
                 if spec.payload.data.len() > owner.payload_bytes_max as usize {
                     Payloads::plan(&mut spec, self.raft().status().cluster, owner.id, context.now);
                 }
-                Ok(Wanted::new(owner.id, spec, id_given))
+                Ok(DuplicateQuery::new(owner.id, spec, id_given))
             });
             match checked {
                 Ok(job) => {
@@ -161,7 +161,7 @@ impl Api {
     }
 
     /// A job that this very call made is new, also if the call or its proposal was repeated and met its own first try.
-    async fn know_own(&self, wanted: &[Wanted], outcomes: &mut [Outcome], deadline: Instant) {
+    async fn know_own(&self, wanted: &[DuplicateQuery], outcomes: &mut [Outcome], deadline: Instant) {
         let mut looked = false;
         for (wanted, outcome) in wanted.iter().zip(outcomes) {
             let Ok(job) = outcome else { continue };
@@ -185,8 +185,8 @@ impl Api {
     /// A command for the jobs of each tenant, so that what stands against one holds up no other. Fails if there is one tenant and
     /// nothing is known of any of its jobs.
     async fn propose_jobs(&self, pending: &Pending, deadline: Instant) -> Result<Vec<Outcome>, Error> {
-        let parts: Vec<&[Wanted]> = pending.wanted.chunk_by(|a, b| a.tenant == b.tenant).collect();
-        let command = |part: &&[Wanted]| Command::EnqueueMany {
+        let parts: Vec<&[DuplicateQuery]> = pending.wanted.chunk_by(|a, b| a.tenant == b.tenant).collect();
+        let command = |part: &&[DuplicateQuery]| Command::EnqueueMany {
             jobs: part.iter().map(|wanted| wanted.spec.clone()).collect(),
             all_or_nothing: pending.all_or_nothing,
         };
@@ -294,7 +294,7 @@ mod tests {
                 kind: "mail".into(),
                 ..Default::default()
             };
-            Wanted::new(
+            DuplicateQuery::new(
                 TenantId(1),
                 validate::job_spec(job, &mut context).expect("valid"),
                 false,

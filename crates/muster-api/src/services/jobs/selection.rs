@@ -6,7 +6,7 @@ use muster_proto::v1;
 use crate::api::Api;
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
-use crate::services::jobs::list::token::{self, Place};
+use crate::services::jobs::list::token::{self, PageCursor};
 use crate::validate;
 use crate::validate::filter;
 use crate::validate::filter::{optional_name, optional_text};
@@ -85,7 +85,7 @@ impl Api {
                 break;
             }
         }
-        let next = before.map(|before| token::text(query, &Place::Live(Some(before)).into()));
+        let next = before.map(|before| token::text(query, &PageCursor::Live(Some(before)).into()));
         Ok((jobs, next.unwrap_or_default()))
     }
 }
@@ -96,8 +96,8 @@ fn place(token: &str, query: u64) -> Result<Option<Acceptance>, Error> {
         return Ok(None);
     }
     match token::parse(token, query)?.place {
-        Place::Live(before) => Ok(before),
-        Place::Ended(_) => {
+        PageCursor::Live(before) => Ok(before),
+        PageCursor::Ended(_) => {
             let allowed = "the next_page_token of the call before";
             Err(Violation::new(Reason::PageTokenInvalid, "page_token", "one of ended jobs", allowed).into())
         }

@@ -64,9 +64,9 @@ impl Api {
         let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
         let job = self.find(tenant, id, caller.deadline).await?;
         let next = if job.state.is_terminal() {
-            Step::Over
+            WatchState::Over
         } else {
-            Step::Watch(watch)
+            WatchState::Watch(watch)
         };
         let first = v1::WatchJobResponse {
             job: Some(self.told(&job, &caller.access)),
@@ -78,7 +78,7 @@ impl Api {
             let _ = &permit;
             let access = access.clone();
             async move {
-                let Step::Watch(watch) = step else {
+                let WatchState::Watch(watch) = step else {
                     return None;
                 };
                 let (answer, next, shown) = api.next_change(watch, &access, tenant, id, shown).await;
@@ -96,7 +96,7 @@ impl Api {
         tenant: TenantId,
         id: JobId,
         shown: (JobState, u32),
-    ) -> (Result<v1::WatchJobResponse, Status>, Step, (JobState, u32)) {
+    ) -> (Result<v1::WatchJobResponse, Status>, WatchState, (JobState, u32)) {
         loop {
             let job = match watch.next().await {
                 Some(JobChange::Ended(row)) => Ok(row),
@@ -109,22 +109,22 @@ impl Api {
             return match job {
                 Ok(job) => {
                     let next = if job.state.is_terminal() {
-                        Step::Over
+                        WatchState::Over
                     } else {
-                        Step::Watch(watch)
+                        WatchState::Watch(watch)
                     };
                     let answer = v1::WatchJobResponse {
                         job: Some(self.told(&job, access)),
                     };
                     (Ok(answer), next, (job.state, job.attempts))
                 }
-                Err(error) => (Err(error.into()), Step::Over, shown),
+                Err(error) => (Err(error.into()), WatchState::Over, shown),
             };
         }
     }
 }
 
-enum Step {
+enum WatchState {
     Watch(JobWatch),
     Over,
 }

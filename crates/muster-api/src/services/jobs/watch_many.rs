@@ -22,11 +22,11 @@ use crate::services::jobs::selection::job_filter;
 const UNTOLD_MAX: usize = 1_000;
 
 /// How a job stood when it was told: another look at it may find nothing new.
-type Stood = (LogIndex, Timestamp);
+type JobRevision = (LogIndex, Timestamp);
 
 /// What is to be told to a reader.
 #[derive(Default)]
-struct Untold {
+struct PendingUpdates {
     jobs: HashMap<JobId, v1::Job>,
     order: VecDeque<JobId>,
     missed: bool,
@@ -36,11 +36,11 @@ struct Untold {
 /// Between the task that hears of changes and the stream that tells them, which waits for its reader.
 #[derive(Default)]
 struct Outbox {
-    untold: Mutex<Untold>,
+    untold: Mutex<PendingUpdates>,
     ready: Notify,
 }
 
-impl Untold {
+impl PendingUpdates {
     /// The latest state of a job counts, at its first place.
     fn add(&mut self, id: JobId, job: v1::Job) {
         if self.jobs.insert(id, job).is_some() {
@@ -63,7 +63,7 @@ impl Untold {
 }
 
 impl Outbox {
-    fn tell(&self, change: impl FnOnce(&mut Untold)) {
+    fn tell(&self, change: impl FnOnce(&mut PendingUpdates)) {
         change(&mut self.untold.lock());
         self.ready.notify_one();
     }
@@ -120,7 +120,7 @@ impl Api {
 
     /// Reads the jobs that changed, whether anybody takes them or not.
     async fn pass_on(&self, mut feed: JobFeed, tenant: TenantId, filter: &JobFilter, outbox: &Outbox) {
-        let mut before: HashMap<JobId, Stood> = HashMap::new();
+        let mut before: HashMap<JobId, JobRevision> = HashMap::new();
         while let Some(JobChanges { jobs, missed }) = feed.next().await {
             let rows: Vec<Arc<JobRow>> = self.raft().read(|core| {
                 let row = |job: FollowedJob| match job {
@@ -152,12 +152,12 @@ mod tests {
 
     #[test]
     fn a_slow_reader_gets_the_latest_and_hears_what_it_missed() {
-        let mut untold = Untold::default();
+        let mut untold = PendingUpdates::default();
         let job = |attempts| v1::Job {
             attempts,
             ..v1::Job::default()
         };
-        let told = |untold: &mut Untold| {
+        let told = |untold: &mut PendingUpdates| {
             let told = untold.take()?;
             Some((told.job?.attempts, told.missed))
         };

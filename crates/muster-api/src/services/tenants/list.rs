@@ -21,7 +21,7 @@ impl Api {
         caller: Caller,
         request: v1::ListTenantsRequest,
     ) -> Result<v1::ListTenantsResponse, Error> {
-        let wanted = Wanted::new(&request)?;
+        let wanted = TenantQuery::new(&request)?;
         let read = self.begin_read(request.consistency, caller.deadline).await?;
         let (mut tenants, mut sums) = (Vec::new(), v1::TenantSums::default());
         // The sums need every tenant, and there may be 100,000. Only candidates for the page are retained.
@@ -48,7 +48,7 @@ impl Api {
     }
 }
 
-struct Wanted<'a> {
+struct TenantQuery<'a> {
     size: usize,
     after: &'a str,
     /// In small letters.
@@ -56,7 +56,7 @@ struct Wanted<'a> {
     order: TenantOrder,
 }
 
-impl<'a> Wanted<'a> {
+impl<'a> TenantQuery<'a> {
     fn new(request: &'a v1::ListTenantsRequest) -> Result<Self, Violation> {
         validate::text("after", &request.after, TEXT_MAX)?;
         let part = validate::text("name_contains", &request.name_contains, TEXT_MAX)?;
@@ -161,7 +161,7 @@ mod tests {
             consistency: 0,
         };
         let tenants = tenants();
-        match Wanted::new(&request).map(|wanted| wanted.page(&tenants)) {
+        match TenantQuery::new(&request).map(|wanted| wanted.page(&tenants)) {
             Ok((page, more)) => page
                 .iter()
                 .map(|view| &*view.name)

@@ -20,7 +20,7 @@ use crate::bounds::{PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX, TITLE_BYTES_MAX};
 use crate::caller::Caller;
 use crate::convert::{self, TimeOfDay};
 use crate::errors::Error;
-use crate::ids::Mint;
+use crate::ids::IdGenerator;
 use crate::services::jobs::cancel::grace;
 use crate::validate;
 
@@ -34,7 +34,7 @@ impl Api {
         request: v1::RunWorkflowRequest,
     ) -> Result<v1::RunWorkflowResponse, Error> {
         let id = match request.id.as_str() {
-            "" => Mint::new().job_id(self.raft().clock()),
+            "" => IdGenerator::new().job_id(self.raft().clock()),
             given => validate::job_id("id", given)?,
         };
         let name = validate::text("name", &request.name, TITLE_BYTES_MAX)?;

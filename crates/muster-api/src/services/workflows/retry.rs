@@ -18,7 +18,7 @@ use crate::api::{Api, unexpected};
 use crate::caller::Caller;
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
-use crate::ids::Mint;
+use crate::ids::IdGenerator;
 use crate::validate;
 
 /// How often one workflow may be retried.
@@ -197,7 +197,7 @@ fn runs_again(members: &[Arc<JobRow>]) -> Vec<bool> {
 
 /// The jobs that run again, and what they need of the others. Tenant, id and retries are left open.
 fn described(members: &[Arc<JobRow>], again: &[bool], applied: LogIndex, level: u32) -> WorkflowRetry {
-    let mut mint = Mint::new();
+    let mut mint = IdGenerator::new();
     let mut retry = WorkflowRetry {
         tenant: "".into(),
         id: members[0].spec.id,

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
-use muster_backup::{At, Catalog, DecryptKey, Location, Payloads, RestoreRequest, Retention, SigningKey};
 use muster_client::{Client, MemberInfo};
+use muster_object_storage::{At, Catalog, DecryptKey, Location, Payloads, RestoreRequest, Retention, SigningKey};
 use serde_json::{Value, json};
 
 use self::text::{
@@ -60,7 +60,7 @@ struct Decryption {
 }
 
 impl Decryption {
-    fn of(&self, location: Location) -> muster_backup::Result<Location> {
+    fn of(&self, location: Location) -> muster_object_storage::Result<Location> {
         let mut keys = Vec::new();
         for file in &self.decrypt_key {
             keys.extend(DecryptKey::load(file)?);
@@ -249,7 +249,8 @@ async fn verify(run: &Run, args: &VerifyArgs) -> Result<(), Failure> {
         .unwrap_or_default();
     options.url = args.payloads_url.clone().or(options.url);
     let payloads = Payloads::open(&options).map_err(wrong)?;
-    let verified = muster_backup::verify(&repository, named, &trust, payloads.as_ref(), &scratch, &bar.sink()).await;
+    let verified =
+        muster_object_storage::verify(&repository, named, &trust, payloads.as_ref(), &scratch, &bar.sink()).await;
     drop(bar);
     let verified = verified.map_err(wrong)?;
     run.output.text(verified_json(&verified), &verified_text(&verified));
@@ -282,7 +283,7 @@ async fn restore(run: &Run, args: &RestoreArgs) -> Result<(), Failure> {
     };
     let bar = Bar::new(run.output.format);
     bar.show(LISTING, 0, 0);
-    let restored = muster_backup::restore(&request, &bar.sink()).await;
+    let restored = muster_object_storage::restore(&request, &bar.sink()).await;
     drop(bar);
     let restored = restored.map_err(wrong)?;
     let rest: Vec<u64> = config
@@ -302,7 +303,7 @@ async fn prune(run: &Run, args: &PruneArgs) -> Result<(), Failure> {
     let wrong = |error| failed(action, &error);
     let configured = args.source.config.load_if_present(action)?;
     let default = configured.map_or_else(
-        || muster_backup::BackupOptions::default().retention(),
+        || muster_object_storage::BackupOptions::default().retention(),
         |config| config.backup.retention(),
     );
     let retention = Retention {
@@ -312,7 +313,7 @@ async fn prune(run: &Run, args: &PruneArgs) -> Result<(), Failure> {
     let cluster = args.source.cluster(run, &location, None, false).await.map_err(wrong)?;
     let bar = Bar::new(run.output.format);
     bar.show(if args.dry_run { LISTING } else { "removing old backups" }, 0, 0);
-    let pruned = muster_backup::prune(&location.repository(cluster), retention, &trust, args.dry_run)
+    let pruned = muster_object_storage::prune(&location.repository(cluster), retention, &trust, args.dry_run)
         .await
         .map_err(wrong)?;
     drop(bar);

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use muster_backup::{Catalog, Listed, Pruned, Restored, Verified};
 use muster_client::{BackupInfo, BackupStatus};
+use muster_object_storage::{Catalog, Listed, Pruned, Restored, Verified};
 use serde_json::{Value, json};
 
 use crate::commands::offline::ConfigFile;

@@ -18,7 +18,7 @@ const LOOK: Duration = Duration::from_millis(200);
 const LAG: Duration = Duration::from_secs(3);
 
 /// Tells people how it goes.
-struct Teller<'a> {
+struct ProgressReporter<'a> {
     run: &'a Run,
     bar: Option<ProgressBar>,
     said: String,
@@ -26,7 +26,7 @@ struct Teller<'a> {
     led_at: Instant,
 }
 
-impl<'a> Teller<'a> {
+impl<'a> ProgressReporter<'a> {
     fn new(run: &'a Run) -> Self {
         let moving = run.output.format == Format::Table && std::io::stderr().is_terminal();
         let bar = moving.then(|| {
@@ -75,7 +75,7 @@ impl<'a> Teller<'a> {
     }
 }
 
-impl Drop for Teller<'_> {
+impl Drop for ProgressReporter<'_> {
     fn drop(&mut self) {
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();
@@ -112,7 +112,7 @@ pub(super) async fn end(run: &Run, action: &str, id: u64) -> Result<(), Failure>
 }
 
 async fn until_over(run: &Run, id: u64) -> MembershipChange {
-    let mut teller = Teller::new(run);
+    let mut teller = ProgressReporter::new(run);
     loop {
         let status = look(run).await;
         let stands_still = teller.stands_still(status.as_ref());
@@ -157,7 +157,7 @@ pub(super) async fn join(run: &Run, action: &str, node: u64, expires_at: Option<
 
 /// The change with which a node joins, once it has begun; 0: it is over, and the node is a member. `None`: its token is good no longer.
 async fn begun(run: &Run, node: u64) -> Option<u64> {
-    let mut teller = Teller::new(run);
+    let mut teller = ProgressReporter::new(run);
     let mut useless_since: Option<Instant> = None;
     loop {
         // Asked before the status: a token that was used in between shows there.
@@ -192,7 +192,7 @@ async fn begun(run: &Run, node: u64) -> Option<u64> {
 
 /// Waits until a drained node neither leads nor holds worker sessions.
 pub(super) async fn drain(run: &Run, action: &str, node: u64) -> Result<(), Failure> {
-    let mut teller = Teller::new(run);
+    let mut teller = ProgressReporter::new(run);
     loop {
         let status = look(run).await;
         if !teller.stands_still(status.as_ref())

@@ -196,7 +196,7 @@ mod tests {
         assert_eq!(config.backup.url, backups.location);
         assert_eq!(config.backup.sign_key, Some("backup.key".into()));
         let dir = tempfile::tempdir().unwrap();
-        let key = muster_backup::DecryptKey::create(&dir.path().join("key"))
+        let key = muster_object_storage::DecryptKey::create(&dir.path().join("key"))
             .unwrap()
             .encrypt_key();
         backups.encrypted_to = Some(key.to_string());

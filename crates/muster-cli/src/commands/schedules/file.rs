@@ -26,7 +26,7 @@ struct File {
 
 /// The contents of a file.
 #[derive(Debug, Default)]
-pub(crate) struct Wanted {
+pub(crate) struct DesiredSchedules {
     schedules: BTreeMap<String, Schedule>,
     /// Each calendar's days, sorted and in the form that the cluster returns.
     calendars: BTreeMap<String, Vec<String>>,
@@ -46,9 +46,9 @@ fn unreadable(file: &Path, why: impl ToString) -> Failure {
     Failure::usage(format!("read {}", file.display()), why.to_string())
 }
 
-pub(crate) fn read(source: Source<'_>) -> Result<Wanted, String> {
+pub(crate) fn read(source: Source<'_>) -> Result<DesiredSchedules, String> {
     let file: File = toml::from_str(source.text).map_err(|error| error.to_string())?;
-    let mut wanted = Wanted::default();
+    let mut wanted = DesiredSchedules::default();
     for (name, days) in &file.calendar {
         let days = days
             .iter()
@@ -76,7 +76,7 @@ pub(crate) fn read(source: Source<'_>) -> Result<Wanted, String> {
 }
 
 /// The tenant's schedules and calendars before the file is applied.
-struct Known {
+struct CurrentSchedules {
     schedules: Vec<ScheduleInfo>,
     calendars: BTreeMap<String, Vec<String>>,
 }
@@ -129,7 +129,7 @@ const UNCHANGED: &str = "unchanged";
 const REPEAT: &str = "it is safe to retry the command";
 
 /// Checks everything that could make the cluster reject a part of the file, so that a rejected file changes nothing.
-async fn check(run: &Run, args: &ApplyArgs, wanted: &Wanted) -> Result<Known, Failure> {
+async fn check(run: &Run, args: &ApplyArgs, wanted: &DesiredSchedules) -> Result<CurrentSchedules, Failure> {
     let client = &run.client;
     for (name, schedule) in &wanted.schedules {
         let tried = client.put_schedule(schedule.clone(), true).await;
@@ -138,7 +138,7 @@ async fn check(run: &Run, args: &ApplyArgs, wanted: &Wanted) -> Result<Known, Fa
     let failed = |error| Failure::new("read the tenant's schedules and calendars", error);
     let tenant = client.chosen_tenant().await.map_err(failed)?;
     let tenant = client.get_tenant(&tenant).await.map_err(failed)?;
-    let known = Known {
+    let known = CurrentSchedules {
         schedules: client.schedules().await.map_err(failed)?,
         calendars: client.calendars().await.map_err(failed)?.into_iter().collect(),
     };
@@ -184,8 +184,8 @@ async fn check(run: &Run, args: &ApplyArgs, wanted: &Wanted) -> Result<Known, Fa
 async fn make_changes(
     run: &Run,
     args: &ApplyArgs,
-    wanted: Wanted,
-    known: &Known,
+    wanted: DesiredSchedules,
+    known: &CurrentSchedules,
     changes: &mut Vec<Change>,
 ) -> Result<(), Error> {
     let (client, now) = (&run.client, SystemTime::now());

@@ -5,7 +5,7 @@ use crate::*;
 
 #[test]
 fn the_wait_grows_from_failure_to_failure() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     let mut spec = job(1);
     spec.options.backoff = Backoff::Linear { base: 100, cap: 1_000 };
@@ -19,7 +19,7 @@ fn the_wait_grows_from_failure_to_failure() {
 
 #[test]
 fn a_job_that_is_handed_back_keeps_its_place() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 1);
     for id in [1, 2] {
         bed.enqueue(job(id));

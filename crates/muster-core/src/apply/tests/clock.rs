@@ -9,14 +9,14 @@ fn starting(id: u128, start: Start) -> JobSpec {
     JobSpec { start, ..job(id) }
 }
 
-fn set_clock(bed: &mut Bed, offset: i64) {
+fn set_clock(bed: &mut Harness, offset: i64) {
     let command = ClusterCommand::SetClock { offset };
     assert_eq!(bed.one(Command::Cluster(Box::new(command))), Reply::Done);
 }
 
 #[test]
 fn a_delay_counts_from_the_acceptance_and_an_instant_by_the_time_of_day() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     let begun = bed.now;
     bed.enqueue(starting(1, Start::After(5_000)));
@@ -32,7 +32,7 @@ fn a_delay_counts_from_the_acceptance_and_an_instant_by_the_time_of_day() {
 /// The cluster's time was moved an hour ahead, and the clock is set right.
 #[test]
 fn a_clock_that_is_set_moves_the_jobs_that_wait_for_a_time_of_day_and_no_others() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     let begun = bed.now;
     bed.enqueue(starting(1, Start::After(2 * HOUR)));
@@ -53,7 +53,7 @@ fn a_clock_that_is_set_moves_the_jobs_that_wait_for_a_time_of_day_and_no_others(
 
 #[test]
 fn a_job_expires_by_the_time_at_which_its_time_of_day_came() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let mut spec = starting(1, Start::At(bed.now + HOUR));
     spec.options.expires_in = 1_000;
     bed.enqueue(spec);

@@ -13,7 +13,7 @@ fn of_kind(kind: &str, id: u128) -> JobSpec {
 }
 
 /// A worker for mails, reports, and a kind that never ran.
-fn open_for_all(bed: &mut Bed, credit_total: u64) {
+fn open_for_all(bed: &mut Harness, credit_total: u64) {
     let mut hello = hello(1, bed.index);
     let mail = hello.class.kinds[0].clone();
     hello.class.kinds.extend(["new", "report"].map(|kind| KindVersions {
@@ -27,7 +27,7 @@ fn open_for_all(bed: &mut Bed, credit_total: u64) {
 /// Two of three slots are this tenant's by weight. Mails take a second, reports ten.
 #[test]
 fn how_long_a_backlog_takes_is_estimated() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for (tenant, weight) in [("default", 200), ("other", 100)] {
         let settings = TenantSettings {
             weight,
@@ -72,10 +72,10 @@ fn how_long_a_backlog_takes_is_estimated() {
 /// Two mails may run at once, and one takes four seconds.
 #[test]
 fn how_long_a_full_limit_takes_is_estimated() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.limit(LimitLevel::Kind, "mail", None, 2);
     bed.open(1, 10);
-    let wait = |bed: &Bed, id| explain(bed, id).backlog.expect("workers accept it").wait;
+    let wait = |bed: &Harness, id| explain(bed, id).backlog.expect("workers accept it").wait;
     bed.all((1..=4).map(|id| enqueue(job(id))).collect());
     assert_eq!(wait(&bed, 3), None, "none has ended yet");
     bed.now += 4_000;
@@ -95,7 +95,7 @@ fn how_long_a_full_limit_takes_is_estimated() {
 /// A report takes an hour and a mail a second; their queue runs one job at a time.
 #[test]
 fn what_runs_is_waited_for_and_not_what_waits() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     open_for_all(&mut bed, 100);
     for (id, kind, millis) in [(1, "report", 3_600_000), (2, "mail", 1_000)] {
         bed.enqueue(of_kind(kind, id));
@@ -130,7 +130,7 @@ fn what_runs_is_waited_for_and_not_what_waits() {
 
 #[test]
 fn a_full_limit_waits_for_its_own_jobs() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 100);
     let with_key = |id, key| with_keys(job(id), &[key]);
     bed.enqueue(with_key(1, "slow"));
@@ -147,7 +147,7 @@ fn a_full_limit_waits_for_its_own_jobs() {
 /// One slot, which is taken.
 #[test]
 fn only_what_competes_comes_before_a_job() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let of_queue = |queue: &str, id| {
         let mut spec = job(id);
         spec.queue = queue.into();
@@ -162,7 +162,7 @@ fn only_what_competes_comes_before_a_job() {
     bed.all((3..=5).map(|id| enqueue(of_queue("imports", id))).collect());
     bed.enqueue(of_queue("mail", 6));
     bed.report(1, vec![], 2);
-    let backlog = |bed: &Bed| {
+    let backlog = |bed: &Harness| {
         let backlog = explain(bed, 6).backlog.expect("workers accept it");
         (backlog.before, backlog.wait)
     };
@@ -182,7 +182,7 @@ fn only_what_competes_comes_before_a_job() {
 
 #[test]
 fn a_job_of_several_slots_takes_as_many_times_as_much() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 2);
     let wide = |id| {
         let mut spec = job(id);
@@ -202,7 +202,7 @@ fn a_job_of_several_slots_takes_as_many_times_as_much() {
 /// Imports and mails share one key; the queue of mails has a weight, so its next job does not wait for all imports.
 #[test]
 fn a_start_that_depends_on_shares_is_not_told() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.limit(LimitLevel::Key, "api", Some((1, 1_000, 1)), 0);
     bed.open(1, 100);
     let of_queue = |queue: &str, id| {
@@ -223,7 +223,7 @@ fn a_start_that_depends_on_shares_is_not_told() {
 
 #[test]
 fn a_limit_without_tokens_tells_when_the_next_one_comes() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.limit(LimitLevel::Kind, "mail", Some((2, 1_000, 1)), 0);
     bed.open(1, 10);
     assert_eq!(bed.limiter(LimitLevel::Kind, "mail").shut_until, 0);

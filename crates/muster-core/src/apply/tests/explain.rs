@@ -4,21 +4,21 @@ use super::enqueue;
 use crate::testing::*;
 use crate::*;
 
-pub(super) fn explain(bed: &Bed, job: u128) -> Explanation {
+pub(super) fn explain(bed: &Harness, job: u128) -> Explanation {
     bed.core.explain(TenantId(1), JobId(job)).expect("it lives")
 }
 
-fn reasons(bed: &Bed, job: u128) -> Vec<WaitReason> {
+fn reasons(bed: &Harness, job: u128) -> Vec<WaitReason> {
     explain(bed, job).reasons
 }
 
-pub(super) fn expected(bed: &Bed, job: u128) -> Option<u64> {
+pub(super) fn expected(bed: &Harness, job: u128) -> Option<u64> {
     let at = explain(bed, job).expected_start?;
     Some(at - bed.now)
 }
 
 /// The only reason, which is a limit.
-fn limit(bed: &Bed, job: u128) -> LimitWait {
+fn limit(bed: &Harness, job: u128) -> LimitWait {
     match &reasons(bed, job)[..] {
         [WaitReason::Limit(limit)] => limit.clone(),
         other => panic!("{other:?}"),
@@ -26,7 +26,7 @@ fn limit(bed: &Bed, job: u128) -> LimitWait {
 }
 
 /// Of the limits that are all its reasons.
-fn refusing_levels(bed: &Bed, job: u128) -> Vec<LimitLevel> {
+fn refusing_levels(bed: &Harness, job: u128) -> Vec<LimitLevel> {
     let level = |reason| match reason {
         WaitReason::Limit(wait) => wait.level,
         other => panic!("{other:?}"),
@@ -53,7 +53,7 @@ fn paused_queue() -> WaitReason {
 
 #[test]
 fn a_job_whose_time_has_not_come() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 1);
     let at = bed.now + 5_000;
     bed.enqueue(JobSpec {
@@ -80,7 +80,7 @@ fn a_job_whose_time_has_not_come() {
 
 #[test]
 fn a_job_of_a_paused_queue() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 10);
     bed.one(pause("q", true));
     bed.enqueue(job(1));
@@ -92,7 +92,7 @@ fn a_job_of_a_paused_queue() {
 
 #[test]
 fn a_job_that_runs_and_one_that_is_not_there() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(7, 1);
     bed.enqueue(job(1));
     let explained = explain(&bed, 1);
@@ -118,7 +118,7 @@ fn ordered(id: u128) -> JobSpec {
 
 #[test]
 fn a_job_behind_others_of_its_ordering_key() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 1);
     bed.all((1..=3).map(|id| enqueue(ordered(id))).collect());
     let wait = |held_by, first: (u128, JobState), before| {
@@ -137,7 +137,7 @@ fn a_job_behind_others_of_its_ordering_key() {
 
 #[test]
 fn a_delayed_job_behind_one_of_its_ordering_key_that_runs() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 2);
     bed.enqueue(ordered(1));
     bed.enqueue(JobSpec {
@@ -149,7 +149,7 @@ fn a_delayed_job_behind_one_of_its_ordering_key_that_runs() {
 
 #[test]
 fn a_job_that_no_worker_accepts() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 10);
     let mut picky = hello(2, bed.index);
     picky.class.tenants = vec!["_system".into()];
@@ -198,7 +198,7 @@ fn a_job_that_no_worker_accepts() {
 
 #[test]
 fn a_job_that_waits_for_a_slot_has_a_position_and_a_share() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for (tenant, weight) in [("heavy", 300), ("light", 100)] {
         bed.set_tenant(
             tenant,
@@ -232,7 +232,7 @@ fn a_job_that_waits_for_a_slot_has_a_position_and_a_share() {
 
 #[test]
 fn a_job_at_a_full_limit() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.limit(LimitLevel::Kind, "mail", None, 1);
     bed.open(1, 10);
     bed.enqueue(job(1));
@@ -249,7 +249,7 @@ fn a_job_at_a_full_limit() {
 
 #[test]
 fn a_job_that_waits_for_tokens_knows_when_it_starts() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.limit(LimitLevel::Queue, "q", Some((2, 1_000, 1)), 0);
     bed.open(1, 100);
     bed.all((1..=5).map(|id| enqueue(job(id))).collect());
@@ -266,7 +266,7 @@ fn a_job_that_waits_for_tokens_knows_when_it_starts() {
 
 #[test]
 fn jobs_of_several_lanes_at_one_rate_are_told_their_times() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.limit(LimitLevel::Key, "api", Some((10, 1_000, 3)), 0);
     bed.open(1, 100);
     let costing = |id, keys: &[&str], cost: u32| {
@@ -293,7 +293,7 @@ fn jobs_of_several_lanes_at_one_rate_are_told_their_times() {
 
 #[test]
 fn a_job_of_a_throttled_key() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 1);
     bed.enqueue(with_keys(job(1), &["api"]));
     bed.end(1, throttled("api", 3_000));
@@ -316,7 +316,7 @@ fn a_job_of_a_throttled_key() {
 
 #[test]
 fn a_job_that_costs_more_than_the_burst() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 10);
     let mut spec = job(1);
     spec.options.limits.cost = 5;
@@ -341,7 +341,7 @@ fn a_job_that_two_rates_refuse_waits_at_the_one_that_admits_it_last() {
         (1_000, 5_000, [Queue, Key]),
         (5_000, 5_000, [Key, Queue]),
     ] {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.limit(Key, "api", Some((1, of_key, 1)), 0);
         bed.limit(Queue, "q", Some((1, of_queue, 1)), 0);
         bed.open(1, 10);
@@ -354,7 +354,7 @@ fn a_job_that_two_rates_refuse_waits_at_the_one_that_admits_it_last() {
 
 #[test]
 fn a_delayed_job_knows_its_start_while_nobody_waits_for_tokens() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.limit(LimitLevel::Queue, "q", Some((2, 1_000, 1)), 0);
     bed.open(1, 100);
     bed.enqueue(JobSpec {
@@ -369,7 +369,7 @@ fn a_delayed_job_knows_its_start_while_nobody_waits_for_tokens() {
 
 #[test]
 fn queues_without_jobs_that_wait_do_not_compete() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 0);
     for (queue, weight) in [("q", 500), ("idle", 300)] {
         bed.one(Command::SetQueueWeight {
@@ -382,7 +382,7 @@ fn queues_without_jobs_that_wait_do_not_compete() {
         available_at: bed.now + 10,
         ..job(1)
     });
-    let line = |bed: &Bed| explain(bed, 1).share.expect("a worker accepts it").line;
+    let line = |bed: &Harness| explain(bed, 1).share.expect("a worker accepts it").line;
     assert_eq!(line(&bed), Some((500, 500)), "its own does, once its time has come");
     bed.tick();
     assert_eq!(line(&bed), Some((500, 500)));
@@ -390,10 +390,10 @@ fn queues_without_jobs_that_wait_do_not_compete() {
 
 #[test]
 fn the_place_in_a_long_queue_is_told() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 0);
     bed.all((0..2_100).map(|id| enqueue(job(id))).collect());
-    let before = |bed: &Bed, id| explain(bed, id).position.expect("it is available").before;
+    let before = |bed: &Harness, id| explain(bed, id).position.expect("it is available").before;
     assert_eq!(before(&bed, 2_099), 2_099);
     let cancel = |job| Command::Cancel {
         tenant: "default".into(),
@@ -413,7 +413,7 @@ fn the_place_in_a_long_queue_is_told() {
 /// So many are looked at.
 #[test]
 fn tenants_that_were_not_all_counted_are_not_told() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 0);
     let name = |number: u128| Name::from(format!("tenant-{number}").as_str());
     let found = |number| Command::SetTenant {
@@ -426,7 +426,7 @@ fn tenants_that_were_not_all_counted_are_not_told() {
         ..job(number)
     };
     bed.all((0..2_002).map(found).collect());
-    let share = |bed: &Bed, number: u64| {
+    let share = |bed: &Harness, number: u64| {
         let explained = bed.core.explain(TenantId(number + 3), JobId(number.into()));
         explained
             .and_then(|explained| explained.share)
@@ -443,7 +443,7 @@ fn tenants_that_were_not_all_counted_are_not_told() {
 /// The costs are such that the one makes up for the other where lanes are looked up.
 #[test]
 fn jobs_of_other_costs_stand_in_another_lane() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for (id, cost, of_key) in [(1, 2, 1), (2, 1, 1 + (1 << 17))] {
         let mut spec = with_keys(job(id), &["api"]);
         spec.options.limits.cost = cost;
@@ -456,7 +456,7 @@ fn jobs_of_other_costs_stand_in_another_lane() {
 
 #[test]
 fn a_job_whose_priority_was_changed_back_has_its_place_again() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.all((1..=4).map(|id| enqueue(job(id))).collect());
     bed.open(1, 2);
     bed.enqueue(job(5));
@@ -479,7 +479,7 @@ fn a_job_whose_priority_was_changed_back_has_its_place_again() {
 #[test]
 fn a_job_that_the_limits_of_all_levels_refuse() {
     use LimitLevel::{Cluster, Kind, Queue, Tenant};
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for level in [Cluster, Tenant, Queue, Kind] {
         bed.one(Command::SetLimit(Box::new(rule(level, "*", "*", None, 1))));
     }

@@ -17,8 +17,8 @@ fn of(tenant: &str, id: u128) -> JobSpec {
 }
 
 /// Tenants by name with what they are guaranteed, and a hundred jobs of each, of ids from 100, 200 and so on.
-fn with_tenants(tenants: &[(&str, u32)]) -> Bed {
-    let mut bed = Bed::new();
+fn with_tenants(tenants: &[(&str, u32)]) -> Harness {
+    let mut bed = Harness::new();
     for (at, (name, slots)) in (1..).zip(tenants) {
         bed.set_tenant(name, guaranteed(*slots));
         bed.all((0..100).map(|id| enqueue(of(name, at * 100 + id))).collect());
@@ -27,7 +27,7 @@ fn with_tenants(tenants: &[(&str, u32)]) -> Bed {
 }
 
 /// The job succeeds after 50 ms and its slots are free again. Returns what starts.
-fn end(bed: &mut Bed, id: u128) -> Vec<u128> {
+fn end(bed: &mut Harness, id: u128) -> Vec<u128> {
     bed.now += 50;
     let row = bed.row(id);
     let lease = row.lease.expect("it runs");
@@ -46,7 +46,7 @@ fn end(bed: &mut Bed, id: u128) -> Vec<u128> {
 }
 
 /// Running jobs, of which hundred each is.
-fn running(bed: &Bed) -> Vec<u128> {
+fn running(bed: &Harness) -> Vec<u128> {
     (100..500)
         .filter(|id| bed.state(*id) == Some(JobState::Running))
         .collect()
@@ -57,7 +57,7 @@ fn count(jobs: &[u128], hundred: u128) -> usize {
 }
 
 /// `rounds` times the job that has run longest ends. Returns how many of each hundred have started.
-fn work(bed: &mut Bed, rounds: usize) -> [usize; 3] {
+fn work(bed: &mut Harness, rounds: usize) -> [usize; 3] {
     let mut started = Vec::new();
     for _ in 0..rounds {
         let oldest = running(bed)
@@ -68,7 +68,7 @@ fn work(bed: &mut Bed, rounds: usize) -> [usize; 3] {
     [1, 2, 3].map(|hundred| count(&started, hundred))
 }
 
-fn view(bed: &Bed, tenant: &str) -> TenantView {
+fn view(bed: &Harness, tenant: &str) -> TenantView {
     let id = bed.core.tenant_id(tenant).expect("it is there");
     bed.core.tenant(id).expect("it is there")
 }
@@ -163,7 +163,7 @@ fn who_is_held_up_holds_up_nobody() {
 
 #[test]
 fn slots_count_and_not_jobs() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.set_tenant("sure", guaranteed(4));
     let wide = |id| {
         let mut spec = of("sure", id);
@@ -196,7 +196,7 @@ fn slots_count_over_all_fleets() {
 
 #[test]
 fn who_is_below_shares_by_weight() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for (name, weight) in [("a", 100), ("b", 300)] {
         bed.set_tenant(
             name,
@@ -256,7 +256,7 @@ fn it_is_told_who_comes_first_and_why() {
     let mut bed = with_tenants(&[("busy", 0), ("sure", 2)]);
     bed.open(1, 1);
     assert_eq!(running(&bed), [200]);
-    let share = |bed: &Bed, tenant, id| {
+    let share = |bed: &Harness, tenant, id| {
         let tenant = bed.core.tenant_id(tenant).expect("it is there");
         let explained = bed.core.explain(tenant, JobId(id)).expect("it lives");
         explained.share.expect("there are workers")
@@ -277,7 +277,7 @@ fn it_is_told_who_comes_first_and_why() {
 
 #[test]
 fn guarantees_have_bounds() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let reply = bed.set_tenant("sure", guaranteed(1_000_001));
     let Refusal::OutOfRange { field, value, allowed } = refused(reply) else {
         panic!("another refusal")

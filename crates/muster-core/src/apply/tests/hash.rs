@@ -10,8 +10,8 @@ use crate::testing::*;
 use crate::*;
 
 /// The hash after some entries.
-fn hash(entries: fn(&mut Bed)) -> u64 {
-    let mut bed = Bed::at_level(0);
+fn hash(entries: fn(&mut Harness)) -> u64 {
+    let mut bed = Harness::at_level(0);
     entries(&mut bed);
     bed.core.meta().hash
 }
@@ -24,7 +24,7 @@ fn keyed(id: u128, policy: OrderingPolicy) -> JobSpec {
     }
 }
 
-fn lives_of_jobs(bed: &mut Bed) {
+fn lives_of_jobs(bed: &mut Harness) {
     bed.one(Command::Bootstrap {
         cluster: 5 << 64 | 7,
         history: None,
@@ -58,7 +58,7 @@ fn lives_of_jobs(bed: &mut Bed) {
     bed.one(Command::Tick);
 }
 
-fn what_operators_do(bed: &mut Bed) {
+fn what_operators_do(bed: &mut Harness) {
     let [tenant, queue, kind, note]: [Name; 4] = ["default", "q", "mail", "why"].map(Into::into);
     bed.set_tenant("other", TenantSettings::default());
     bed.set_tenant(
@@ -106,7 +106,7 @@ fn what_operators_do(bed: &mut Bed) {
     });
 }
 
-fn limits_and_order(bed: &mut Bed) {
+fn limits_and_order(bed: &mut Harness) {
     let strict = |id| keyed(id, OrderingPolicy::Strict);
     bed.limit(LimitLevel::Queue, "q", Some((1, 1_000, 1)), 0);
     bed.all(vec![enqueue(strict(1)), enqueue(strict(2))]);
@@ -127,7 +127,7 @@ fn limits_and_order(bed: &mut Bed) {
     });
 }
 
-fn nodes(bed: &mut Bed) {
+fn nodes(bed: &mut Harness) {
     let member = |node: NodeId| Member {
         node,
         peer: format!("peer-{node}").into(),
@@ -169,7 +169,7 @@ fn nodes(bed: &mut Bed) {
     }
 }
 
-fn answers(bed: &mut Bed) {
+fn answers(bed: &mut Harness) {
     bed.one(Command::SetLevel { level: SECOND_RELEASE });
     let unknown = Command::Cancel {
         tenant: "default".into(),
@@ -200,7 +200,7 @@ fn every_version_of_the_program_comes_to_the_same_hash() {
 #[test]
 fn clusters_that_begin_with_the_same_state_have_hashes_of_their_own() {
     let begun = |cluster: u128| {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.core.refound(1, cluster, &[]);
         bed.core.meta().hash
     };
@@ -212,7 +212,7 @@ fn clusters_that_begin_with_the_same_state_have_hashes_of_their_own() {
 fn what_changes_nothing_is_not_in_the_hash() {
     let quiet = || Command::QuietSession { session: SessionId(1) };
     let hash = |last| {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.enqueue(with_keys(job(1), &["api"]));
         bed.open(1, 0);
         bed.one(quiet());
@@ -230,7 +230,7 @@ fn what_changes_nothing_is_not_in_the_hash() {
 /// What an entry forgets is part of the state, so all replicas must stop at the same place.
 #[test]
 fn ended_jobs_are_forgotten_a_few_thousand_at_a_time() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let cancel = |id| Command::Cancel {
         tenant: "default".into(),
         job: JobId(id),
@@ -252,7 +252,7 @@ fn jobs_whose_ids_hash_alike_are_told_apart() {
     let alike: [u128; 2] = [1_525_245, 2_801_519];
     let [first, second] = alike.map(|id| xxh3_64(&id.to_le_bytes()) & 0xff00_0000_ffff_ffff);
     assert_eq!(first, second);
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let media_type = |id: u128| Name::from(format!("text/{id}"));
     for id in alike {
         let mut spec = job(id);

@@ -40,7 +40,7 @@ fn aging(aging: Millis) -> Command {
 }
 
 /// A session that runs two kinds, with a label.
-fn open_labelled(bed: &mut Bed, session: u128, label: Option<&str>, credit_total: u64) {
+fn open_labelled(bed: &mut Harness, session: u128, label: Option<&str>, credit_total: u64) {
     let mut hello = hello(session, bed.index);
     hello.class.kinds.push(KindVersions {
         kind: "other".into(),
@@ -51,13 +51,13 @@ fn open_labelled(bed: &mut Bed, session: u128, label: Option<&str>, credit_total
     bed.report(session, vec![], credit_total);
 }
 
-fn holder(bed: &Bed, job: u128) -> u128 {
+fn holder(bed: &Harness, job: u128) -> u128 {
     bed.row(job).lease.expect("it runs").session.0
 }
 
 #[test]
 fn nothing_of_a_paused_kind_starts_and_what_runs_goes_on() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     open_labelled(&mut bed, 1, None, 10);
     bed.enqueue(job(1));
     bed.one(pause("mail", true));
@@ -98,7 +98,7 @@ fn nothing_of_a_paused_kind_starts_and_what_runs_goes_on() {
 #[test]
 fn after_a_pause_jobs_start_in_their_turn() {
     let started_after = |change: Command| {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.one(aging(1));
         bed.open(1, 0);
         bed.one(pause("mail", true));
@@ -121,7 +121,7 @@ fn after_a_pause_jobs_start_in_their_turn() {
 
 #[test]
 fn a_kind_can_be_paused_before_it_has_jobs_and_beside_a_limit() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 10);
     bed.one(pause("mail", true));
     bed.limit(LimitLevel::Kind, "mail", Some((1, 1_000, 1)), 0);
@@ -144,7 +144,7 @@ fn a_kind_can_be_paused_before_it_has_jobs_and_beside_a_limit() {
 
 #[test]
 fn pauses_of_kinds_are_bounded_and_for_tenants_that_exist() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.all(
         (0..1_024)
             .map(|number| pause(&format!("kind-{number}"), true))
@@ -168,14 +168,14 @@ fn pauses_of_kinds_are_bounded_and_for_tenants_that_exist() {
 
 #[test]
 fn a_kind_that_runs_can_be_resumed_though_no_more_can_be_paused() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.all((0..1_024).map(|kind| pause(&kind.to_string(), true)).collect());
     assert_eq!(bed.one(pause("mail", false)), Reply::Done);
 }
 
 #[test]
 fn jobs_that_no_worker_accepts_are_told_in_groups() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 0);
     let since = bed.now;
     let video = |id: u128| JobSpec {
@@ -225,7 +225,7 @@ fn jobs_that_no_worker_accepts_are_told_in_groups() {
 
 #[test]
 fn a_worker_with_the_preferred_labels_gets_the_job_if_it_has_room() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     open_labelled(&mut bed, 1, None, 9);
     open_labelled(&mut bed, 2, Some("a100"), 2);
     let preferring = |id| {
@@ -246,7 +246,7 @@ fn a_worker_with_the_preferred_labels_gets_the_job_if_it_has_room() {
 /// On a node that was just restored no job is parked at its limit yet, which must not change who gets another one.
 #[test]
 fn a_preference_is_the_same_on_a_restored_node() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.limit(LimitLevel::Key, "one", None, 1);
     open_labelled(&mut bed, 1, None, 9);
     open_labelled(&mut bed, 2, Some("a100"), 9);
@@ -267,7 +267,7 @@ fn a_preference_is_the_same_on_a_restored_node() {
 /// The worker with the label would start another job first, so it does.
 #[test]
 fn a_preference_changes_nobodys_turn() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let mut wanted = job(1);
     wanted.options.required_labels = vec![("gpu".into(), "a100".into())];
     wanted.priority = Priority::Critical;
@@ -294,7 +294,7 @@ fn the_worker_with_most_preferred_labels_gets_the_job() {
         enqueue(spec)
     };
     let with_workers = |carried: &[&[(Name, Name)]]| {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         for (session, labels) in (1..).zip(carried) {
             let mut hello = hello(session, bed.index);
             hello.class.labels = labels.to_vec();
@@ -314,7 +314,7 @@ fn the_worker_with_most_preferred_labels_gets_the_job() {
 
 #[test]
 fn only_so_many_queues_are_paused() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let pause = |queue: u32, paused| Command::PauseQueue {
         tenant: "default".into(),
         queue: queue.to_string().into(),

@@ -18,7 +18,7 @@ fn sorted(mut ids: Vec<u128>) -> Vec<u128> {
 
 #[test]
 fn limits_hold_and_block_nobody_else() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for tenant in ["slow", "narrow"] {
         bed.set_tenant(tenant, TenantSettings::default());
     }
@@ -44,7 +44,7 @@ fn limits_hold_and_block_nobody_else() {
 
 #[test]
 fn limits_hold_where_nothing_is_without_one() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for level in [Cluster, Tenant, Queue, Kind] {
         bed.limit(level, "*", None, 2);
     }
@@ -72,7 +72,7 @@ fn each_level_limits_what_it_is_for() {
         (Kind, "m*", &[1, 3]),
         (Key, "k1", &[1, 2, 3]),
     ] {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.limit(level, names, None, 1);
         let mut all = hello(1, 0);
         all.class.kinds.push(KindVersions {
@@ -94,7 +94,7 @@ fn each_level_limits_what_it_is_for() {
 /// The first that waits for key `a` is let go when it opens, and finds `b` closed. The next one is let go then.
 #[test]
 fn who_waits_for_another_key_by_now_makes_room_for_the_next() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for key in ["a", "b"] {
         bed.limit(Key, key, None, 1);
     }
@@ -109,7 +109,7 @@ fn who_waits_for_another_key_by_now_makes_room_for_the_next() {
 
 #[test]
 fn several_keys_are_taken_together_or_not_at_all() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.limit(Key, "a", None, 1);
     bed.limit(Key, "b", Some((1, 1_000, 1)), 0);
     bed.open(1, 10);
@@ -140,7 +140,7 @@ fn several_keys_are_taken_together_or_not_at_all() {
 
 #[test]
 fn a_blocked_key_never_delays_a_neighbour() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.limit(Key, "*", None, 1);
     bed.open(1, 1_000);
     let mut commands = Vec::new();
@@ -157,7 +157,7 @@ fn a_blocked_key_never_delays_a_neighbour() {
 
 #[test]
 fn a_costly_start_takes_its_tokens_and_is_not_overtaken() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.limit(Queue, "q", Some((10, 1_000, 10)), 0);
     bed.enqueue(costing(7, job(1)));
     bed.enqueue(costing(7, job(2)));
@@ -178,7 +178,7 @@ fn a_costly_start_takes_its_tokens_and_is_not_overtaken() {
 
 #[test]
 fn what_costs_more_than_the_burst_is_refused_or_waits_for_another_rule() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 10);
     for (level, names) in [(Cluster, "*"), (Tenant, "*"), (Queue, "q"), (Kind, "mail")] {
         bed.limit(level, names, Some((10, 1_000, 4)), 0);
@@ -222,7 +222,7 @@ fn what_costs_more_than_the_burst_is_refused_or_waits_for_another_rule() {
 
 #[test]
 fn the_most_specific_rule_applies_and_changes_at_once() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let any = |rate, concurrency| Command::SetLimit(Box::new(rule(Key, "*", "*", rate, concurrency)));
     bed.one(any(None, 1));
     bed.limit(Key, "vip*", None, 2);
@@ -256,7 +256,7 @@ fn the_most_specific_rule_applies_and_changes_at_once() {
 #[test]
 fn a_limit_that_comes_later_counts_what_runs_already() {
     for (level, name) in [(Queue, "q"), (Kind, "mail")] {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         let limiters = bed.core.dispatch.gates().len();
         bed.open(1, 2);
         bed.all((1..=5).map(|id| enqueue(job(id))).collect());
@@ -282,7 +282,7 @@ fn a_limit_that_comes_later_counts_what_runs_already() {
 fn names_without_a_limit_count_for_their_rule() {
     for (level, name) in [(Tenant, "*"), (Queue, "q"), (Kind, "mail")] {
         for early in [true, false] {
-            let mut bed = Bed::new();
+            let mut bed = Harness::new();
             if early {
                 bed.limit(level, name, None, 0);
             }
@@ -300,7 +300,7 @@ fn names_without_a_limit_count_for_their_rule() {
 /// The same of tenants, which have no limiter either. It is closed from the start if as many run as may.
 #[test]
 fn a_tenant_is_held_up_by_a_limit_that_comes_later() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 2);
     bed.all((1..=5).map(|id| enqueue(job(id))).collect());
     let limiters = bed.core.dispatch.gates().len();
@@ -321,7 +321,7 @@ fn a_tenant_is_held_up_by_a_limit_that_comes_later() {
 
 #[test]
 fn a_throttled_key_is_closed_and_the_attempt_not_counted() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 100);
     bed.enqueue(with_keys(job(1), &["api"]));
     bed.enqueue(with_keys(job(2), &["api", "other"]));
@@ -369,13 +369,13 @@ fn a_throttled_key_is_closed_and_the_attempt_not_counted() {
 /// short loss of heartbeats. Here what runs is what is counted, so nothing can be given back.
 #[test]
 fn a_limit_of_one_survives_lost_heartbeats() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.limit(Key, "*", None, 1);
     let mut commands: Vec<Command> = (0..12)
         .map(|id| enqueue(with_keys(poison_proof(id), &["account-7"])))
         .collect();
     bed.all(std::mem::take(&mut commands));
-    let running = |bed: &Bed| {
+    let running = |bed: &Harness| {
         (0..12)
             .filter(|id| bed.state(*id) == Some(JobState::Running))
             .collect::<Vec<_>>()
@@ -417,13 +417,13 @@ fn poison_proof(id: u128) -> JobSpec {
 
 #[test]
 fn a_limiter_is_forgotten_once_it_says_nothing() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let quiet = bed.core.rows().len();
     bed.limit(Key, "*", Some((1, 1_000, 2)), 0);
     bed.open(1, 10);
     bed.enqueue(with_keys(job(1), &["k"]));
     bed.end(1, succeeded());
-    let gates = |bed: &Bed| bed.core.rows().iter().filter(|row| matches!(row, Row::Gate(_))).count();
+    let gates = |bed: &Harness| bed.core.rows().iter().filter(|row| matches!(row, Row::Gate(_))).count();
     assert_eq!(gates(&bed), 1, "a token is used");
     bed.core.take_changes();
     assert_eq!(bed.tick(), 1_000);
@@ -437,7 +437,7 @@ fn a_limiter_is_forgotten_once_it_says_nothing() {
 /// The limiter of a queue without jobs is remembered while it has used tokens, and another queue may have its number.
 #[test]
 fn a_remembered_limiter_does_not_count_for_another_queue() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.limit(Queue, "*", Some((1, 60_000, 5)), 0);
     bed.open(1, 1);
     bed.enqueue(in_queue("old", job(1)));
@@ -450,7 +450,7 @@ fn a_remembered_limiter_does_not_count_for_another_queue() {
 
 #[test]
 fn rules_are_checked() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let mut field = |rule: LimitRule| match bed.one(Command::SetLimit(Box::new(rule))) {
         Reply::Refused(Refusal::OutOfRange { field, .. }) => field.to_string(),
         other => format!("{other:?}"),
@@ -485,7 +485,7 @@ fn rules_are_checked() {
 
 #[test]
 fn keys_and_costs_of_jobs_are_checked() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.limit(Key, "once", Some((1, 1_000, 1)), 0);
     let mut field = |change: fn(&mut JobLimits)| {
         let mut spec = job(1);
@@ -538,7 +538,7 @@ fn keys_and_costs_of_jobs_are_checked() {
 
 #[test]
 fn rules_are_bounded_and_can_be_changed_at_the_bound() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let set = |number: usize, concurrency| {
         let rule = rule(Key, "default", &number.to_string(), None, concurrency);
         Command::SetLimit(Box::new(rule))
@@ -554,7 +554,7 @@ fn rules_are_bounded_and_can_be_changed_at_the_bound() {
 
 #[test]
 fn a_throttled_key_without_jobs_is_forgotten_when_it_is_opened() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 1);
     let before = bed.core.dispatch.gates().len();
     bed.enqueue(with_keys(job(1), &["api"]));
@@ -575,7 +575,7 @@ fn a_throttled_key_without_jobs_is_forgotten_when_it_is_opened() {
 #[test]
 fn a_limiter_opens_in_its_turn_among_all_that_is_due() {
     for (after, next) in [(1_000, 100), (1_001, 2)] {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.limit(Queue, "q", Some((1, 1_000, 1)), 0);
         bed.open(1, 2);
         bed.all(vec![enqueue(job(1)), enqueue(job(2))]);

@@ -10,7 +10,7 @@ fn set_weight(queue: &str, weight: u32) -> Command {
     }
 }
 
-fn weigh(bed: &mut Bed, queue: &str, weight: u32) {
+fn weigh(bed: &mut Harness, queue: &str, weight: u32) {
     assert_eq!(bed.one(set_weight(queue, weight)), Reply::Done);
 }
 
@@ -19,7 +19,7 @@ fn jobs_in(queue: &str, ids: std::ops::Range<u128>) -> Vec<Command> {
 }
 
 /// Ends what runs after 100 ms, `rounds` times; returns how many jobs of each hundred of ids have ended.
-fn work(bed: &mut Bed, rounds: usize) -> [u64; 4] {
+fn work(bed: &mut Harness, rounds: usize) -> [u64; 4] {
     let mut ended = [0; 4];
     for round in 0..rounds {
         bed.now += 100;
@@ -44,7 +44,7 @@ fn work(bed: &mut Bed, rounds: usize) -> [u64; 4] {
 
 #[test]
 fn queues_share_by_weight_and_the_others_stand_in_one_line() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     weigh(&mut bed, "a", 300);
     weigh(&mut bed, "b", 100);
     for id in 0..99 {
@@ -62,7 +62,7 @@ fn queues_share_by_weight_and_the_others_stand_in_one_line() {
 /// Jobs of the one take four times as long as those of the other, which nobody knows before.
 #[test]
 fn queues_share_time_and_not_jobs() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for (queue, base) in [("a", 0), ("b", 100)] {
         weigh(&mut bed, queue, 100);
         let jobs = (base..base + 60).map(|id| enqueue(in_queue(queue, job(id))));
@@ -85,7 +85,7 @@ fn queues_share_time_and_not_jobs() {
 
 #[test]
 fn priorities_count_within_a_line() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     weigh(&mut bed, "a", 100);
     bed.set_tenant(
         "default",
@@ -110,7 +110,7 @@ fn priorities_count_within_a_line() {
 #[test]
 fn a_queue_with_a_weight_caps_urgent_jobs() {
     let ended = |others: u128, rounds| {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         weigh(&mut bed, "urgent", 25);
         let strict = TenantSettings {
             aging: AGING_STRICT,
@@ -139,7 +139,7 @@ fn a_queue_with_a_weight_caps_urgent_jobs() {
 
 #[test]
 fn a_weight_comes_and_goes_while_jobs_wait() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let mut limited = in_queue("a", job(1));
     limited.options.limits.keys = vec![LimitKey {
         key: "k".into(),
@@ -170,7 +170,7 @@ fn a_weight_comes_and_goes_while_jobs_wait() {
 #[test]
 fn queues_that_waited_at_a_limit_part_when_one_has_a_weight() {
     for (weighted, next) in [("a", 3), ("b", 2)] {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.limit(LimitLevel::Key, "k", None, 1);
         bed.open(1, 1);
         for (id, queue) in [(1, "a"), (2, "a"), (3, "b")] {
@@ -185,7 +185,7 @@ fn queues_that_waited_at_a_limit_part_when_one_has_a_weight() {
 
 #[test]
 fn weights_have_bounds() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let Refusal::OutOfRange { field, value, .. } = refused(bed.one(set_weight("q", 10_001))) else {
         panic!("another refusal")
     };
@@ -204,7 +204,7 @@ fn weights_have_bounds() {
 }
 
 /// Of tenant `default`, in the only fleet.
-fn share(bed: &Bed) -> ShareRow {
+fn share(bed: &Harness) -> ShareRow {
     let rows = bed.core.rows();
     let share = rows.into_iter().find_map(|row| match row {
         Row::Tenant(row) => row.shares.into_iter().next(),
@@ -216,9 +216,9 @@ fn share(bed: &Bed) -> ShareRow {
 /// Two jobs take a millisecond each and were charged a second. Their queue has the time back if others of it waited for it.
 #[test]
 fn a_queue_may_catch_up_what_it_was_charged_too_much() {
-    let owed = |bed: &Bed| share(bed).lines.iter().map(|line| line.owed).sum::<u64>();
+    let owed = |bed: &Harness| share(bed).lines.iter().map(|line| line.owed).sum::<u64>();
     for (waited, then) in [(true, [2, 3]), (false, [2, 101])] {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.all(vec![set_weight("a", 100), set_weight("b", 100)]);
         bed.open(1, 1);
         bed.all(jobs_in("a", 99..100));
@@ -248,7 +248,7 @@ fn a_queue_may_catch_up_what_it_was_charged_too_much() {
 
 #[test]
 fn a_weight_that_goes_changes_nothing_between_the_others() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.all(vec![set_weight("a", 100), set_weight("b", 100), set_weight("c", 100)]);
     bed.all([jobs_in("a", 0..20), jobs_in("b", 100..120)].concat());
     bed.open(1, 10);
@@ -265,7 +265,7 @@ fn a_weight_that_goes_changes_nothing_between_the_others() {
 #[test]
 fn what_a_queue_used_at_another_weight_counts_at_the_new_one() {
     for before in [1, 10_000] {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         weigh(&mut bed, "changed", before);
         weigh(&mut bed, "other", 100);
         bed.open(1, 1);
@@ -297,9 +297,9 @@ fn what_a_queue_used_at_another_weight_counts_at_the_new_one() {
 /// What it is charged for is not in the line's tag: all lines began anew while it ran.
 #[test]
 fn a_long_attempt_does_not_hold_back_its_queue_when_the_weight_changes() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     weigh(&mut bed, "a", 100);
-    let open = |bed: &mut Bed, session| {
+    let open = |bed: &mut Harness, session| {
         let mut hello = hello(session, bed.index);
         let quick = KindVersions {
             kind: "quick".into(),
@@ -349,14 +349,14 @@ fn a_long_attempt_does_not_hold_back_its_queue_when_the_weight_changes() {
 
 #[test]
 fn a_queue_without_weight_has_no_line_of_its_own() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for queue in ["a", "b"] {
         weigh(&mut bed, queue, 200);
     }
     bed.open(1, 2);
     bed.all([jobs_in("a", 0..50), jobs_in("b", 100..150)].concat());
     work(&mut bed, 5);
-    let lines = |bed: &Bed| -> Vec<String> {
+    let lines = |bed: &Harness| -> Vec<String> {
         let lines = bed.core.tenants[0].shares.iter().flat_map(|share| &share.row.lines);
         lines.map(|line| line.queue.to_string()).collect()
     };

@@ -63,7 +63,7 @@ fn other_payload(spec: JobSpec) -> JobSpec {
 
 #[test]
 fn an_enqueue_is_refused_for_each_reason() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.enqueue(job(1));
     bed.enqueue(keyed(2, "k"));
     let field = |reply| match refused(reply) {
@@ -120,7 +120,7 @@ fn an_enqueue_is_refused_for_each_reason() {
 
 #[test]
 fn a_repeat_returns_the_first_job_live_or_ended() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.enqueue(keyed(1, "k"));
     let existed = |state| {
         Reply::Enqueued(Enqueued {
@@ -142,7 +142,7 @@ fn a_repeat_returns_the_first_job_live_or_ended() {
 #[test]
 fn an_id_younger_than_all_forgotten_ones_need_not_be_looked_for() {
     let minted = |at: u128, random: u128| JobId(at << 80 | 7 << 76 | random);
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     // The clock of its client was an hour ahead of the log's time.
     let ahead = u128::from(bed.now) + 3_600_000;
     let first = minted(ahead, 1);
@@ -169,7 +169,7 @@ fn an_id_younger_than_all_forgotten_ones_need_not_be_looked_for() {
 
 #[test]
 fn a_search_older_than_the_memory_is_refused() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.enqueue(job(1));
     bed.one(Command::Cancel {
         tenant: "default".into(),
@@ -199,7 +199,7 @@ fn a_search_older_than_the_memory_is_refused() {
 
 #[test]
 fn many_are_accepted_each_for_itself_or_all_or_none() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let many = |all_or_nothing, jobs| Command::EnqueueMany { jobs, all_or_nothing };
     let bad = || other_payload(keyed(3, "k"));
     let Reply::EnqueuedMany(replies) = bed.one(many(true, vec![job(1), keyed(2, "k"), bad()])) else {
@@ -235,7 +235,7 @@ fn many_are_accepted_each_for_itself_or_all_or_none() {
 
 #[test]
 fn a_failed_attempt_retries_until_the_budget_is_spent() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let mut spec = job(1);
     spec.options.max_attempts = 3;
     bed.enqueue(spec);
@@ -267,7 +267,7 @@ fn a_failed_attempt_retries_until_the_budget_is_spent() {
 
 #[test]
 fn an_attempt_that_runs_out_of_time_is_a_failure() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let mut spec = job(1);
     spec.options.attempt_timeout = 5_000;
     bed.enqueue(spec);
@@ -294,7 +294,7 @@ fn an_attempt_that_runs_out_of_time_is_a_failure() {
 
 #[test]
 fn reports_are_judged_by_lease() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.enqueue(job(1));
     bed.open(1, 10);
     let report = |lease, outcome| {
@@ -339,7 +339,7 @@ fn reports_are_judged_by_lease() {
 
 #[test]
 fn handed_back_attempts_do_not_count() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.enqueue(job(1));
     bed.open(1, 2);
     assert_eq!(bed.end(1, snoozed(5_000)), ReportReply::Accepted(JobState::Scheduled));
@@ -362,7 +362,7 @@ fn handed_back_attempts_do_not_count() {
 
 #[test]
 fn a_job_that_loses_its_workers_is_poison() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.enqueue(job(1));
     for crashes in 1..=3_u32 {
         bed.open(u128::from(crashes), 1);
@@ -390,7 +390,7 @@ fn a_cancel_ends_what_waits_and_marks_what_runs() {
         tenant: "default".into(),
         job: JobId(job),
     };
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for id in 1..=6 {
         bed.enqueue(job(id));
     }
@@ -423,7 +423,7 @@ fn a_cancel_ends_what_waits_and_marks_what_runs() {
 
 #[test]
 fn a_dead_job_is_revived_as_a_new_one() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.enqueue(keyed(1, "k"));
     bed.open(1, 1);
     let redrive = |from, spec| Command::Redrive {
@@ -456,7 +456,7 @@ fn a_dead_job_is_revived_as_a_new_one() {
 
 #[test]
 fn delayed_jobs_wait_and_stale_ones_expire() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let mut spec = job(1);
     spec.available_at = bed.now + 30;
     spec.options.expires_in = 20;
@@ -471,7 +471,7 @@ fn delayed_jobs_wait_and_stale_ones_expire() {
 
 #[test]
 fn settings_are_checked_and_names_are_unique() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for (settings, expected) in [
         (
             TenantSettings {
@@ -540,7 +540,7 @@ fn settings_are_checked_and_names_are_unique() {
 
 #[test]
 fn the_bounds_themselves_are_allowed() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let most = TenantSettings {
         weight: 10_000,
         aging: 31 * 86_400_000,
@@ -568,7 +568,7 @@ fn a_new_state_can_be_written_and_read() {
 
 #[test]
 fn shares_follow_weights_and_priorities_age() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.set_tenant(
         "heavy",
         TenantSettings {
@@ -588,7 +588,7 @@ fn shares_follow_weights_and_priorities_age() {
     let heavy = bed.started().iter().filter(|id| **id >= 2000).count();
     assert!((59..=61).contains(&heavy), "{heavy} of 80");
 
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.enqueue(JobSpec {
         priority: Priority::Bulk,
         ..job(1)
@@ -610,7 +610,7 @@ fn shares_follow_weights_and_priorities_age() {
 
 #[test]
 fn a_delay_counts_from_the_acceptance() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let spec = JobSpec {
         start: Start::After(500),
         ..job(1)
@@ -627,7 +627,7 @@ fn a_delay_counts_from_the_acceptance() {
 
 #[test]
 fn a_tick_fires_a_batch_and_an_entry_grants_a_batch() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let due = bed.now + 10;
     let later = |id| JobSpec {
         available_at: due,
@@ -643,7 +643,7 @@ fn a_tick_fires_a_batch_and_an_entry_grants_a_batch() {
     bed.one(Command::Tick);
     assert_eq!((bed.core.live().available, bed.core.next_due()), (1500, None));
 
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.all(vec![Command::EnqueueMany {
         jobs: (0..10_500).map(job).collect(),
         all_or_nothing: false,
@@ -657,7 +657,7 @@ fn a_tick_fires_a_batch_and_an_entry_grants_a_batch() {
 
 #[test]
 fn what_came_and_went_leaves_no_trace_in_the_rows() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 10);
     bed.core.take_changes();
     bed.enqueue(job(1));
@@ -674,7 +674,7 @@ fn what_came_and_went_leaves_no_trace_in_the_rows() {
 
 #[test]
 fn the_clock_never_goes_back() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.one(Command::Tick);
     let before = bed.core.meta().now;
     bed.now -= 500;
@@ -684,7 +684,7 @@ fn the_clock_never_goes_back() {
 
 #[test]
 fn the_feature_level_rises_at_one_entry_and_never_falls() {
-    let mut bed = Bed::at_level(0);
+    let mut bed = Harness::at_level(0);
     assert_eq!(bed.core.level(), LEVEL_MIN);
     assert_eq!(bed.one(Command::SetLevel { level: LEVEL_MAX }), Reply::Done);
     assert_eq!(bed.one(Command::SetLevel { level: LEVEL_MAX }), Reply::Done, "a repeat");
@@ -703,7 +703,7 @@ fn the_feature_level_rises_at_one_entry_and_never_falls() {
 #[test]
 fn from_its_level_on_the_hash_covers_the_answers() {
     let hash = |level, commands: Vec<Command>| {
-        let mut bed = Bed::at_level(level);
+        let mut bed = Harness::at_level(level);
         bed.all(commands);
         bed.core.meta().hash
     };

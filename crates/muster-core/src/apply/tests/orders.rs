@@ -24,14 +24,14 @@ fn strict(id: u128) -> JobSpec {
     ordered(id, "k", OrderingPolicy::Strict)
 }
 
-fn states(bed: &Bed, ids: std::ops::RangeInclusive<u128>) -> Vec<JobState> {
+fn states(bed: &Harness, ids: std::ops::RangeInclusive<u128>) -> Vec<JobState> {
     ids.filter_map(|id| bed.state(id)).collect()
 }
 
 #[test]
 fn jobs_of_a_key_run_one_at_a_time_in_order() {
     use JobState::{Blocked, Running};
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 100);
     bed.all((1..=3).map(|id| enqueue(skipping(id))).collect());
     bed.enqueue(ordered(10, "other", OrderingPolicy::Strict));
@@ -47,7 +47,7 @@ fn jobs_of_a_key_run_one_at_a_time_in_order() {
     );
     bed.end(1, succeeded());
     assert_eq!(bed.started(), [2], "the next one goes on in the same entry");
-    let sequence = |bed: &Bed| {
+    let sequence = |bed: &Harness| {
         bed.events.iter().find_map(|event| match event {
             Event::Assigned(given) => Some(given.sequence),
             _ => None,
@@ -67,7 +67,7 @@ fn jobs_of_a_key_run_one_at_a_time_in_order() {
 
 #[test]
 fn whatever_its_priority_a_job_keeps_its_place() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.enqueue(JobSpec {
         priority: Priority::Bulk,
         ..skipping(1)
@@ -82,7 +82,7 @@ fn whatever_its_priority_a_job_keeps_its_place() {
 
 #[test]
 fn a_job_that_waits_holds_up_those_behind_it() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 100);
     bed.enqueue(JobSpec {
         available_at: bed.now + 500,
@@ -120,7 +120,7 @@ fn a_job_that_waits_holds_up_those_behind_it() {
 
 #[test]
 fn a_blocked_job_expires_as_others_do() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 100);
     bed.enqueue(skipping(1));
     let mut spec = skipping(2);
@@ -135,7 +135,7 @@ fn a_blocked_job_expires_as_others_do() {
 
 #[test]
 fn a_dead_job_lets_the_next_one_go_unless_the_order_is_strict() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 100);
     bed.all((1..=2).map(|id| enqueue(skipping(id))).collect());
     bed.end(1, failed(false, 0));

@@ -25,7 +25,7 @@ fn changed(reply: Reply) -> u32 {
 
 /// Jobs as they start, one by one, with 10 s between their acceptances; the first is the most lowly.
 fn order_of(aging: Millis) -> Vec<u128> {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.set_tenant(
         "default",
         TenantSettings {
@@ -53,7 +53,7 @@ fn a_tenant_has_its_order() {
             aging,
             ..TenantSettings::default()
         };
-        let Refusal::OutOfRange { field, value, .. } = refused(Bed::new().set_tenant("default", settings)) else {
+        let Refusal::OutOfRange { field, value, .. } = refused(Harness::new().set_tenant("default", settings)) else {
             panic!("another refusal");
         };
         assert_eq!((&*field, value), ("aging", aging.to_string().as_str().into()));
@@ -62,7 +62,7 @@ fn a_tenant_has_its_order() {
 
 #[test]
 fn strict_levels_never_age() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let strict = TenantSettings {
         aging: AGING_STRICT,
         ..TenantSettings::default()
@@ -78,7 +78,7 @@ fn strict_levels_never_age() {
 
 #[test]
 fn a_priority_can_be_changed_while_a_job_lives() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.all((1..=4).map(|id| enqueue(with(id, Priority::Normal))).collect());
     bed.enqueue(JobSpec {
         available_at: bed.now + 5_000,
@@ -114,7 +114,7 @@ fn a_priority_can_be_changed_while_a_job_lives() {
 
 #[test]
 fn only_the_owner_changes_a_priority_and_within_bounds() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.set_tenant("other", TenantSettings::default());
     bed.enqueue(job(1));
     let by_other = Command::SetPriority {
@@ -135,7 +135,7 @@ fn only_the_owner_changes_a_priority_and_within_bounds() {
 /// A job that waits at a limit keeps its place in the room up to date.
 #[test]
 fn a_job_at_a_limit_is_reordered_where_it_waits() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.limit(LimitLevel::Queue, "q", None, 1);
     bed.open(1, 10);
     bed.all((1..=2).map(|id| enqueue(with_keys(job(id), &["a"]))).collect());
@@ -150,7 +150,7 @@ fn a_job_at_a_limit_is_reordered_where_it_waits() {
 /// Urgent jobs with a limit key leave room for others, whatever the order.
 #[test]
 fn a_limit_key_caps_urgent_jobs() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let strict = TenantSettings {
         aging: AGING_STRICT,
         ..TenantSettings::default()

@@ -1,9 +1,9 @@
 //! Tests of quotas.
 
-use crate::testing::{Bed, failed, job, rule, succeeded};
+use crate::testing::{Harness, failed, job, rule, succeeded};
 use crate::*;
 
-fn quota(bed: &mut Bed, quota: Quota) {
+fn quota(bed: &mut Harness, quota: Quota) {
     let settings = TenantSettings {
         quota,
         ..TenantSettings::default()
@@ -11,7 +11,7 @@ fn quota(bed: &mut Bed, quota: Quota) {
     assert!(matches!(bed.set_tenant("default", settings), Reply::Tenant(_)));
 }
 
-fn enqueue(bed: &mut Bed, id: u128) -> Reply {
+fn enqueue(bed: &mut Harness, id: u128) -> Reply {
     bed.one(Command::Enqueue(Box::new(job(id))))
 }
 
@@ -34,7 +34,7 @@ fn of_jobs(jobs_max: u64) -> Quota {
 
 #[test]
 fn live_jobs_are_bounded_and_an_end_makes_room() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     quota(&mut bed, of_jobs(2));
     bed.enqueue(job(1));
     bed.enqueue(job(2));
@@ -65,7 +65,7 @@ fn live_jobs_are_bounded_and_an_end_makes_room() {
 
 #[test]
 fn bytes_are_bounded() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let bytes = job(1).bytes();
     quota(
         &mut bed,
@@ -90,7 +90,7 @@ fn bytes_are_bounded() {
 
 #[test]
 fn the_rate_is_exact_in_replicated_time() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let rate = Some(RateLimit {
         count: 10,
         period: 1_000,
@@ -130,7 +130,7 @@ fn the_rate_is_exact_in_replicated_time() {
 
 #[test]
 fn all_or_nothing_counts_its_own_items() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     quota(&mut bed, of_jobs(3));
     bed.enqueue(job(1));
     let many = |ids: std::ops::RangeInclusive<u128>, all_or_nothing| Command::EnqueueMany {
@@ -172,12 +172,12 @@ fn an_id_is_of_one_tenant_within_a_call_too() {
         what: "id".into(),
     };
     let answers = vec![Err(Refusal::OtherItemRefused { item: 1 }), Err(conflict)];
-    assert_eq!(Bed::new().one(both), Reply::EnqueuedMany(answers));
+    assert_eq!(Harness::new().one(both), Reply::EnqueuedMany(answers));
 }
 
 #[test]
 fn a_quota_below_what_is_there_takes_nothing_away() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for id in 1..=3 {
         bed.enqueue(job(id));
     }
@@ -191,7 +191,7 @@ fn a_quota_below_what_is_there_takes_nothing_away() {
 
 #[test]
 fn a_redriven_job_counts() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.enqueue(job(1));
     bed.open(1, 1);
     bed.end(1, failed(false, 0));
@@ -207,7 +207,7 @@ fn a_redriven_job_counts() {
 
 #[test]
 fn a_rate_out_of_range_is_refused() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for (rate, field) in [
         ((0, 1_000, 1), "quota.enqueue_rate.count"),
         ((1, 0, 1), "quota.enqueue_rate.period"),
@@ -231,8 +231,8 @@ fn a_rate_out_of_range_is_refused() {
 
 #[test]
 fn what_may_run_at_once_is_shown_with_the_tenant() {
-    let mut bed = Bed::new();
-    let shown = |bed: &Bed| bed.core.tenant(TenantId(1)).expect("there").concurrency;
+    let mut bed = Harness::new();
+    let shown = |bed: &Harness| bed.core.tenant(TenantId(1)).expect("there").concurrency;
     assert_eq!(shown(&bed), 0);
     let rule = rule(LimitLevel::Tenant, "default", "*", None, 7);
     assert_eq!(bed.one(Command::SetLimit(Box::new(rule))), Reply::Done);
@@ -241,7 +241,7 @@ fn what_may_run_at_once_is_shown_with_the_tenant() {
 
 #[test]
 fn changes_of_a_tenant_leave_what_others_changed() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let change = |changes: TenantChanges| Command::ChangeTenant {
         name: "default".into(),
         changes: changes.into(),

@@ -6,7 +6,7 @@ use crate::*;
 
 /// Job 1 has ended, 2 runs, 3 waits; a fleet, a session, and a queue with a row.
 fn rows() -> Vec<Row> {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.all((1..=3).map(|id| enqueue(job(id))).collect());
     bed.open(1, 2);
     bed.end(1, succeeded());
@@ -59,7 +59,7 @@ fn change_job(row: &mut Row, id: u128, change: impl FnOnce(&mut JobRow)) {
 /// A restored node charges for a kind what all others do, however many other kinds have come and gone without a run.
 #[test]
 fn kinds_that_never_ran_keep_no_others_from_being_learned() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let of_kind = |id: u128| JobSpec {
         kind: id.to_string().as_str().into(),
         ..job(id)
@@ -231,7 +231,7 @@ fn one_session_of_a_class_gathers_slots() {
 /// A worker keeps its free slot for a job that takes four, and another job waits meanwhile.
 #[test]
 fn nothing_is_due_after_a_restore_that_was_not_before() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 4);
     let mut wide = job(5);
     wide.options.slots = 4;
@@ -246,7 +246,7 @@ fn nothing_is_due_after_a_restore_that_was_not_before() {
 
 #[test]
 fn a_streamed_restore_consumes_each_job_row_before_it_reads_the_next() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     (1..=3).for_each(|id| bed.enqueue(job(id)));
     let mut rows = bed.core.rows();
     rows.sort_by_key(|row| matches!(row, Row::Job(_)));

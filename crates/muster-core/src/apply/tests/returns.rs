@@ -4,7 +4,7 @@ use crate::testing::*;
 use crate::*;
 
 /// How long a job waits that just came back.
-fn wait(bed: &Bed, job: u128) -> u64 {
+fn wait(bed: &Harness, job: u128) -> u64 {
     let row = bed.row(job);
     assert_eq!(row.state, JobState::Scheduled);
     row.available_at - bed.now
@@ -12,7 +12,7 @@ fn wait(bed: &Bed, job: u128) -> u64 {
 
 #[test]
 fn a_job_that_is_put_off_without_a_time_waits_longer_each_time_and_lets_others_go_first() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 1);
     let mut spec = job(1);
     spec.options.backoff = Backoff::Linear { base: 600, cap: 1_500 };
@@ -33,7 +33,7 @@ fn a_job_that_is_put_off_without_a_time_waits_longer_each_time_and_lets_others_g
 #[test]
 fn a_wait_that_a_handler_asks_for_is_kept_from_a_second_on() {
     for (asked, expected) in [(1, 1_000), (1_000, 1_000), (5_000, 5_000)] {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.open(1, 1);
         bed.enqueue(job(1));
         bed.end(1, snoozed(asked));
@@ -43,7 +43,7 @@ fn a_wait_that_a_handler_asks_for_is_kept_from_a_second_on() {
 
 #[test]
 fn a_throttled_job_goes_behind_those_that_wait_for_the_key() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 1);
     let with_key = |id| with_keys(job(id), &["api"]);
     bed.enqueue(with_key(1));
@@ -54,7 +54,7 @@ fn a_throttled_job_goes_behind_those_that_wait_for_the_key() {
     bed.report(1, vec![], 2);
     assert_eq!((bed.started(), bed.tick(), bed.started()), (vec![], 1_000, vec![2]));
     // By the rules of the first release it had its old place.
-    let mut bed = Bed::at_level(2);
+    let mut bed = Harness::at_level(2);
     bed.open(1, 1);
     bed.all(vec![super::enqueue(with_key(1)), super::enqueue(with_key(2))]);
     bed.end(1, throttled("api", 0));
@@ -64,7 +64,7 @@ fn a_throttled_job_goes_behind_those_that_wait_for_the_key() {
 
 #[test]
 fn what_came_back_is_kept_until_an_attempt_has_a_result() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 9);
     bed.enqueue(job(1));
     let why = JobError {
@@ -72,7 +72,7 @@ fn what_came_back_is_kept_until_an_attempt_has_a_result() {
         message: "answered 429 Too Many Requests".into(),
         details: "".into(),
     };
-    let returned = |bed: &Bed| bed.row(1).returned.map(|returned| (returned.times, returned.why.class));
+    let returned = |bed: &Harness| bed.row(1).returned.map(|returned| (returned.times, returned.why.class));
     bed.end(
         1,
         AttemptOutcome::Snoozed {
@@ -96,10 +96,10 @@ fn what_came_back_is_kept_until_an_attempt_has_a_result() {
 
 #[test]
 fn a_job_that_is_handed_back_again_and_again_waits_between_its_starts() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 1);
     bed.enqueue(job(1));
-    let hand_back = |bed: &mut Bed, credits| {
+    let hand_back = |bed: &mut Harness, credits| {
         bed.end(1, AttemptOutcome::Preempted);
         bed.report(1, vec![], credits);
     };
@@ -118,7 +118,7 @@ fn a_job_that_is_handed_back_again_and_again_waits_between_its_starts() {
 #[test]
 fn an_attempt_without_a_result_is_no_start() {
     let expiring = || {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.open(1, 1);
         let mut spec = job(1);
         spec.options.expires_in = 5_000;
@@ -168,7 +168,7 @@ fn an_attempt_without_a_result_is_no_start() {
 #[test]
 fn of_two_reports_that_contradict_each_other_the_first_counts() {
     let check = |level, first: AttemptOutcome, second: AttemptOutcome, expected: ReportReply| {
-        let mut bed = Bed::at_level(level);
+        let mut bed = Harness::at_level(level);
         bed.open(1, 1);
         bed.enqueue(job(1));
         let lease = bed.row(1).lease.expect("it runs").id;

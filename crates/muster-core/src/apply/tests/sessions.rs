@@ -6,7 +6,7 @@ use crate::*;
 
 #[test]
 fn sessions_open_once_and_stay_closed() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 0);
     let before = bed.index;
     assert_eq!(bed.one(Command::OpenSession(Box::new(hello(1, 0)))), Reply::Done);
@@ -41,7 +41,7 @@ fn sessions_open_once_and_stay_closed() {
 
 #[test]
 fn credits_are_a_total_and_spread_over_sessions() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 2);
     bed.open(2, 2);
     bed.report(1, vec![], 2);
@@ -63,7 +63,7 @@ fn credits_are_a_total_and_spread_over_sessions() {
 /// However often the one got credits.
 #[test]
 fn workers_in_two_zones_get_jobs_in_turn() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for zone in ["a", "b"] {
         let labels = vec![("zone".into(), zone.into())];
         let session = if zone == "a" { 1 } else { 2 };
@@ -87,7 +87,7 @@ fn workers_in_two_zones_get_jobs_in_turn() {
 
 #[test]
 fn a_paused_queue_starts_nothing() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let pause = |paused| Command::PauseQueue {
         tenant: "default".into(),
         queue: "q".into(),
@@ -119,7 +119,7 @@ fn a_paused_queue_starts_nothing() {
 /// Two queues wait at a key. When it opens, the first stands for both, until a worker comes that serves the second alone.
 #[test]
 fn a_new_worker_finds_what_waits_behind_others() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.limit(LimitLevel::Key, "k", None, 1);
     bed.open(1, 1);
     for (id, queue) in [(1, "a"), (2, "a"), (3, "b")] {
@@ -136,7 +136,7 @@ fn a_new_worker_finds_what_waits_behind_others() {
 /// The bound on what one entry starts is no multiple of three.
 #[test]
 fn an_entry_starts_no_more_jobs_with_three_classes_of_workers() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.all(vec![Command::EnqueueMany {
         jobs: (0..10_003).map(job).collect(),
         all_or_nothing: false,

@@ -12,7 +12,7 @@ fn of(tenant: &str, id: u128) -> JobSpec {
 }
 
 /// A session of the fleet that takes the queue.
-fn open_for(bed: &mut Bed, session: u128, queue: &str, credit_total: u64) {
+fn open_for(bed: &mut Harness, session: u128, queue: &str, credit_total: u64) {
     let mut hello = hello(session, bed.index);
     hello.class.queues = vec![queue.into()];
     bed.one(Command::OpenSession(Box::new(hello)));
@@ -20,7 +20,7 @@ fn open_for(bed: &mut Bed, session: u128, queue: &str, credit_total: u64) {
 }
 
 /// Everything that runs in a session ends after `length` ms, and as many start anew. Returns the tenants that started.
-fn turn(bed: &mut Bed, session: u128, length: u64, credit_total: u64) -> Vec<String> {
+fn turn(bed: &mut Harness, session: u128, length: u64, credit_total: u64) -> Vec<String> {
     bed.now += length;
     let running: Vec<JobRow> = bed
         .core
@@ -47,7 +47,7 @@ fn turn(bed: &mut Bed, session: u128, length: u64, credit_total: u64) -> Vec<Str
 /// So many that memory is read ahead for them.
 #[test]
 fn many_tenants_are_served_in_turn() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let names: Vec<String> = (0..30).map(|tenant| format!("t{tenant:02}")).collect();
     for name in &names {
         bed.set_tenant(name, TenantSettings::default());
@@ -65,7 +65,7 @@ fn many_tenants_are_served_in_turn() {
 /// Two tenants share a slow fleet. One of them comes from a fast fleet, where it alone did a thousand times as much.
 #[test]
 fn what_a_tenant_did_in_one_fleet_says_nothing_in_another() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for tenant in ["fast", "slow"] {
         bed.set_tenant(tenant, TenantSettings::default());
     }
@@ -92,7 +92,7 @@ fn what_a_tenant_did_in_one_fleet_says_nothing_in_another() {
 
 #[test]
 fn a_fleet_that_comes_back_goes_on_where_it_was() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for tenant in ["a", "b"] {
         bed.set_tenant(tenant, TenantSettings::default());
     }
@@ -111,7 +111,7 @@ fn a_fleet_that_comes_back_goes_on_where_it_was() {
     }
     let of_a = started.iter().filter(|id| **id < 100).count();
     assert!((9..=11).contains(&of_a), "{of_a} of 20 starts");
-    let fleets = |bed: &Bed| {
+    let fleets = |bed: &Harness| {
         bed.core
             .rows()
             .iter()
@@ -126,7 +126,7 @@ fn a_fleet_that_comes_back_goes_on_where_it_was() {
 /// A tenant whose jobs are held up by a limit of their own saves up no credit meanwhile.
 #[test]
 fn who_is_held_up_by_a_limit_hoards_nothing() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for tenant in ["busy", "held"] {
         bed.set_tenant(tenant, TenantSettings::default());
     }
@@ -164,7 +164,7 @@ fn who_is_held_up_by_a_limit_hoards_nothing() {
 }
 
 /// The youngest running job ends after 50 ms and another one starts; returns its tenant.
-fn turn_one(bed: &mut Bed, credits: u64) -> String {
+fn turn_one(bed: &mut Harness, credits: u64) -> String {
     bed.now += 50;
     let rows: Vec<JobRow> = (0..600)
         .filter(|id| bed.state(*id) == Some(JobState::Running) && *id != 500)
@@ -187,7 +187,7 @@ fn turn_one(bed: &mut Bed, credits: u64) -> String {
     given.expect("another one starts")
 }
 
-fn share(bed: &Bed, tenant: &str) -> Vec<ShareRow> {
+fn share(bed: &Harness, tenant: &str) -> Vec<ShareRow> {
     let rows = bed.core.rows().into_iter().filter_map(|row| match row {
         Row::Tenant(row) if &*row.name == tenant => Some(row.shares),
         _ => None,
@@ -196,7 +196,7 @@ fn share(bed: &Bed, tenant: &str) -> Vec<ShareRow> {
 }
 
 /// The fleet founded last.
-fn fleet(bed: &Bed) -> FleetRow {
+fn fleet(bed: &Harness) -> FleetRow {
     let rows = bed.core.rows().into_iter().filter_map(|row| match row {
         Row::Fleet(row) => Some(row),
         _ => None,
@@ -208,7 +208,7 @@ fn fleet(bed: &Bed) -> FleetRow {
 #[test]
 fn who_was_charged_too_much_catches_up() {
     for guaranteed_slots in [0, 1_000] {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         for tenant in ["late", "other", "third"] {
             let settings = TenantSettings {
                 guaranteed_slots,
@@ -251,7 +251,7 @@ fn who_was_charged_too_much_catches_up() {
 /// While slots are gathered for a job of the tenant, jobs of `narrow` go on. Returns the tenant's share, and the fleet's time
 /// before and after.
 fn gather_for(tenant: &str) -> (ShareRow, u64, u64) {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for tenant in ["narrow", "wide"] {
         bed.set_tenant(tenant, TenantSettings::default());
     }
@@ -282,7 +282,7 @@ fn who_waits_for_slots_may_catch_up_with_others() {
 }
 
 /// Tenant `busy` works for a second in three slots of session 2.
-fn others_work(bed: &mut Bed) {
+fn others_work(bed: &mut Harness) {
     bed.set_tenant("busy", TenantSettings::default());
     bed.all((100..200).map(|id| enqueue(of("busy", id))).collect());
     bed.open(2, 3);
@@ -293,7 +293,7 @@ fn others_work(bed: &mut Bed) {
 
 #[test]
 fn a_share_that_says_nothing_is_forgotten() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 0);
     bed.enqueue(job(1));
     assert_eq!(share(&bed, "default").len(), 1);
@@ -312,7 +312,7 @@ fn a_share_that_says_nothing_is_forgotten() {
 
 #[test]
 fn so_many_fleets_without_workers_are_remembered() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let mut commands = Vec::new();
     for session in 0..=1_024 {
         let mut hello = hello(session, u64::MAX);
@@ -333,7 +333,7 @@ fn so_many_fleets_without_workers_are_remembered() {
 #[test]
 fn a_share_is_told_while_nobody_competes() {
     for slots in [1, 2] {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.open(1, 2);
         let mut spec = job(1);
         spec.options.slots = slots;
@@ -346,7 +346,7 @@ fn a_share_is_told_while_nobody_competes() {
 /// One of two attempts began below the guarantee. The usual tag says nothing any more, since others have used more.
 #[test]
 fn what_was_used_of_a_guarantee_is_remembered() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let settings = TenantSettings {
         guaranteed_slots: 1,
         ..TenantSettings::default()
@@ -366,7 +366,7 @@ fn what_was_used_of_a_guarantee_is_remembered() {
 #[test]
 fn what_an_attempt_uses_beyond_its_charge_is_charged_once() {
     for (slots, expected) in [(1, 14..=16), (6, 0..=0)] {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.set_tenant("long", TenantSettings::default());
         bed.open(1, slots);
         let mut long = of("long", 0);
@@ -389,7 +389,7 @@ fn what_an_attempt_uses_beyond_its_charge_is_charged_once() {
 /// The same long attempt; meanwhile its tenant starts jobs that run longer than foreseen as well. Those it gets no cheaper.
 #[test]
 fn what_a_long_attempt_has_paid_is_not_for_others() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.set_tenant("long", TenantSettings::default());
     bed.open(1, 1);
     bed.enqueue(of("long", 0));
@@ -415,7 +415,7 @@ fn what_a_long_attempt_has_paid_is_not_for_others() {
 /// Its other jobs wait for a limit all the while, so it does not seem idle: a start brings it up to the others.
 #[test]
 fn what_a_start_has_paid_is_not_charged_again() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.set_tenant("long", TenantSettings::default());
     let one = rule(LimitLevel::Key, "long", "k", None, 1);
     bed.one(Command::SetLimit(Box::new(one.clone())));
@@ -435,7 +435,7 @@ fn what_a_start_has_paid_is_not_charged_again() {
 /// Two attempts of the same length run on; a third job of their tenant waits.
 #[test]
 fn an_attempt_that_ends_takes_its_part_of_what_was_paid() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.set_tenant("long", TenantSettings::default());
     bed.open(1, 2);
     bed.all((0..2).map(|id| enqueue(of("long", id))).collect());
@@ -449,7 +449,7 @@ fn an_attempt_that_ends_takes_its_part_of_what_was_paid() {
 
 #[test]
 fn what_was_paid_counts_by_the_weight() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.set_tenant("long", TenantSettings::default());
     bed.open(1, 1);
     bed.enqueue(of("long", 0));
@@ -469,7 +469,7 @@ fn what_was_paid_counts_by_the_weight() {
 #[test]
 fn what_was_used_at_another_weight_counts_at_the_new_one() {
     for before in [1, 10_000] {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         let weighing = |weight| TenantSettings {
             weight,
             ..TenantSettings::default()
@@ -494,7 +494,7 @@ fn what_was_used_at_another_weight_counts_at_the_new_one() {
 
 #[test]
 fn a_lower_weight_gives_no_credit_for_what_was_charged_before() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let weighing = |weight| TenantSettings {
         weight,
         ..TenantSettings::default()
@@ -527,7 +527,7 @@ fn a_lower_weight_gives_no_credit_for_what_was_charged_before() {
 /// What it has used already was paid at the old weight.
 #[test]
 fn a_long_attempt_does_not_hold_back_its_tenant_when_the_weight_changes() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for tenant in ["long", "busy", "other"] {
         bed.set_tenant(tenant, TenantSettings::default());
     }

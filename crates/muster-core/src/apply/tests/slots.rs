@@ -9,14 +9,14 @@ fn wide(id: u128, slots: u32) -> JobSpec {
 }
 
 /// A session with so many slots, all of them free.
-fn open(bed: &mut Bed, session: u128, slots: u32) {
+fn open(bed: &mut Harness, session: u128, slots: u32) {
     let mut hello = hello(session, bed.index);
     hello.class.slots = slots;
     assert_eq!(bed.one(Command::OpenSession(Box::new(hello))), Reply::Done);
     bed.report(session, vec![], u64::from(slots));
 }
 
-fn session_row(bed: &Bed, session: u128) -> SessionRow {
+fn session_row(bed: &Harness, session: u128) -> SessionRow {
     let views = bed.core.sessions();
     let view = views
         .into_iter()
@@ -25,7 +25,7 @@ fn session_row(bed: &Bed, session: u128) -> SessionRow {
 }
 
 /// The job succeeds, and its slots are free again.
-fn end(bed: &mut Bed, id: u128) {
+fn end(bed: &mut Harness, id: u128) {
     let row = bed.row(id);
     let lease = row.lease.expect("it runs");
     let credits = session_row(bed, lease.session.0).credit_total + u64::from(row.spec.options.slots);
@@ -37,13 +37,13 @@ fn end(bed: &mut Bed, id: u128) {
     bed.report(lease.session.0, vec![result], credits);
 }
 
-fn holder(bed: &Bed, id: u128) -> Option<u128> {
+fn holder(bed: &Harness, id: u128) -> Option<u128> {
     bed.row(id).lease.map(|lease| lease.session.0)
 }
 
 #[test]
 fn a_job_takes_its_slots_and_gives_them_back() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     open(&mut bed, 1, 4);
     bed.enqueue(wide(1, 3));
     bed.enqueue(wide(2, 1));
@@ -56,7 +56,7 @@ fn a_job_takes_its_slots_and_gives_them_back() {
 
 #[test]
 fn the_number_of_slots_has_bounds() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for slots in [0, 257] {
         let Reply::Refused(Refusal::OutOfRange { field, value, allowed }) =
             bed.one(Command::Enqueue(Box::new(wide(1, slots))))
@@ -72,7 +72,7 @@ fn the_number_of_slots_has_bounds() {
 
 #[test]
 fn a_job_wider_than_every_worker_is_unroutable() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     open(&mut bed, 1, 4);
     bed.enqueue(wide(1, 5));
     assert_eq!(bed.core.unroutable(0, 9), (1, None));
@@ -94,7 +94,7 @@ fn a_job_wider_than_every_worker_is_unroutable() {
 /// starts nothing more until it has four slots free, the other goes on.
 #[test]
 fn a_wide_job_is_not_starved_by_narrow_ones() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     open(&mut bed, 1, 4);
     open(&mut bed, 2, 4);
     for id in 1..=8 {
@@ -131,7 +131,7 @@ fn a_wide_job_is_not_starved_by_narrow_ones() {
 
 #[test]
 fn gathering_ends_with_what_it_is_for() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     open(&mut bed, 1, 4);
     for id in 1..=4 {
         bed.enqueue(wide(id, 1));
@@ -163,7 +163,7 @@ fn gathering_ends_with_what_it_is_for() {
 /// The worker said that it has four slots and makes three free. A job that takes four waits and keeps nothing from others.
 #[test]
 fn a_worker_that_gives_less_than_it_said_does_not_gather() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     open(&mut bed, 1, 4);
     for id in 1..=4 {
         bed.enqueue(wide(id, 1));
@@ -180,7 +180,7 @@ fn a_worker_that_gives_less_than_it_said_does_not_gather() {
 /// Lost or quiet, the session gathers no longer; another one does.
 #[test]
 fn another_worker_takes_over() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     open(&mut bed, 1, 2);
     open(&mut bed, 2, 2);
     for id in 1..=4 {
@@ -208,14 +208,14 @@ fn another_worker_takes_over() {
     assert!(session_row(&bed, 3).gathers.is_some());
 }
 
-fn gathers(bed: &Bed) -> [bool; 2] {
+fn gathers(bed: &Harness) -> [bool; 2] {
     [1, 2].map(|id| session_row(bed, id).gathers.is_some())
 }
 
 /// Two workers with four slots each, one of them free, and the first gathers for a job that takes four. Returns what each began
 /// with; the first of either has ended.
-fn one_of_two_gathers() -> (Bed, [Vec<u128>; 2]) {
-    let mut bed = Bed::new();
+fn one_of_two_gathers() -> (Harness, [Vec<u128>; 2]) {
+    let mut bed = Harness::new();
     open(&mut bed, 1, 4);
     open(&mut bed, 2, 4);
     for id in 1..=8 {
@@ -254,7 +254,7 @@ fn a_worker_that_will_not_have_the_slots_gathers_no_longer() {
 /// Somebody else whose turn it is by now takes what the first one had gathered.
 #[test]
 fn a_gathering_that_moves_keeps_its_turn() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for tenant in ["narrow", "wide"] {
         bed.set_tenant(tenant, TenantSettings::default());
     }
@@ -280,7 +280,7 @@ fn a_gathering_that_moves_keeps_its_turn() {
 
 #[test]
 fn a_worker_gathers_for_a_tenant_and_a_number_of_slots() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.set_tenant("other", TenantSettings::default());
     open(&mut bed, 1, 4);
     for id in 1..=4 {
@@ -305,7 +305,7 @@ fn a_worker_gathers_for_a_tenant_and_a_number_of_slots() {
 /// millisecond.
 #[test]
 fn those_for_whom_workers_gather_may_catch_up_once() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for tenant in ["a", "b"] {
         bed.set_tenant(tenant, TenantSettings::default());
     }
@@ -339,7 +339,7 @@ fn those_for_whom_workers_gather_may_catch_up_once() {
 /// Equal weights, jobs of equal length: the tenant whose jobs take four slots starts a quarter as many.
 #[test]
 fn shares_count_slots() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for tenant in ["wide", "narrow"] {
         bed.set_tenant(tenant, TenantSettings::default());
     }
@@ -369,7 +369,7 @@ fn shares_count_slots() {
 }
 
 /// The report that a running job of session 1 has succeeded.
-fn success(bed: &Bed, id: u128, credit_total: u64) -> Command {
+fn success(bed: &Harness, id: u128, credit_total: u64) -> Command {
     let result = AttemptReport {
         job: JobId(id),
         lease: bed.row(id).lease.expect("it runs").id,
@@ -383,8 +383,8 @@ fn success(bed: &Bed, id: u128, credit_total: u64) -> Command {
 }
 
 /// Three jobs run in session 1, and one that takes `slots` slots waits.
-fn with_a_wide_job(slots: u32, keys: &[&str]) -> Bed {
-    let mut bed = Bed::new();
+fn with_a_wide_job(slots: u32, keys: &[&str]) -> Harness {
+    let mut bed = Harness::new();
     bed.open(1, 3);
     bed.all((1..=3).map(|id| enqueue(job(id))).collect());
     bed.enqueue(with_keys(wide(4, slots), keys));

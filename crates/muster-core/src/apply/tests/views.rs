@@ -11,8 +11,8 @@ fn ids(jobs: &[std::sync::Arc<JobRow>]) -> Vec<u128> {
 }
 
 /// Five jobs, of which one is of another queue, another kind and scheduled each.
-fn some_jobs() -> Bed {
-    let mut bed = Bed::new();
+fn some_jobs() -> Harness {
+    let mut bed = Harness::new();
     let later = bed.now + 1_000;
     let mut specs: Vec<JobSpec> = (1..=5).map(job).collect();
     specs[1].queue = "other".into();
@@ -24,7 +24,7 @@ fn some_jobs() -> Bed {
 
 #[test]
 fn jobs_are_listed_in_parts_and_those_accepted_last_come_first() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.all([7, 2, 9].map(job).map(enqueue).into());
     bed.now += 1;
     bed.all([4, 5].map(job).map(enqueue).into());
@@ -70,8 +70,8 @@ fn jobs_are_listed_by_queue_kind_and_state() {
 }
 
 /// Key `a` admits two of its three jobs, one of which each session runs; `b` has one, and tenant `other` has its own `a`.
-fn limited() -> Bed {
-    let mut bed = Bed::new();
+fn limited() -> Harness {
+    let mut bed = Harness::new();
     bed.set_tenant("other", TenantSettings::default());
     let all = rule(LimitLevel::Key, "*", "*", None, 2);
     bed.one(Command::SetLimit(Box::new(all)));
@@ -122,7 +122,7 @@ fn the_use_of_limits_is_summed_over_names_and_in_parts() {
 
 #[test]
 fn the_use_of_the_clusters_limit_is_told_to_every_tenant() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.limit(LimitLevel::Cluster, "*", None, 5);
     assert_eq!(bed.core.limit_uses(Some(TenantId(2)), 0, 100).uses.len(), 1);
 }
@@ -131,9 +131,9 @@ fn the_use_of_the_clusters_limit_is_told_to_every_tenant() {
 /// or the rule goes after it.
 #[test]
 fn a_limiter_without_jobs_is_remembered_no_longer_than_need_be() {
-    let gates = |bed: &Bed| bed.core.rows().iter().filter(|row| matches!(row, Row::Gate(_))).count();
+    let gates = |bed: &Harness| bed.core.rows().iter().filter(|row| matches!(row, Row::Gate(_))).count();
     let started = |rate| {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.limit(LimitLevel::Key, "api", rate, 0);
         bed.open(1, 1);
         bed.enqueue(with_keys(job(1), &["api"]));
@@ -163,7 +163,7 @@ fn a_limiter_without_jobs_is_remembered_no_longer_than_need_be() {
 
 #[test]
 fn the_first_jobs_that_wait_for_a_limit_are_told() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.limit(LimitLevel::Key, "a", None, 1);
     bed.open(1, 9);
     for (id, keys) in [(1, &["a"][..]), (2, &["a"]), (3, &["a", "b"]), (4, &["a"])] {
@@ -180,7 +180,7 @@ fn the_first_jobs_that_wait_for_a_limit_are_told() {
 #[test]
 fn jobs_that_wait_for_a_worker_do_not_wait_for_a_limit() {
     for level in [LimitLevel::Cluster, LimitLevel::Tenant] {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         bed.limit(level, "*", None, 2);
         bed.open(1, 1);
         bed.all((1..=2).map(|id| enqueue(job(id))).collect());
@@ -202,7 +202,7 @@ fn jobs_that_wait_for_a_worker_do_not_wait_for_a_limit() {
 
 #[test]
 fn a_limiter_is_not_closed_for_a_job_that_is_gone() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.limit(LimitLevel::Key, "api", Some((10, 1_000, 10)), 0);
     bed.open(1, 9);
     let costing = |id, cost| {
@@ -233,7 +233,7 @@ fn a_limiter_opens_when_the_job_is_gone_that_it_was_closed_for() {
         (LimitLevel::Key, "default", "mail"),
     ];
     for (level, tenants, names) in levels {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         let limit = rule(level, tenants, names, Some((1, 60_000, 60)), 0);
         assert_eq!(bed.one(Command::SetLimit(Box::new(limit))), Reply::Done);
         bed.open(1, 9);
@@ -287,7 +287,7 @@ fn a_limiter_is_not_closed_for_a_job_that_cannot_start() {
         },
     ];
     for stuck in ways {
-        let mut bed = Bed::new();
+        let mut bed = Harness::new();
         let limit = rule(LimitLevel::Cluster, "*", "*", Some((1, 60_000, 60)), 0);
         bed.one(Command::SetLimit(Box::new(limit)));
         bed.open(1, 9);
@@ -314,7 +314,7 @@ fn a_limiter_is_not_closed_for_a_job_that_cannot_start() {
 /// Its workers are busy with something else, and cheaper jobs would take the tokens meanwhile.
 #[test]
 fn a_limiter_stays_closed_for_a_job_that_becomes_more_urgent() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.limit(LimitLevel::Key, "api", Some((1, 60_000, 60)), 0);
     bed.open(1, 9);
     let costing = |id, cost| {
@@ -371,7 +371,7 @@ fn holders_of_a_limit_are_found_session_by_session() {
 
 #[test]
 fn a_job_is_known_by_its_id_and_by_its_key() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.enqueue(keyed(1, "k"));
     bed.enqueue(job(2));
     let knows = |spec| bed.core.knows(TENANT, &spec);
@@ -381,7 +381,7 @@ fn a_job_is_known_by_its_id_and_by_its_key() {
 
 #[test]
 fn sessions_are_counted_by_node_and_by_kind() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.open(1, 0);
     bed.open(2, 0);
     let mut of_another = hello(3, bed.index);
@@ -408,7 +408,7 @@ fn sessions_are_counted_by_node_and_by_kind() {
 /// Two jobs of 5 bytes, one with metadata, one with a failure that is kept.
 #[test]
 fn memory_is_counted_as_it_is_foretold() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let described = JobSpec {
         metadata: vec![("from".into(), "ada".into())],
         ..job(2)
@@ -419,7 +419,7 @@ fn memory_is_counted_as_it_is_foretold() {
     bed.enqueue(described);
     // They share a lane and a queue.
     let shared = [320 + 256, 320];
-    let counted = |bed: &Bed| [bed.core.memory(), bed.core.memory_of(TENANT)];
+    let counted = |bed: &Harness| [bed.core.memory(), bed.core.memory_of(TENANT)];
     // A tenant's share does not include the overhead of metadata pairs.
     let shared = [shared[0], shared[1] - 80];
     assert_eq!(counted(&bed), shared.map(|shared| foretold + shared));
@@ -450,7 +450,7 @@ fn memory_of_keys_is_counted() {
     };
     let keys = "account:1".len() + "order-1".len();
     assert_eq!(ordered(1).memory(), job(1).memory() + 128 + 288 + keys as u64);
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     bed.enqueue(ordered(1));
     bed.enqueue(ordered(2));
     assert_eq!(bed.core.memory(), 2 * ordered(1).memory() + 320 + 256);
@@ -464,7 +464,7 @@ fn memory_of_keys_is_counted() {
 /// Names take memory, too: a job with limit keys that no other has takes more than its bytes.
 #[test]
 fn memory_of_names_is_counted_while_they_are_in_use() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for id in 1..=100 {
         bed.enqueue(with_keys(job(id), &[&format!("a-{id}"), &format!("b-{id}")]));
     }
@@ -552,7 +552,7 @@ fn jobs_differ_by_kind_version_and_payload() {
 /// What nodes act on: the events of a worker that comes, is lost, and of a limit that closes.
 #[test]
 fn the_shell_is_told_what_concerns_it() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let session = SessionId(1);
     bed.one(Command::OpenSession(Box::new(hello(1, 0))));
     assert_eq!(bed.events, [Event::SessionOpened { session, node: 1 }]);
@@ -606,7 +606,7 @@ fn repeats_of_administrative_requests_are_named() {
 /// More kinds than are kept by their names.
 #[test]
 fn routes_without_jobs_are_forgotten() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     let of_kind = |id: u128| JobSpec {
         kind: id.to_string().as_str().into(),
         ..job(id)
@@ -633,7 +633,7 @@ fn levels_and_bounds_have_the_names_that_callers_know() {
 
 #[test]
 fn a_queue_listing_in_small_steps_equals_one_in_a_single_step() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     for id in 1..=12 {
         let mut spec = with_keys(job(id), &[&id.to_string()]);
         spec.queue = ["a", "b", "b"][id as usize % 3].into();
@@ -651,7 +651,7 @@ fn a_queue_listing_in_small_steps_equals_one_in_a_single_step() {
 
 #[test]
 fn running_jobs_are_listed_without_scanning_the_backlog() {
-    let mut bed = Bed::new();
+    let mut bed = Harness::new();
     (1..=20).for_each(|id| bed.enqueue(job(id)));
     bed.open(1, 3);
     let filter = JobFilter {

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::gate::{CLUSTER, Gate, GateKey, NOBODY};
 use crate::check::{holds, same};
 use crate::core::Core;
-use crate::dispatch::class::Place;
-use crate::dispatch::lane::Stand;
+use crate::dispatch::class::ReadyKey;
+use crate::dispatch::lane::LaneState;
 use crate::ids::Name;
 use crate::job::JobState;
 use crate::limit::LimitLevel;
@@ -157,12 +157,12 @@ impl Core {
 
     /// Every parked lane is in the room of one of its gates, which refuses it, or another stands for it.
     pub(in crate::dispatch) fn check_rooms(&self) -> Result<(), String> {
-        let mut rooms: BTreeMap<(u32, Place), BTreeSet<_>> = BTreeMap::new();
+        let mut rooms: BTreeMap<(u32, ReadyKey), BTreeSet<_>> = BTreeMap::new();
         let mut never: BTreeMap<u32, BTreeSet<u32>> = BTreeMap::new();
         for (number, lane) in self.dispatch.lanes.iter() {
             match lane.stand {
-                Stand::Shown => {}
-                Stand::Parked(gate) => {
+                LaneState::Ready => {}
+                LaneState::Parked(gate) => {
                     let own = self.gates_of(lane).any(|(own, _)| own == gate);
                     holds(own, || "a lane is parked at a gate that is not its own".to_owned())?;
                     let turn = lane.head.ok_or("a lane without an available job is parked")?;
@@ -176,7 +176,7 @@ impl Core {
                             .insert((turn, number));
                     }
                 }
-                Stand::Never(gate) => {
+                LaneState::Never(gate) => {
                     let cost = self.gates_of(lane).find(|(own, _)| *own == gate).map(|(_, cost)| cost);
                     let refused = cost.is_some_and(|cost| self.dispatch.gates[gate].never(cost));
                     holds(refused && lane.head.is_some(), || {
@@ -190,7 +190,7 @@ impl Core {
             .dispatch
             .lanes
             .iter()
-            .filter(|(_, lane)| lane.stand != Stand::Shown)
+            .filter(|(_, lane)| lane.stand != LaneState::Ready)
             .count();
         same("parked lanes", self.dispatch.parked as usize, parked)?;
         for (number, gate) in self.dispatch.gates.slab.iter() {
@@ -205,7 +205,7 @@ impl Core {
                 }
                 let first = waiting.first().map(|(turn, _)| *turn);
                 let stands_for = self.dispatch.lanes.iter().any(|(_, lane)| {
-                    lane.stand == Stand::Shown
+                    lane.stand == LaneState::Ready
                         && lane.head.is_some()
                         && lane.head <= first
                         && lane.classes.contains(&place.0)

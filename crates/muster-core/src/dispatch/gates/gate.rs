@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::dispatch::class::Place;
+use crate::dispatch::class::ReadyKey;
 use crate::dispatch::lane::Turn;
 use crate::gcra;
 use crate::ids::{JobId, Name, Timestamp};
@@ -73,7 +73,7 @@ pub(crate) struct Gate {
     pub(crate) lanes: u32,
     /// When its timer is set; 0 = it has none.
     pub(crate) timer: Timestamp,
-    pub(crate) room: Room,
+    pub(crate) room: WaitList,
     /// Its row is to be written or deleted.
     pub(crate) dirty: bool,
     /// A row of it has been taken.
@@ -102,7 +102,7 @@ impl Gate {
             waiting: 0,
             lanes: 0,
             timer: 0,
-            room: Room::default(),
+            room: WaitList::default(),
             dirty: false,
             written: false,
         }
@@ -158,20 +158,20 @@ impl Gate {
 /// Lanes that were refused at a gate and wait there. They cost nothing until the gate opens; then of each worker class,
 /// number of slots and line the one whose turn is first is let go, and the next one when that one has started or waits elsewhere.
 #[derive(Debug, Default)]
-pub(crate) struct Room {
+pub(crate) struct WaitList {
     /// By class that serves them, slots that their jobs take and line of their tenant, so that one that waits for more slots or
     /// for its line's turn holds up no others. All are few.
-    places: Vec<(Place, BTreeSet<(Turn, u32)>)>,
+    places: Vec<(ReadyKey, BTreeSet<(Turn, u32)>)>,
     /// Lanes whose jobs cost more than the burst: they wait for another rule.
     pub(crate) never: BTreeSet<u32>,
 }
 
-impl Room {
+impl WaitList {
     pub(crate) fn is_empty(&self) -> bool {
         self.places.is_empty()
     }
 
-    pub(crate) fn insert(&mut self, place: Place, turn: Turn, lane: u32) {
+    pub(crate) fn insert(&mut self, place: ReadyKey, turn: Turn, lane: u32) {
         match self.places.iter_mut().find(|(own, _)| *own == place) {
             Some((_, lanes)) => {
                 lanes.insert((turn, lane));
@@ -180,7 +180,7 @@ impl Room {
         }
     }
 
-    pub(crate) fn remove(&mut self, place: Place, turn: Turn, lane: u32) {
+    pub(crate) fn remove(&mut self, place: ReadyKey, turn: Turn, lane: u32) {
         if let Some(at) = self.places.iter().position(|(own, _)| *own == place) {
             self.places[at].1.remove(&(turn, lane));
             if self.places[at].1.is_empty() {
@@ -194,7 +194,7 @@ impl Room {
     }
 
     /// Places whose lanes wait here.
-    pub(crate) fn places(&self) -> impl Iterator<Item = Place> {
+    pub(crate) fn places(&self) -> impl Iterator<Item = ReadyKey> {
         self.places.iter().map(|(place, _)| *place)
     }
 
@@ -204,7 +204,7 @@ impl Room {
     }
 
     /// The lanes of one place in their turn.
-    pub(crate) fn lanes(&self, place: Place) -> impl Iterator<Item = (Turn, u32)> {
+    pub(crate) fn lanes(&self, place: ReadyKey) -> impl Iterator<Item = (Turn, u32)> {
         let lanes = self.places.iter().find(|(own, _)| *own == place);
         lanes.into_iter().flat_map(|(_, lanes)| lanes.iter().copied())
     }

@@ -15,7 +15,7 @@
 mod check;
 mod close;
 mod gate;
-mod life;
+mod lifetime;
 mod park;
 mod refuse;
 mod rows;

@@ -1,11 +1,11 @@
 //! Moves lanes between their worker classes and the wait lists of gates.
 
 use crate::core::Core;
-use crate::dispatch::lane::Stand;
+use crate::dispatch::lane::LaneState;
 
 impl Core {
     /// Takes a shown lane away from its classes; it waits where `stand` says.
-    pub(in crate::dispatch) fn park(&mut self, number: u32, stand: Stand) {
+    pub(in crate::dispatch) fn park(&mut self, number: u32, stand: LaneState) {
         let Some(turn) = self.dispatch.lanes[number].head else {
             return;
         };
@@ -18,32 +18,32 @@ impl Core {
     }
 
     /// Notes where a lane stands; returns where it stood.
-    pub(in crate::dispatch) fn set_stand(&mut self, number: u32, stand: Stand) -> Stand {
+    pub(in crate::dispatch) fn set_stand(&mut self, number: u32, stand: LaneState) -> LaneState {
         let before = std::mem::replace(&mut self.dispatch.lanes[number].stand, stand);
-        self.dispatch.parked += u32::from(stand != Stand::Shown);
-        self.dispatch.parked -= u32::from(before != Stand::Shown);
+        self.dispatch.parked += u32::from(stand != LaneState::Ready);
+        self.dispatch.parked -= u32::from(before != LaneState::Ready);
         before
     }
 
     /// Puts a lane that is not before its classes into a room.
-    pub(in crate::dispatch) fn enter_room(&mut self, number: u32, stand: Stand) {
+    pub(in crate::dispatch) fn enter_room(&mut self, number: u32, stand: LaneState) {
         let Some(turn) = self.dispatch.lanes[number].head else {
             return;
         };
         self.set_stand(number, stand);
         let lane = &self.dispatch.lanes[number];
         match stand {
-            Stand::Parked(gate) => {
+            LaneState::Parked(gate) => {
                 for class in &lane.classes {
                     self.dispatch.gates[gate]
                         .room
                         .insert((*class, lane.slots, lane.line), turn, number);
                 }
             }
-            Stand::Never(gate) => {
+            LaneState::Never(gate) => {
                 self.dispatch.gates[gate].room.never.insert(number);
             }
-            Stand::Shown => {}
+            LaneState::Ready => {}
         }
     }
 
@@ -52,18 +52,18 @@ impl Core {
         let Some(turn) = self.dispatch.lanes[number].head else {
             return;
         };
-        let before = self.set_stand(number, Stand::Shown);
+        let before = self.set_stand(number, LaneState::Ready);
         let lane = &self.dispatch.lanes[number];
         match before {
-            Stand::Shown => return,
-            Stand::Parked(gate) => {
+            LaneState::Ready => return,
+            LaneState::Parked(gate) => {
                 for class in &lane.classes {
                     self.dispatch.gates[gate]
                         .room
                         .remove((*class, lane.slots, lane.line), turn, number);
                 }
             }
-            Stand::Never(gate) => {
+            LaneState::Never(gate) => {
                 self.dispatch.gates[gate].room.never.remove(&number);
             }
         }

@@ -2,7 +2,7 @@
 
 use super::gate::{CLUSTER, Gate};
 use crate::core::Core;
-use crate::dispatch::lane::{Lane, Stand};
+use crate::dispatch::lane::{Lane, LaneState};
 use crate::gcra;
 use crate::ids::{Name, Timestamp};
 use crate::kind::Kind;
@@ -98,7 +98,7 @@ impl Core {
 
     /// Where the lane would be refused without looking at rates. Gates of tenant and cluster are not looked at but for
     /// their bursts: closed, they hold up the tenant or everything, not the lane.
-    pub(in crate::dispatch) fn closed_gate(&self, number: u32) -> Option<Stand> {
+    pub(in crate::dispatch) fn closed_gate(&self, number: u32) -> Option<LaneState> {
         if self.dispatch.gates.limited == 0 {
             return None;
         }
@@ -108,12 +108,12 @@ impl Core {
             .gates_of(lane)
             .take_while(|(gate, _)| *gate != CLUSTER && Some(*gate) != tenant);
         if let Some((closed, _)) = own.find(|(gate, _)| self.is_closed(*gate)) {
-            return Some(Stand::Parked(closed));
+            return Some(LaneState::Parked(closed));
         }
         let never = self
             .gates_of(lane)
             .find(|(gate, cost)| self.dispatch.gates[*gate].never(*cost));
-        never.map(|(gate, _)| Stand::Never(gate))
+        never.map(|(gate, _)| LaneState::Never(gate))
     }
 
     /// Of the rates that refuse a start of this lane now, the one that admits it last, and when.

@@ -3,7 +3,7 @@
 use super::LOOK_MAX;
 use super::start::turn;
 use crate::core::Core;
-use crate::dispatch::{Lane, Stand};
+use crate::dispatch::{Lane, LaneState};
 use crate::explain::{Backlog, LimitCause, ShareView, WaitReason};
 use crate::ids::Millis;
 use crate::job::JobState;
@@ -33,7 +33,7 @@ impl Core {
         for number in lanes {
             let lane = &self.dispatch.lanes()[number];
             let same_workers = || lane.classes.iter().any(|class| own.classes.contains(class));
-            let competes = lane.line == own.line && matches!(lane.stand, Stand::Shown) && same_workers();
+            let competes = lane.line == own.line && matches!(lane.stand, LaneState::Ready) && same_workers();
             if number != job.lane && !competes {
                 continue;
             }

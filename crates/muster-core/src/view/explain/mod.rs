@@ -5,7 +5,7 @@ mod start;
 mod workers;
 
 use crate::core::Core;
-use crate::dispatch::{Gate, Stand};
+use crate::dispatch::{Gate, LaneState};
 use crate::explain::{Explanation, Holder, LimitCause, LimitWait, OrderWait, WaitReason, WorkerMatch};
 use crate::gcra;
 use crate::ids::{JobId, SessionId, TenantId};
@@ -130,8 +130,8 @@ impl Core {
     fn refusing_gates(&self, job: &Job) -> Vec<WaitReason> {
         let lane = &self.dispatch.lanes()[job.lane];
         let parked_at = match lane.stand {
-            Stand::Parked(gate) | Stand::Never(gate) => Some(gate),
-            Stand::Shown => None,
+            LaneState::Parked(gate) | LaneState::Never(gate) => Some(gate),
+            LaneState::Ready => None,
         };
         let (mut first, mut others) = (Vec::new(), Vec::new());
         for (number, cost) in self.gates_of(lane) {

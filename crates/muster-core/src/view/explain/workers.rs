@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::LOOK_MAX;
 use crate::core::Core;
-use crate::dispatch::{COMMON, Fit, Lane, Standing, fit};
+use crate::dispatch::{COMMON, Fit, Lane, TenantRank, fit};
 use crate::explain::{ShareView, WorkerMatch};
 
 impl Core {
@@ -72,7 +72,7 @@ impl Core {
         let mut shelves = class.shelves.iter();
         let first = shelves.next()?;
         // Most jobs take one slot. Tenants that have wider ones only come on top.
-        let wider: BTreeSet<Standing> = shelves
+        let wider: BTreeSet<TenantRank> = shelves
             .flat_map(|shelf| &shelf.runnable)
             .filter(|other| !first.runnable.contains(other))
             .copied()
@@ -82,9 +82,10 @@ impl Core {
         let few = first.runnable.len() + wider.len() <= LOOK_MAX;
         let others = runnable().filter(|other| **other != own);
         let weights = others.map(|(.., other)| u64::from(self.tenants[*other as usize].row.settings.weight));
-        let count = |runnable: &BTreeSet<Standing>, end: Standing| runnable.range(..end).take(LOOK_MAX + 1).count();
-        let up_to =
-            |end: Standing| Some(count(&first.runnable, end) + count(&wider, end)).filter(|before| *before <= LOOK_MAX);
+        let count = |runnable: &BTreeSet<TenantRank>, end: TenantRank| runnable.range(..end).take(LOOK_MAX + 1).count();
+        let up_to = |end: TenantRank| {
+            Some(count(&first.runnable, end) + count(&wider, end)).filter(|before| *before <= LOOK_MAX)
+        };
         let before = up_to(own);
         // The first of those that have what they are guaranteed would stand here.
         let by_guarantee = if own.0 { up_to((true, 0, 0)) } else { Some(0) };

@@ -9,8 +9,8 @@ use rocksdb::WriteBatch;
 
 use super::super::generation::Generation;
 use super::groups::Counts;
-use super::known::{self, KnownJob};
-use super::place::{known_key, row_key};
+use super::id_index::{self, KnownJob};
+use super::position::{known_key, row_key};
 use super::postings::{self, Postings};
 use super::removals::Removals;
 use crate::Result;
@@ -100,7 +100,7 @@ impl<'a> Amendments<'a> {
         let history = state.history()?;
         let mut postings = Postings::default();
         for id in self.jobs.keys() {
-            let Some(known) = known::find(state, *id, 0)?.filter(|known| !known.removed) else {
+            let Some(known) = id_index::find(state, *id, 0)?.filter(|known| !known.removed) else {
                 continue;
             };
             let Some(row) = super::row(state, known.bucket(), known.place())? else {

@@ -8,8 +8,8 @@ use super::super::check::StateCounts;
 use super::super::generation::Generation;
 use super::bucket::Bucket;
 use super::groups::Cohort;
-use super::place::{CUT, GROUPS, KNOWN, POSTINGS, Place, ROWS, known_key};
-use super::{keys, known, legacy, postings, removals};
+use super::position::{CUT, GROUPS, HistoryPosition, KNOWN, POSTINGS, ROWS, known_key};
+use super::{id_index, keys, legacy, postings, removals};
 use crate::codec::{decode_group, decode_job, decode_known, decode_posting};
 use crate::{Error, Result};
 
@@ -24,7 +24,7 @@ pub(in crate::state) fn record(key: &[u8], value: &[u8], counts: &mut StateCount
         None => {
             counts.ended_jobs += 1;
             let row = decode_job(value)?;
-            if legacy::key(row.tenant, Place::of(&row)) != key {
+            if legacy::key(row.tenant, HistoryPosition::of(&row)) != key {
                 return misplaced("job in the history");
             }
         }
@@ -32,7 +32,7 @@ pub(in crate::state) fn record(key: &[u8], value: &[u8], counts: &mut StateCount
             counts.ended_jobs += 1;
             let row = decode_job(value)?;
             let own = Bucket::of(row.leaves_at, row.ended_at);
-            if ![own, own.late()].contains(&bucket) || Place::of(&row).bytes() != place {
+            if ![own, own.late()].contains(&bucket) || HistoryPosition::of(&row).bytes() != place {
                 return misplaced("job in the history");
             }
         }
@@ -126,7 +126,7 @@ pub(in crate::state) fn links(
             let row = decode_job(value)?;
             let found = legacy::job(state, row.spec.id)?;
             // The same job may have ended once more, later.
-            if found.is_none_or(|found| Place::of(&found) > Place::of(&row)) {
+            if found.is_none_or(|found| HistoryPosition::of(&found) > HistoryPosition::of(&row)) {
                 return Err(missing(BY_ID, row.spec.id));
             }
             row
@@ -137,8 +137,8 @@ pub(in crate::state) fn links(
         Some((bucket, ROWS, _)) if !bucket.is_over(time) => {
             let row = decode_job(value)?;
             recount.add(bucket, &row);
-            let known = known::find(state, row.spec.id, 0)?;
-            if known.is_none_or(|known| known.place() > Place::of(&row)) {
+            let known = id_index::find(state, row.spec.id, 0)?;
+            if known.is_none_or(|known| known.place() > HistoryPosition::of(&row)) {
                 return Err(missing(BY_ID, row.spec.id));
             }
             found_by_terms(state, &row)?;
@@ -176,7 +176,7 @@ fn id(bytes: &[u8]) -> Result<[u8; 16]> {
 }
 
 fn found_by_terms(state: &Generation, row: &JobRow) -> Result<()> {
-    let place = Place::of(row);
+    let place = HistoryPosition::of(row);
     for term in postings::terms(row) {
         let found = postings::Found::open(state, term)?.go_to(place)?;
         if found != Some(place) {

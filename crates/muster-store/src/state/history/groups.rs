@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use super::super::generation::Generation;
 use super::bucket::Bucket;
-use super::known::has_left;
-use super::place::{GROUPS, Place, key};
+use super::id_index::has_left;
+use super::position::{GROUPS, HistoryPosition, key};
 use super::postings::{By, Found};
 use super::removals::Gone;
 use crate::codec::{decode_group, encode_group};
@@ -240,7 +240,7 @@ fn written(
 pub(in crate::state) fn all(
     state: &Generation,
     tenant: TenantId,
-    unwritten: Vec<(Place, Arc<JobRow>)>,
+    unwritten: Vec<(HistoryPosition, Arc<JobRow>)>,
     gone: &Gone,
 ) -> Result<(BTreeMap<GroupId, DeadGroup>, bool)> {
     let has_left = |bucket, leaves_at| has_left(leaves_at, gone.time) || gone.has_all_of(bucket);
@@ -339,7 +339,7 @@ fn take_purged(
 /// Written jobs of a group that died at a log index or later.
 fn since(state: &Generation, tenant: TenantId, group: GroupId, index: LogIndex) -> Result<Vec<JobRow>> {
     let mut list = Found::open(state, By::Group(group).term(tenant))?;
-    let (mut rows, mut from) = (Vec::new(), Place::FIRST);
+    let (mut rows, mut from) = (Vec::new(), HistoryPosition::FIRST);
     while rows.len() < REVIVED_MAX
         && let Some(place) = list.go_to(from)?
         && place.ended_index() >= index

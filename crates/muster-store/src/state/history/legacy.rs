@@ -5,7 +5,7 @@ use muster_core::{JobId, JobRow, TenantId};
 use rocksdb::{IteratorMode, ReadOptions};
 
 use super::super::generation::Generation;
-use super::place::Place;
+use super::position::HistoryPosition;
 use crate::codec::decode_job;
 use crate::{Error, Result};
 
@@ -13,7 +13,7 @@ const BY_ID: &str = "index of the history by id";
 /// Length of a key.
 pub(super) const KEY: usize = 24;
 
-pub(super) fn key(tenant: TenantId, place: Place) -> Vec<u8> {
+pub(super) fn key(tenant: TenantId, place: HistoryPosition) -> Vec<u8> {
     [&tenant.0.to_be_bytes()[..], place.bytes()].concat()
 }
 
@@ -48,14 +48,17 @@ pub(super) fn job(state: &Generation, id: JobId) -> Result<Option<JobRow>> {
 pub(super) fn from(
     state: &Generation,
     tenant: TenantId,
-    place: Place,
-) -> Result<impl Iterator<Item = Result<(Place, JobRow)>>> {
+    place: HistoryPosition,
+) -> Result<impl Iterator<Item = Result<(HistoryPosition, JobRow)>>> {
     let mut options = ReadOptions::default();
     options.set_iterate_lower_bound(key(tenant, place));
     options.set_iterate_upper_bound(tenant.0.saturating_add(1).to_be_bytes());
     let jobs = state.db.iterator_cf_opt(state.history()?, options, IteratorMode::Start);
     Ok(jobs.map(|job| {
         let (key, bytes) = job.map_err(Error::database("reading history"))?;
-        Ok((Place::read(key.get(8..).unwrap_or_default())?, decode_job(&bytes)?))
+        Ok((
+            HistoryPosition::read(key.get(8..).unwrap_or_default())?,
+            decode_job(&bytes)?,
+        ))
     }))
 }

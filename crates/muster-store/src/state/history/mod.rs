@@ -6,10 +6,10 @@ mod amend;
 mod bucket;
 pub(super) mod check;
 mod groups;
+mod id_index;
 mod keys;
-mod known;
 mod legacy;
-mod place;
+mod position;
 mod postings;
 mod purge;
 mod removals;
@@ -28,12 +28,12 @@ pub(super) use self::amend::Amendments;
 pub(super) use self::bucket::{Bucket, all as buckets};
 pub use self::groups::DeadGroup;
 pub(super) use self::groups::{Counts, all as groups};
+pub use self::id_index::KnownJob;
 #[cfg(any(test, fuzzing))]
 pub(super) use self::keys::encode_holder;
 pub(super) use self::keys::{decode_holder, holder, is_free};
-pub use self::known::KnownJob;
 pub(super) use self::legacy::decode_id;
-pub(super) use self::place::Place;
+pub(super) use self::position::HistoryPosition;
 pub(crate) use self::postings::Posting;
 pub(super) use self::purge::step as purge;
 pub(super) use self::removals::{Gone, Removals, next_purge, remove};
@@ -69,7 +69,11 @@ pub(super) fn put(
     let mut order: Vec<&(KnownJob, Arc<JobRow>)> = jobs.iter().collect();
     order.sort_by_cached_key(|(known, _)| (known.bucket(), known.place()));
     for (known, row) in order.iter().filter(|(known, _)| !known.removed) {
-        batch.put_cf(history, place::row_key(known.bucket(), known.place()), encode_job(row)?);
+        batch.put_cf(
+            history,
+            position::row_key(known.bucket(), known.place()),
+            encode_job(row)?,
+        );
         postings.add(known.bucket(), row);
     }
     // Of two ends of one id the later one comes last.
@@ -77,7 +81,7 @@ pub(super) fn put(
     for (known, row) in order {
         batch.put_cf(
             history,
-            place::known_key(known.own_bucket(), row.spec.id),
+            position::known_key(known.own_bucket(), row.spec.id),
             encode_known(known)?,
         );
     }
@@ -86,7 +90,7 @@ pub(super) fn put(
 
 /// What is known of an ended job by its id, as long as that is not free.
 pub(super) fn known(state: &Generation, id: JobId, time: Timestamp) -> Result<Option<KnownJob>> {
-    if let Some(known) = known::find(state, id, time)? {
+    if let Some(known) = id_index::find(state, id, time)? {
         return Ok(Some(known));
     }
     let row = legacy::job(state, id)?;
@@ -96,7 +100,7 @@ pub(super) fn known(state: &Generation, id: JobId, time: Timestamp) -> Result<Op
 /// An ended job, until it leaves.
 pub(super) fn job(state: &Generation, id: JobId, time: Timestamp) -> Result<Option<JobRow>> {
     const BY_ID: &str = "index of the history by id";
-    let Some(known) = known::find(state, id, time)? else {
+    let Some(known) = id_index::find(state, id, time)? else {
         return legacy::job(state, id);
     };
     if !known.has_row(time) {
@@ -107,13 +111,13 @@ pub(super) fn job(state: &Generation, id: JobId, time: Timestamp) -> Result<Opti
         Some(_) => Err(Error::damaged(BY_ID, "it leads to another job")),
         None if known.bucket().is_over(state.flushed_time()) || removals::was_cut(state, &known)? => Ok(None),
         // A purge or a release came between the two reads. Each does so once for a job.
-        None if known::find(state, id, time)?.as_ref() != Some(&known) => job(state, id, time),
+        None if id_index::find(state, id, time)?.as_ref() != Some(&known) => job(state, id, time),
         None => Err(Error::damaged(BY_ID, "it leads to no job")),
     }
 }
 
-fn row(state: &Generation, bucket: Bucket, place: Place) -> Result<Option<JobRow>> {
-    let bytes = state.db.get_cf(state.history()?, place::row_key(bucket, place));
+fn row(state: &Generation, bucket: Bucket, place: HistoryPosition) -> Result<Option<JobRow>> {
+    let bytes = state.db.get_cf(state.history()?, position::row_key(bucket, place));
     let bytes = bytes.map_err(Error::database("reading history"))?;
     bytes.map(|bytes| decode_job(&bytes)).transpose()
 }

@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::super::generation::Generation;
 use super::bucket::Bucket;
-use super::place::{Place, posting_key};
+use super::position::{HistoryPosition, posting_key};
 use crate::codec::{decode_posting, encode_posting};
 use crate::{Error, Result};
 
@@ -106,7 +106,7 @@ pub(crate) struct Posting {
 }
 
 impl Posting {
-    fn new(ended_from: Timestamp, places: &[Place]) -> Self {
+    fn new(ended_from: Timestamp, places: &[HistoryPosition]) -> Self {
         let mut before = u64::MAX;
         let jobs = places.iter().map(|place| {
             let index = place.ended_index();
@@ -121,26 +121,29 @@ impl Posting {
     /// Two jobs.
     #[cfg(test)]
     pub fn sample() -> Self {
-        Self::new(1_700_000_000_900, &[Place::at(60, 2 << 20), Place::at(58, 1 << 20)])
+        Self::new(
+            1_700_000_000_900,
+            &[HistoryPosition::at(60, 2 << 20), HistoryPosition::at(58, 1 << 20)],
+        )
     }
 
-    pub(in crate::state) fn places(&self) -> impl Iterator<Item = Place> {
+    pub(in crate::state) fn places(&self) -> impl Iterator<Item = HistoryPosition> {
         self.jobs.iter().scan(u64::MAX, |index, (distance, sequence)| {
             *index = index.saturating_sub(*distance);
-            Some(Place::at(*index, *sequence))
+            Some(HistoryPosition::at(*index, *sequence))
         })
     }
 }
 
 /// What a checkpoint adds.
 #[derive(Default)]
-pub(super) struct Postings(BTreeMap<(Bucket, u64), Vec<(Place, Timestamp)>>);
+pub(super) struct Postings(BTreeMap<(Bucket, u64), Vec<(HistoryPosition, Timestamp)>>);
 
 impl Postings {
     pub fn add(&mut self, bucket: Bucket, row: &JobRow) {
         for term in terms(row) {
             let jobs = self.0.entry((bucket, term)).or_default();
-            jobs.push((Place::of(row), row.ended_at));
+            jobs.push((HistoryPosition::of(row), row.ended_at));
         }
     }
 
@@ -151,7 +154,7 @@ impl Postings {
             let most = if bucket.is_late() { 1 } else { LIST_MAX };
             for jobs in jobs.chunks(most) {
                 let ended_from = jobs.iter().map(|(_, ended_at)| *ended_at).min().unwrap_or_default();
-                let places: Vec<Place> = jobs.iter().map(|(place, _)| *place).collect();
+                let places: Vec<HistoryPosition> = jobs.iter().map(|(place, _)| *place).collect();
                 let list = Posting::new(ended_from, &places);
                 batch.put_cf(
                     state.history()?,
@@ -167,7 +170,7 @@ impl Postings {
 /// Removes a job from the lists of a late bucket, where each list has a single job. In other buckets its entries stay until the bucket is swept.
 pub(super) fn remove(state: &Generation, batch: &mut WriteBatch, bucket: Bucket, row: &JobRow) -> Result<()> {
     for term in terms(row).filter(|_| bucket.is_late()) {
-        batch.delete_cf(state.history()?, posting_key(bucket, term, Place::of(row)));
+        batch.delete_cf(state.history()?, posting_key(bucket, term, HistoryPosition::of(row)));
     }
     Ok(())
 }
@@ -183,7 +186,7 @@ struct InBucket<'a> {
     term: u64,
     lists: DBRawIterator<'a>,
     /// The list in which it stands.
-    places: Vec<Place>,
+    places: Vec<HistoryPosition>,
     at: usize,
     ended_from: Timestamp,
     /// There are no more.
@@ -194,8 +197,8 @@ impl<'a> Found<'a> {
     pub fn open(state: &'a Generation, term: u64) -> Result<Self> {
         let open = |bucket: &Bucket| {
             let mut options = ReadOptions::default();
-            options.set_iterate_lower_bound(posting_key(*bucket, term, Place::FIRST));
-            let mut end = posting_key(*bucket, term, Place::at(0, 0));
+            options.set_iterate_lower_bound(posting_key(*bucket, term, HistoryPosition::FIRST));
+            let mut end = posting_key(*bucket, term, HistoryPosition::at(0, 0));
             end.push(0);
             options.set_iterate_upper_bound(end);
             Ok(InBucket {
@@ -213,7 +216,7 @@ impl<'a> Found<'a> {
     }
 
     /// Advances to this place or to the first job after it, and returns that job's place.
-    pub fn go_to(&mut self, to: Place) -> Result<Option<Place>> {
+    pub fn go_to(&mut self, to: HistoryPosition) -> Result<Option<HistoryPosition>> {
         for part in &mut self.buckets {
             part.go_to(to)?;
         }
@@ -221,23 +224,23 @@ impl<'a> Found<'a> {
     }
 
     /// The row at the current place. A job whose retention changed may also be listed in the bucket that it was moved from.
-    pub fn row(&self, state: &Generation, place: Place) -> Result<Option<JobRow>> {
+    pub fn row(&self, state: &Generation, place: HistoryPosition) -> Result<Option<JobRow>> {
         let listing = self.buckets.iter().filter(|part| part.place() == Some(place));
         let mut rows = listing.filter_map(|part| super::row(state, part.bucket, place).transpose());
         rows.next().transpose()
     }
 
     /// The first place at which a job that ended before `time` may stand.
-    pub fn ended_before(&mut self, time: Timestamp) -> Result<Place> {
-        let Some(first) = self.go_to(Place::FIRST)? else {
-            return Ok(Place::FIRST);
+    pub fn ended_before(&mut self, time: Timestamp) -> Result<HistoryPosition> {
+        let Some(first) = self.go_to(HistoryPosition::FIRST)? else {
+            return Ok(HistoryPosition::FIRST);
         };
         // All that ended at the log index `late` or after it are too late.
         let (mut early, mut late) = (0, first.ended_index().saturating_add(1));
         while early + 1 < late {
             let middle = early + (late - early) / 2;
             self.buckets.iter_mut().for_each(InBucket::rewind);
-            self.go_to(Place::at(middle, u64::MAX))?;
+            self.go_to(HistoryPosition::at(middle, u64::MAX))?;
             let next = self.buckets.iter().filter(|part| part.place().is_some());
             match next.min_by_key(|part| part.place()) {
                 Some(part) if part.ended_from >= time => {
@@ -247,12 +250,12 @@ impl<'a> Found<'a> {
             }
         }
         self.buckets.iter_mut().for_each(InBucket::rewind);
-        Ok(Place::at(early, u64::MAX))
+        Ok(HistoryPosition::at(early, u64::MAX))
     }
 }
 
 impl InBucket<'_> {
-    fn place(&self) -> Option<Place> {
+    fn place(&self) -> Option<HistoryPosition> {
         self.places.get(self.at).copied()
     }
 
@@ -261,7 +264,7 @@ impl InBucket<'_> {
         self.over = false;
     }
 
-    fn go_to(&mut self, to: Place) -> Result<()> {
+    fn go_to(&mut self, to: HistoryPosition) -> Result<()> {
         if self.over || self.place().is_some_and(|at| at >= to) {
             return Ok(());
         }
@@ -301,7 +304,7 @@ mod tests {
 
     #[test]
     fn a_list_comes_back() {
-        let places = [(9, 5), (9, 3), (7, 8), (0, 0)].map(|(index, sequence)| Place::at(index, sequence));
+        let places = [(9, 5), (9, 3), (7, 8), (0, 0)].map(|(index, sequence)| HistoryPosition::at(index, sequence));
         let list = Posting::new(70, &places);
         assert_eq!(list.places().collect::<Vec<_>>(), places);
         assert_eq!(decode_posting(&encode_posting(&list).unwrap()).unwrap(), list);

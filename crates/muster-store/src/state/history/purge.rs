@@ -6,8 +6,8 @@ use rocksdb::WriteBatch;
 use super::super::generation::Generation;
 use super::super::types::HistoryCursor;
 use super::groups::Counts;
-use super::known::{self, KnownJob, has_left};
-use super::place::{Place, known_key, row_key};
+use super::id_index::{self, KnownJob, has_left};
+use super::position::{HistoryPosition, known_key, row_key};
 use super::removals::{Gone, purge_key};
 use super::{Page, legacy, postings};
 use crate::codec::encode_known;
@@ -45,7 +45,7 @@ pub(in crate::state) fn step(
             budget: 10 * STEP,
             rows: Vec::new(),
         };
-        let first = Place::at(removal.index.saturating_sub(1), u64::MAX);
+        let first = HistoryPosition::at(removal.index.saturating_sub(1), u64::MAX);
         next = page.fill(state, Vec::new(), from.map_or(first, HistoryCursor::after))?;
         for row in page.rows.into_iter().filter(|row| purge.takes(row)) {
             remove(state, &mut batch, &mut counts, purge, &row, time)?;
@@ -70,8 +70,8 @@ fn remove(
     time: Timestamp,
 ) -> Result<()> {
     let (history, id) = (state.history()?, row.spec.id);
-    let place = Place::of(row);
-    let known = match known::find(state, id, 0)? {
+    let place = HistoryPosition::of(row);
+    let known = match id_index::find(state, id, 0)? {
         Some(known) if known.place() == place => {
             batch.delete_cf(history, known_key(known.own_bucket(), id));
             batch.delete_cf(history, row_key(known.bucket(), place));

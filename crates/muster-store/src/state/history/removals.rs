@@ -8,8 +8,8 @@ use rocksdb::{Direction, IteratorMode, WriteBatch};
 use super::super::generation::Generation;
 use super::bucket::Bucket;
 use super::groups;
-use super::known::{KnownJob, has_left};
-use super::place::{CUT, POSTINGS, Place, ROWS, key, row_key};
+use super::id_index::{KnownJob, has_left};
+use super::position::{CUT, HistoryPosition, POSTINGS, ROWS, key, row_key};
 use crate::codec::{decode_removal, encode_removal};
 use crate::{Error, Result};
 
@@ -150,7 +150,7 @@ pub(in crate::state) fn remove(state: &Generation, batch: &mut WriteBatch, remov
 
 /// Where the rows of a bucket lie that ended before a log index.
 pub(super) fn cut_range(bucket: Bucket, index: LogIndex) -> (Vec<u8>, Vec<u8>) {
-    let last = Place::at(index.saturating_sub(1), u64::MAX);
+    let last = HistoryPosition::at(index.saturating_sub(1), u64::MAX);
     (row_key(bucket, last), key(bucket, POSTINGS, &[]))
 }
 

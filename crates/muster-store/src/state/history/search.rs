@@ -10,7 +10,7 @@ use muster_core::{JobFilter, JobRow, TenantId};
 use super::super::generation::Generation;
 use super::super::types::HistoryCursor;
 use super::legacy;
-use super::place::Place;
+use super::position::HistoryPosition;
 use super::postings::{By, Found};
 use super::removals::Gone;
 use crate::Result;
@@ -29,10 +29,10 @@ pub(in crate::state) struct Page<'a> {
 }
 
 /// What comes next.
-enum Step {
-    Job(Place),
+enum SearchItem {
+    Job(HistoryPosition),
     /// The budget is used up before this place.
-    Paused(Place),
+    Paused(HistoryPosition),
     Over,
 }
 
@@ -41,8 +41,8 @@ impl Page<'_> {
     pub fn fill(
         &mut self,
         state: &Generation,
-        unwritten: Vec<(Place, Arc<JobRow>)>,
-        mut from: Place,
+        unwritten: Vec<(HistoryPosition, Arc<JobRow>)>,
+        mut from: HistoryPosition,
     ) -> Result<Option<HistoryCursor>> {
         for (place, row) in unwritten {
             if self.is_full() {
@@ -57,10 +57,10 @@ impl Page<'_> {
         }
         loop {
             match self.next(&mut lists, from)? {
-                Step::Over => break,
-                Step::Paused(place) => return Ok(Some(place.cursor())),
-                Step::Job(place) if self.is_full() => return Ok(Some(place.cursor())),
-                Step::Job(place) => {
+                SearchItem::Over => break,
+                SearchItem::Paused(place) => return Ok(Some(place.cursor())),
+                SearchItem::Job(place) if self.is_full() => return Ok(Some(place.cursor())),
+                SearchItem::Job(place) => {
                     from = place.next();
                     match lists[0].row(state, place)? {
                         Some(row) if row.ended_at < self.filter.ended_from => return Ok(None),
@@ -117,21 +117,21 @@ impl Page<'_> {
     }
 
     /// The next job that is in all lists.
-    fn next(&mut self, lists: &mut [Found<'_>], mut to: Place) -> Result<Step> {
+    fn next(&mut self, lists: &mut [Found<'_>], mut to: HistoryPosition) -> Result<SearchItem> {
         let (all, mut agreed) = (lists.len(), 0);
         loop {
             for list in &mut *lists {
                 let Some(place) = list.go_to(to)? else {
-                    return Ok(Step::Over);
+                    return Ok(SearchItem::Over);
                 };
                 agreed = if place == to { agreed + 1 } else { 1 };
                 to = place;
                 if agreed == all {
-                    return Ok(Step::Job(place));
+                    return Ok(SearchItem::Job(place));
                 }
             }
             if self.budget == 0 {
-                return Ok(Step::Paused(to));
+                return Ok(SearchItem::Paused(to));
             }
             self.budget -= 1;
         }

@@ -9,7 +9,7 @@ use muster_core::{
 
 use super::super::StateStore;
 use super::super::tests::{checkpoint, open, with_ended};
-use super::{Place, legacy};
+use super::{HistoryPosition, legacy};
 use crate::codec::encode_job;
 use crate::samples;
 
@@ -105,8 +105,8 @@ fn an_index_has_each_job_once() {
     let store = open(dir.path());
     store.note_time(BEGIN);
     store.write(with_ended(1, vec![Arc::new(ended(1, 0))])).unwrap();
-    let (state, place) = (store.state(), Place::of(&ended(1, 0)));
-    let key = super::place::posting_key(super::Bucket::NEVER, super::postings::By::Tenant.term(TENANT), place);
+    let (state, place) = (store.state(), HistoryPosition::of(&ended(1, 0)));
+    let key = super::position::posting_key(super::Bucket::NEVER, super::postings::By::Tenant.term(TENANT), place);
     let list = state.db.get_cf(state.history().unwrap(), key).unwrap().unwrap();
     let list = crate::codec::decode_posting(&list).unwrap();
     assert_eq!(list.places().collect::<Vec<_>>(), [place]);
@@ -149,7 +149,7 @@ fn what_the_first_release_stored_is_found_after_the_rest() {
     {
         let state = store.state();
         for row in &old {
-            let key = legacy::key(row.tenant, Place::of(row));
+            let key = legacy::key(row.tenant, HistoryPosition::of(row));
             let (history, ids) = (state.history().unwrap(), state.ids().unwrap());
             state.db.put_cf(ids, row.spec.id.0.to_be_bytes(), &key).unwrap();
             state.db.put_cf(history, key, encode_job(row).unwrap()).unwrap();
@@ -534,7 +534,7 @@ fn a_search_finds_what_a_look_at_all_finds() {
                 && (filter.ended_before == 0 || row.ended_at < filter.ended_before)
         };
         let mut expected: Vec<_> = jobs.iter().filter(fits).collect();
-        expected.sort_by_key(|row| Place::of(row));
+        expected.sort_by_key(|row| HistoryPosition::of(row));
         for (limit, budget) in [(7, 1_000), (1_000, 5), (1_000, 1_000)] {
             let (mut found, mut page) = (Vec::new(), None);
             loop {

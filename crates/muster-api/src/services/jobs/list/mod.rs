@@ -1,6 +1,6 @@
 //! Lists jobs: first the live ones, then the finished ones.
 
-mod looks;
+mod live_scans;
 pub(crate) mod token;
 
 use std::sync::Arc;
@@ -19,8 +19,8 @@ use crate::validate::filter;
 use crate::validate::filter::group_id;
 use crate::validate::filter::{optional_name, optional_text};
 use crate::{convert, validate};
-use looks::Looks;
-use token::{Mark, Place};
+use live_scans::LiveScans;
+use token::{PageCursor, PageToken};
 
 /// Live jobs looked at under one lock of the state.
 const LIVE_BUDGET: usize = 2_000;
@@ -76,7 +76,7 @@ impl Api {
             filter.stuck_at = now;
         }
         let mark = match request.page_token.as_str() {
-            "" => Place::Live(None).into(),
+            "" => PageCursor::Live(None).into(),
             text => token::parse(text, query)?,
         };
         let (rows, next) = self.page(tenant, filter, mark, size, caller.deadline).await?;
@@ -101,21 +101,21 @@ impl Api {
         &self,
         tenant: TenantId,
         filter: JobFilter,
-        mark: Mark,
+        mark: PageToken,
         size: usize,
         deadline: Instant,
-    ) -> Result<(Vec<Arc<JobRow>>, Option<Mark>), Error> {
-        let Mark { place, mut looks } = mark;
+    ) -> Result<(Vec<Arc<JobRow>>, Option<PageToken>), Error> {
+        let PageToken { place, mut looks } = mark;
         let mut rows = Vec::new();
         let cursor = match place {
-            Place::Live(before) => {
+            PageCursor::Live(before) => {
                 if let Some(next) = self.live(tenant, &filter, before, size, &mut rows, &mut looks) {
-                    let place = Place::Live(Some(next));
-                    return Ok((rows, Some(Mark { place, looks })));
+                    let place = PageCursor::Live(Some(next));
+                    return Ok((rows, Some(PageToken { place, looks })));
                 }
                 token::BEGIN
             }
-            Place::Ended(cursor) => cursor,
+            PageCursor::Ended(cursor) => cursor,
         };
         let wants_ended = filter.states.is_empty() || filter.states.iter().any(|state| state.is_terminal());
         if !wants_ended {
@@ -123,8 +123,8 @@ impl Api {
         }
         if rows.len() >= size {
             // Full, and the history not begun.
-            let place = Place::Ended(cursor);
-            return Ok((rows, Some(Mark { place, looks })));
+            let place = PageCursor::Ended(cursor);
+            return Ok((rows, Some(PageToken { place, looks })));
         }
         let (store, left) = (self.history().clone(), size - rows.len());
         let cursor = Some(cursor).filter(|cursor| *cursor != token::BEGIN);
@@ -137,8 +137,8 @@ impl Api {
         rows.extend(ended.into_iter().filter(|row| !looks.met(row)));
         let next = next.map(|cursor| {
             looks.forget(cursor.ended_index);
-            let place = Place::Ended(cursor);
-            Mark { place, looks }
+            let place = PageCursor::Ended(cursor);
+            PageToken { place, looks }
         });
         Ok((rows, next))
     }
@@ -152,7 +152,7 @@ impl Api {
         mut before: Option<Acceptance>,
         size: usize,
         rows: &mut Vec<Arc<JobRow>>,
-        looks: &mut Looks,
+        looks: &mut LiveScans,
     ) -> Option<Acceptance> {
         if !filter.states.is_empty() && filter.states.iter().all(|state| state.is_terminal()) {
             return None;
@@ -201,5 +201,5 @@ pub(crate) fn token_again(text: &str) {
 /// A token that [`token_again`] takes.
 #[cfg(test)]
 pub(crate) fn some_token() -> String {
-    token::text(7, &Place::Ended(token::BEGIN).into())
+    token::text(7, &PageCursor::Ended(token::BEGIN).into())
 }

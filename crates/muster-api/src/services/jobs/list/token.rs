@@ -8,7 +8,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use muster_core::{Acceptance, JobFilter, TenantId};
 use muster_store::HistoryCursor;
 
-use super::looks::{Look, Looks};
+use super::live_scans::{LiveScan, LiveScans};
 use crate::errors::Reason;
 use crate::errors::Violation;
 
@@ -19,24 +19,24 @@ const LOOK: usize = 48;
 
 /// Where the next page begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Mark {
-    pub(crate) place: Place,
+pub(crate) struct PageToken {
+    pub(crate) place: PageCursor,
     /// At the live jobs, until now.
-    pub(crate) looks: Looks,
+    pub(crate) looks: LiveScans,
 }
 
-/// See [`Mark`].
+/// See [`PageToken`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum PageCursor {
     /// Among the live jobs, before this one; `None`: at the first.
     Live(Option<Acceptance>),
     /// Among the ended jobs, after this one.
     Ended(HistoryCursor),
 }
 
-impl From<Place> for Mark {
-    fn from(place: Place) -> Self {
-        let looks = Looks::default();
+impl From<PageCursor> for PageToken {
+    fn from(place: PageCursor) -> Self {
+        let looks = LiveScans::default();
         Self { place, looks }
     }
 }
@@ -70,25 +70,25 @@ pub(crate) fn query(tenant: TenantId, filter: &JobFilter) -> u64 {
     hasher.finish()
 }
 
-pub(crate) fn text(query: u64, mark: &Mark) -> String {
+pub(crate) fn text(query: u64, mark: &PageToken) -> String {
     use std::fmt::Write as _;
     let (part, high, low) = match mark.place {
-        Place::Live(before) => {
+        PageCursor::Live(before) => {
             let Acceptance { at, sequence } = before.unwrap_or(FIRST);
             (1, at, sequence)
         }
-        Place::Ended(cursor) => (2, cursor.ended_index, cursor.sequence),
+        PageCursor::Ended(cursor) => (2, cursor.ended_index, cursor.sequence),
     };
     let mut text = String::with_capacity(LENGTH + LOOK * mark.looks.all().len());
     // Writing to a string cannot fail.
     let _ = write!(text, "{VERSION:02x}{part:02x}{query:016x}{high:016x}{low:016x}");
-    for Look { down_to, at } in mark.looks.all() {
+    for LiveScan { down_to, at } in mark.looks.all() {
         let _ = write!(text, "{:016x}{:016x}{at:016x}", down_to.at, down_to.sequence);
     }
     text
 }
 
-pub(crate) fn parse(text: &str, query: u64) -> Result<Mark, Violation> {
+pub(crate) fn parse(text: &str, query: u64) -> Result<PageToken, Violation> {
     let invalid = || {
         let allowed = "the next_page_token of the page before, with the same tenant and filters";
         Violation::new(
@@ -113,21 +113,21 @@ pub(crate) fn parse(text: &str, query: u64) -> Result<Mark, Violation> {
     };
     let first = accepted(20)?;
     let place = match number(2, 2)? {
-        1 => Place::Live(Some(first).filter(|first| *first != FIRST)),
-        2 => Place::Ended(HistoryCursor {
+        1 => PageCursor::Live(Some(first).filter(|first| *first != FIRST)),
+        2 => PageCursor::Ended(HistoryCursor {
             ended_index: first.at,
             sequence: first.sequence,
         }),
         _ => return Err(invalid()),
     };
     let looks = (LENGTH..text.len()).step_by(LOOK).map(|from| {
-        Ok::<_, Violation>(Look {
+        Ok::<_, Violation>(LiveScan {
             down_to: accepted(from)?,
             at: number(from + 32, 16)?,
         })
     });
     let looks = looks.collect::<Result<Vec<_>, _>>()?.into();
-    Ok(Mark { place, looks })
+    Ok(PageToken { place, looks })
 }
 
 #[cfg(test)]
@@ -150,17 +150,17 @@ mod tests {
             ended_index: 5,
             sequence: 6,
         };
-        let look = |at| Look {
+        let look = |at| LiveScan {
             down_to: accepted(at),
             at,
         };
         for (place, looks) in [
-            (Place::Live(None), vec![]),
-            (Place::Live(Some(accepted(5))), vec![look(9)]),
-            (Place::Ended(BEGIN), vec![look(9), look(8)]),
-            (Place::Ended(cursor), vec![]),
+            (PageCursor::Live(None), vec![]),
+            (PageCursor::Live(Some(accepted(5))), vec![look(9)]),
+            (PageCursor::Ended(BEGIN), vec![look(9), look(8)]),
+            (PageCursor::Ended(cursor), vec![]),
         ] {
-            let mark = Mark {
+            let mark = PageToken {
                 place,
                 looks: looks.into(),
             };

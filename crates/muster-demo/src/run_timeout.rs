@@ -1,0 +1,67 @@
+//! Decides when the demo gives up: after a period without progress, or at its time limit.
+
+use std::time::{Duration, Instant};
+
+use crate::record::Record;
+
+/// What has not moved for so long will not move by itself.
+const STANDSTILL: Duration = Duration::from_mins(1);
+
+/// When to give up.
+#[derive(Clone)]
+pub struct RunTimeout {
+    record: Record,
+    end: Option<Instant>,
+}
+
+impl RunTimeout {
+    /// `end`: when to give up although work goes on.
+    pub fn new(record: Record, end: Option<Instant>) -> Self {
+        Self { record, end }
+    }
+
+    /// Time left if nothing moves from now on. Pulses come all the time, so that they only count for whoever waits for one: `with_pulses`.
+    pub fn left(&self, with_pulses: bool) -> Duration {
+        let still = STANDSTILL.saturating_sub(self.record.still_for(with_pulses));
+        match self.end {
+            Some(end) => still.min(end.saturating_duration_since(Instant::now())),
+            None => still,
+        }
+    }
+
+    /// Why there is no time left.
+    pub fn why_over(&self) -> String {
+        if self.end.is_some_and(|end| end <= Instant::now()) {
+            "the --max-time limit was reached".to_owned()
+        } else {
+            format!("no progress for {} s", STANDSTILL.as_secs())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use muster_client::JobId;
+
+    use super::*;
+    use crate::tenants::{DOCS, PULSES};
+
+    #[test]
+    fn the_demo_goes_on_as_long_as_work_moves() {
+        let begun = Instant::now().checked_sub(STANDSTILL + Duration::from_secs(5)).unwrap();
+        let record = Record::new(begun);
+        let patience = RunTimeout::new(record.clone(), None);
+        assert!(patience.left(true).is_zero());
+        record.acknowledged(JobId::new(), PULSES);
+        assert!(patience.left(false).is_zero() && !patience.left(true).is_zero());
+        record.acknowledged(JobId::new(), DOCS);
+        assert!(patience.left(false) > STANDSTILL / 2);
+        assert!(RunTimeout::new(record, Some(begun)).left(true).is_zero());
+    }
+
+    #[test]
+    fn the_demo_has_no_time_limit_unless_one_is_given() {
+        let args: crate::args::Args = clap::Parser::parse_from(["muster-demo"]);
+        assert_eq!(args.max_time, None);
+    }
+}

@@ -1,0 +1,267 @@
+//! Applies archived log entries to a restored state.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use futures::StreamExt;
+use muster_core::LogIndex;
+use muster_raft::offline::OfflineState;
+use muster_store::{LogEntry, LogPosition};
+
+use super::blocking;
+use super::plan::{Plan, Stop};
+use crate::catalog::{Catalog, Segment, path, segments_after};
+use crate::chain::Chain;
+use crate::error::{Error, Result};
+use crate::keys::Trust;
+use crate::progress::{BackupPhase, Meter, ProgressSink};
+use crate::repository::Repository;
+use crate::segment::{self, SegmentHead};
+
+/// What is fetched ahead of the stretch being applied: packed bytes, and stretches at least and at most.
+const AHEAD_BYTES: u64 = 4 << 20;
+const AHEAD_MIN: u64 = 4;
+const AHEAD_MAX: u64 = 32;
+
+/// What a replay came to.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Replayed {
+    /// Entries applied.
+    pub(crate) entries: u64,
+    /// Stretches read.
+    pub(crate) segments: u64,
+    /// Other backups on the way whose state hash was met.
+    pub(crate) met: u64,
+}
+
+/// Applies the stretches of a plan. Wherever another backup lies on the way, the state must have its hash.
+pub(crate) async fn replay(
+    repository: &Repository,
+    catalog: &Catalog,
+    plan: &Plan,
+    trust: &Trust,
+    state: &mut OfflineState,
+    progress: &ProgressSink,
+) -> Result<Replayed> {
+    let from = plan.backup.position.index;
+    let to = plan.segments.last().map_or(from, |segment| segment.last);
+    let mut replay = Replay {
+        stop: plan.stop,
+        waypoints: catalog
+            .good()
+            .map(|backup| (backup.position.index, (backup.id.clone(), backup.state_hash)))
+            .collect(),
+        state,
+        meter: Meter::new(progress, BackupPhase::Replay, to - from),
+        chain: None,
+        replayed: Replayed::default(),
+    };
+    let mut segments = plan.segments.clone();
+    let mut missed_at = None;
+    loop {
+        let Err(error) = replay.apply(repository, trust, &segments).await else {
+            return Ok(replay.replayed);
+        };
+        let at = replay.state.applied().map_or(from, |applied| applied.index);
+        // The cluster merges stretches while they are read: what holds these entries now is looked up, once at each place.
+        if !matches!(error, Error::Missing { .. }) || missed_at.replace(at) == Some(at) {
+            return Err(error);
+        }
+        let found = segments_after(repository, at).await?;
+        segments = path(&found, at, Some(to)).unwrap_or_default();
+        if segments.last().is_none_or(|last| last.last < to) {
+            return Err(error);
+        }
+    }
+}
+
+/// A replay under way.
+struct Replay<'a> {
+    stop: Option<Stop>,
+    /// Other backups by position: their name and state hash.
+    waypoints: BTreeMap<LogIndex, (String, u64)>,
+    state: &'a mut OfflineState,
+    meter: Meter<'a>,
+    /// Where the chain is, and up to which entry.
+    chain: Option<(Chain, LogIndex)>,
+    replayed: Replayed,
+}
+
+impl Replay<'_> {
+    async fn apply(&mut self, repository: &Repository, trust: &Trust, segments: &[Segment]) -> Result<()> {
+        let fetch = |segment: &Segment| {
+            let (repository, trust, segment) = (repository.clone(), trust.clone(), *segment);
+            let fetching = tokio::spawn(async move { fetch_segment(&repository, segment, &trust).await });
+            async move {
+                fetching
+                    .await
+                    .map_err(|error| Error::Invalid(format!("fetching did not end: {error}")))?
+            }
+        };
+        let mut stretches = futures::stream::iter(segments).map(fetch).buffered(ahead(segments));
+        while let Some(stretch) = stretches.next().await {
+            let (head, entries) = stretch?;
+            self.chain = Some(check_chain(&head, &entries, self.chain)?);
+            self.replayed.segments += 1;
+            for entry in entries {
+                if !self.apply_entry(entry)? {
+                    return Ok(());
+                }
+            }
+            // A long replay must not hold up what else this runtime has to do.
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+
+    /// False: the point that is wanted lies before this entry.
+    fn apply_entry(&mut self, entry: LogEntry) -> Result<bool> {
+        let applied = self.state.applied();
+        if let Some(applied) = applied.filter(|applied| entry.position.index <= applied.index) {
+            check_same(applied, &entry)?;
+            return Ok(true);
+        }
+        if beyond(self.state, &entry, self.stop)? {
+            return Ok(false);
+        }
+        let index = entry.position.index;
+        self.state
+            .apply(entry)
+            .map_err(Error::raft(format!("applying archived log entry {index}")))?;
+        self.replayed.entries += 1;
+        self.meter.add(1);
+        if let Some((backup, expected)) = self.waypoints.get(&index) {
+            let found = self.state.core().meta().hash;
+            if found != *expected {
+                return Err(Error::Diverged {
+                    object: format!("backup {backup}"),
+                    index,
+                    found,
+                    expected: *expected,
+                });
+            }
+            self.replayed.met += 1;
+        }
+        Ok(true)
+    }
+}
+
+/// How many stretches are fetched ahead of the one being applied: many small ones from far away, few that fill the memory.
+fn ahead(segments: &[Segment]) -> usize {
+    let largest = segments.iter().map(|segment| segment.bytes).max().unwrap_or(0);
+    (AHEAD_BYTES / largest.max(1)).clamp(AHEAD_MIN, AHEAD_MAX) as usize
+}
+
+/// Whether an entry lies after the point that is wanted.
+fn beyond(state: &OfflineState, entry: &LogEntry, stop: Option<Stop>) -> Result<bool> {
+    Ok(match stop {
+        None => false,
+        Some(Stop::Index(index)) => entry.position.index > index,
+        Some(Stop::Time(time)) => segment::stamp(entry)?.max(state.core().meta().now) > time,
+    })
+}
+
+/// An overlap with what is applied already must be of the same history.
+fn check_same(applied: LogPosition, entry: &LogEntry) -> Result<()> {
+    if applied.index == entry.position.index && applied != entry.position {
+        return Err(Error::tampered(
+            format!("archived log entry {}", entry.position.index),
+            format!("it is {:?}, the backup contains {applied:?}", entry.position),
+        ));
+    }
+    Ok(())
+}
+
+/// The chain must go through from stretch to stretch, also where they overlap.
+fn check_chain(
+    head: &SegmentHead,
+    entries: &[LogEntry],
+    before: Option<(Chain, LogIndex)>,
+) -> Result<(Chain, LogIndex)> {
+    let after = (Chain(head.chain_after), head.last.index);
+    // After a gap the archive begins anew; then there is nothing to compare with.
+    let Some((expected, at)) = before.filter(|_| !head.begins) else {
+        return Ok(after);
+    };
+    let overlap = entries.iter().take_while(|entry| entry.position.index <= at);
+    let found = overlap.fold(Chain(head.chain_before), Chain::next);
+    if found != expected {
+        return Err(Error::tampered(
+            format!("archived log from entry {}", head.first.index),
+            "it does not follow what was archived before it",
+        ));
+    }
+    Ok(after)
+}
+
+/// Fetches a stretch, proves it, and reads its entries.
+pub(crate) async fn fetch_segment(
+    repository: &Repository,
+    segment: Segment,
+    trust: &Trust,
+) -> Result<(SegmentHead, Vec<LogEntry>)> {
+    let (head, packed) = fetch_packed(repository, segment, trust).await?;
+    let (path, secrecy) = (
+        repository.segment(segment.first, segment.last),
+        repository.secrecy.clone(),
+    );
+    blocking(move || {
+        let entries = segment::entries(path.as_ref(), &head, &packed, &secrecy)?;
+        Ok((head, entries))
+    })
+    .await
+}
+
+/// Fetches a stretch and proves its packed form.
+pub(crate) async fn fetch_packed(
+    repository: &Repository,
+    segment: Segment,
+    trust: &Trust,
+) -> Result<(SegmentHead, Bytes)> {
+    let path = repository.segment(segment.first, segment.last);
+    let bytes = repository.get(&path).await?;
+    let (cluster, trust) = (repository.cluster(), trust.clone());
+    let (head, packed) = blocking(move || segment::packed(path.as_ref(), &bytes, cluster, &trust)).await?;
+    if (head.first.index, head.last.index) != (segment.first, segment.last) {
+        return Err(Error::tampered(
+            repository.segment(segment.first, segment.last),
+            format!("it holds entries {} to {}", head.first.index, head.last.index),
+        ));
+    }
+    Ok((head, packed))
+}
+
+#[cfg(test)]
+mod tests {
+    use muster_store::EntryKind;
+
+    use super::*;
+    use crate::segment::ArchiveEnd;
+
+    #[test]
+    fn stretches_of_two_histories_do_not_follow_each_other() {
+        let entries = |term: u64| -> Vec<LogEntry> {
+            let entry = |index| LogEntry {
+                position: LogPosition { term, node: 1, index },
+                kind: EntryKind::Blank,
+                data: Bytes::new(),
+            };
+            (1..=20).map(entry).collect()
+        };
+        let (ours, theirs) = (entries(1), entries(2));
+        let encode =
+            |end: &ArchiveEnd, entries: &[LogEntry]| segment::encode(7, 1, end, entries, 0, None, None).unwrap().0;
+        let begin = ArchiveEnd::beginning(7, 1);
+        let first = encode(&begin, &ours[..10]);
+        let next = encode(&ArchiveEnd::after(&first), &ours[10..]);
+        let chain = check_chain(&first, &ours[..10], None).unwrap();
+        assert!(check_chain(&next, &ours[10..], Some(chain)).is_ok());
+        // Overlapping by five.
+        let five = encode(&begin, &ours[..5]);
+        let overlapping = encode(&ArchiveEnd::after(&five), &ours[5..]);
+        assert!(check_chain(&overlapping, &ours[5..], Some(chain)).is_ok());
+        let other_five = encode(&begin, &theirs[..5]);
+        let foreign = encode(&ArchiveEnd::after(&other_five), &theirs[5..]);
+        assert!(check_chain(&foreign, &theirs[5..], Some(chain)).is_err());
+    }
+}

@@ -1,0 +1,193 @@
+//! Verifies a backup and the subsequent log archive by reading them as a restore would.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use futures::StreamExt;
+use muster_core::{Blob, JobFilter, JobId, JobRow, JobState, TenantId, Timestamp};
+use muster_raft::offline::OfflineState;
+
+use crate::catalog::Catalog;
+use crate::error::{Error, Result};
+use crate::keys::{Trust, VerifyKey};
+use crate::large_payloads::Payloads;
+use crate::manifest::Manifest;
+use crate::progress::{BackupPhase, Meter, ProgressSink};
+use crate::repository::Repository;
+use crate::restore::{Plan, blocking, fetch_state, replay};
+
+/// Jobs that are read at a time while looking for large payloads.
+const PAGE: usize = 10_000;
+/// Large payloads that are downloaded at the same time.
+const AT_ONCE: usize = 4;
+
+/// Large payloads by job and time of storage.
+type Blobs = BTreeMap<(JobId, Timestamp), Blob>;
+
+/// What was proved.
+#[derive(Clone, Debug)]
+pub struct Verified {
+    /// The backup.
+    pub manifest: Manifest,
+    /// Who signed it.
+    pub signed_by: Option<VerifyKey>,
+    /// Rows of the state that were read.
+    pub rows: u64,
+    /// Ended jobs that were read.
+    pub ended: u64,
+    /// Stretches of archived log after it, all of one chain.
+    pub segments: u64,
+    /// Their entries, all applied.
+    pub entries: u64,
+    /// Last entry that can be restored from this backup.
+    pub reaches: u64,
+    /// Newer backups whose state hash the replay came to.
+    pub met: u64,
+    /// Large payloads of the live and dead jobs in the backup and at the end of the archived log.
+    pub payloads: u64,
+    /// Whether those payloads were read back. False if there are some and no payload store was given.
+    pub payloads_checked: bool,
+}
+
+/// Proves that a backup (`None`: the newest) and the archived log after it can be restored. Uses a directory below `scratch`
+/// and removes it. `payloads` is the store for large payloads, if it is known.
+pub async fn verify(
+    repository: &Repository,
+    backup: Option<&str>,
+    trust: &Trust,
+    payloads: Option<&Payloads>,
+    scratch: &Path,
+    progress: &ProgressSink,
+) -> Result<Verified> {
+    let mut catalog = Catalog::load_backups(repository, trust).await?;
+    let manifest = catalog.backup(backup)?.clone();
+    catalog.load_segments_after(repository, manifest.position.index).await?;
+    let signed_by = catalog
+        .backups
+        .iter()
+        .find(|listed| listed.id == manifest.id)
+        .and_then(|listed| listed.manifest.as_ref().ok()?.1);
+    let plan = Plan {
+        segments: catalog.path(&manifest, None)?,
+        backup: manifest.clone(),
+        stop: None,
+    };
+    let name = format!("muster-verify-{:08x}", rand::random::<u32>());
+    let dir = scratch.join(name);
+    std::fs::create_dir(&dir).map_err(Error::io(format!("making {}", dir.display())))?;
+    let verified = in_dir(repository, &catalog, plan, trust, payloads, &dir, progress).await;
+    if let Err(error) = std::fs::remove_dir_all(&dir) {
+        tracing::warn!(%error, dir = %dir.display(), "cannot remove");
+    }
+    Ok(Verified { signed_by, ..verified? })
+}
+
+async fn in_dir(
+    repository: &Repository,
+    catalog: &Catalog,
+    plan: Plan,
+    trust: &Trust,
+    payloads: Option<&Payloads>,
+    dir: &Path,
+    progress: &ProgressSink,
+) -> Result<Verified> {
+    let data = dir.join("data");
+    let state = fetch_state(repository, &plan.backup, &data, progress).await?;
+    let store = state.store().clone();
+    let scanned = {
+        let mut meter = Meter::new(progress, BackupPhase::Read, 0);
+        let scanned = blocking(move || store.state().verify().map_err(Error::store("reading the backup"))).await?;
+        meter.add(scanned.rows + scanned.ended_jobs);
+        scanned
+    };
+    let (mut state, blobs) = blocking(move || {
+        let mut blobs = Blobs::new();
+        collect_blobs(&state, &mut blobs)?;
+        Ok((state, blobs))
+    })
+    .await?;
+    let replayed = replay(repository, catalog, &plan, trust, &mut state, progress).await?;
+    let reaches = state.applied().map_or(0, |applied| applied.index);
+    let blobs = blocking(move || {
+        let mut blobs = blobs;
+        state.write().map_err(Error::raft("writing the state"))?;
+        collect_blobs(&state, &mut blobs)?;
+        Ok(blobs)
+    })
+    .await?;
+    let total = blobs.len() as u64;
+    if let Some(payloads) = payloads {
+        read_back(payloads, blobs, progress).await?;
+    }
+    Ok(Verified {
+        manifest: plan.backup,
+        signed_by: None,
+        rows: scanned.rows,
+        ended: scanned.ended_jobs,
+        segments: replayed.segments,
+        entries: replayed.entries,
+        reaches,
+        met: replayed.met,
+        payloads: total,
+        payloads_checked: payloads.is_some() || total == 0,
+    })
+}
+
+/// Adds the large payloads of the jobs that can still run: live jobs, and dead jobs, which can be redriven.
+fn collect_blobs(state: &OfflineState, blobs: &mut Blobs) -> Result<()> {
+    let mut add = |rows: Vec<std::sync::Arc<JobRow>>| {
+        let found = rows.iter().filter_map(|row| row.spec.blob());
+        blobs.extend(found.map(|blob| ((blob.job, blob.stored_at), blob.clone())));
+    };
+    let dead = JobFilter {
+        states: vec![JobState::Dead],
+        ..JobFilter::default()
+    };
+    let (core, history) = (state.core(), state.store().state());
+    for tenant in (1..=u64::MAX)
+        .map(TenantId)
+        .take_while(|id| core.tenant_name(*id).is_some())
+    {
+        let mut live_page = Some(None);
+        while let Some(page) = live_page {
+            let (rows, next) = core.jobs(tenant, &JobFilter::default(), page, PAGE, PAGE);
+            add(rows);
+            live_page = next.map(Some);
+        }
+        let mut dead_page = Some(None);
+        while let Some(page) = dead_page {
+            let found = history.history_list(tenant, &dead, page, PAGE / 100, PAGE);
+            let (rows, next) = found.map_err(Error::store("listing dead jobs"))?;
+            add(rows);
+            dead_page = next.map(Some);
+        }
+    }
+    Ok(())
+}
+
+/// Downloads every payload and checks its hash.
+async fn read_back(payloads: &Payloads, blobs: Blobs, progress: &ProgressSink) -> Result<()> {
+    let total = blobs.len() as u64;
+    let mut meter = Meter::new(progress, BackupPhase::Read, total);
+    let read = |blob: Blob| async move { (blob.job, payloads.get(&blob).await.map(drop)) };
+    let mut outcomes = futures::stream::iter(blobs.into_values()).map(read).buffered(AT_ONCE);
+    let (mut lost, mut first) = (0, None);
+    while let Some((job, outcome)) = outcomes.next().await {
+        match outcome {
+            Err(error @ (Error::Missing { .. } | Error::Tampered { .. } | Error::StoreUnconfirmed { .. })) => {
+                lost += 1;
+                first.get_or_insert((job, Box::new(error)));
+            }
+            other => other?,
+        }
+        meter.add(1);
+    }
+    first.map_or(Ok(()), |(job, first)| {
+        Err(Error::PayloadsLost {
+            lost,
+            total,
+            job,
+            first,
+        })
+    })
+}

@@ -1,0 +1,109 @@
+//! Tests that a large payload is retained as long as its job exists.
+
+use bytes::Bytes;
+use muster_core::{Command, JobId, Reply, TenantId};
+use muster_object_storage::{
+    Error, Location, PayloadOptions, Payloads, Retention, Trust, create, prune, silent, verify,
+};
+use tokio_util::sync::CancellationToken;
+
+use crate::harness::{Node, job};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn payloads_stay_until_their_jobs_are_forgotten() {
+    let dir = tempfile::TempDir::new().unwrap();
+    let node = Node::start(&dir.path().join("node"), |_| ()).await;
+    let url = Some(dir.path().display().to_string());
+    let payloads = Payloads::open(&PayloadOptions { url, ca: None }).unwrap().unwrap();
+    // First: the cluster's time is 0 until a command is applied.
+    node.work(1, 2).await;
+    let (cluster, now) = (node.raft.status().cluster, node.point().time_ms);
+    // 1 runs, 2 ends, 3 never comes to be, and 4 may be on its way.
+    for (id, stored_at) in [(1, now - 10), (2, now - 10), (3, now - 10), (4, now + 3_600_000)] {
+        let mut spec = job(id, 100);
+        Payloads::plan(&mut spec, cluster, TenantId(1), stored_at);
+        let data = std::mem::take(&mut spec.payload.data);
+        payloads.put(spec.blob().unwrap(), data).await.unwrap();
+        if id < 3 {
+            let reply = node.propose(Command::Enqueue(Box::new(spec))).await;
+            assert!(matches!(reply, Reply::Enqueued(_)), "{reply:?}");
+        }
+    }
+    node.finish(1, 2..3).await;
+    assert_eq!(payloads.sweep(&node.raft, 0, None).await.unwrap(), 1);
+    let mut left = payloads.stored(cluster).next(10).await.unwrap();
+    left.sort_by_key(|payload| payload.job);
+    let left: Vec<_> = left.iter().map(|payload| payload.job).collect();
+    assert_eq!(left, [JobId(1), JobId(2), JobId(4)]);
+
+    // The job that runs is as it was described.
+    let row = node.raft.read(|core| core.job(JobId(1))).unwrap();
+    let data = payloads.get(row.spec.blob().unwrap()).await.unwrap();
+    assert_eq!(data, job(1, 100).payload.data);
+    assert_ne!(data, Bytes::new());
+    node.stop();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn payloads_outlive_older_backups_and_verification_reads_them() {
+    let dir = tempfile::TempDir::new().unwrap();
+    let node = Node::start(&dir.path().join("node"), |_| ()).await;
+    node.work(1, 1).await;
+    let (cluster, now) = (node.raft.status().cluster, node.point().time_ms);
+    let (payloads, repository) = (Payloads::in_memory(), Location::in_memory().repository(cluster));
+    // Job 1 is live, and the cluster does not know job 2.
+    for id in [1, 2] {
+        let mut spec = job(id, 100);
+        Payloads::plan(&mut spec, cluster, TenantId(1), now - 10);
+        let data = std::mem::take(&mut spec.payload.data);
+        payloads.put(spec.blob().unwrap(), data).await.unwrap();
+        if id == 1 {
+            node.propose(Command::Enqueue(Box::new(spec))).await;
+        }
+    }
+    let back_up = async || {
+        create(&node.raft, &repository, None, &silent(), &CancellationToken::new())
+            .await
+            .unwrap()
+    };
+    let sweep = async || payloads.sweep(&node.raft, 0, Some(&repository)).await.unwrap();
+    back_up().await;
+    node.propose(Command::Tick).await;
+    assert_eq!(
+        [sweep().await, sweep().await],
+        [0, 0],
+        "the backup predates the time at which it was found unused"
+    );
+    back_up().await;
+    let only_the_newest = Retention {
+        keep: 1,
+        keep_for: std::time::Duration::ZERO,
+    };
+    prune(&repository, only_the_newest, &Trust::Unsigned, false)
+        .await
+        .unwrap();
+    assert_eq!(sweep().await, 1);
+
+    let check = async |store| verify(&repository, None, &Trust::Unsigned, store, dir.path(), &silent()).await;
+    let verified = check(Some(&payloads)).await.unwrap();
+    assert_eq!((verified.payloads, verified.payloads_checked), (1, true));
+    payloads
+        .remove(cluster, &payloads.stored(cluster).next(10).await.unwrap())
+        .await
+        .unwrap();
+    let error = check(Some(&payloads)).await.unwrap_err();
+    assert!(
+        matches!(
+            error,
+            Error::PayloadsLost {
+                lost: 1,
+                total: 1,
+                job: JobId(1),
+                ..
+            }
+        ),
+        "{error}"
+    );
+    assert!(!check(None).await.unwrap().payloads_checked);
+    node.stop();
+}

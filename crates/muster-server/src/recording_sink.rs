@@ -1,0 +1,98 @@
+//! Records every applied entry for the test checkers.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use muster_core::{NodeId, SessionId};
+use muster_node::NodeHub;
+use muster_raft::{AppliedEntry, ApplyObserver, ApplySink, ObservedEntry};
+use muster_record::{Applied, AppliedLog, machine_clock};
+use tracing::error;
+
+/// Environment variable that names the directory in which a node records every entry it applies. For tests alone.
+pub const RECORD_APPLIED: &str = "MUSTER_RECORD_APPLIED";
+
+/// Passes on to the hub what it is told, and records every entry.
+pub(crate) struct RecordingSink {
+    hub: Arc<NodeHub>,
+    log: AppliedLog,
+}
+
+impl RecordingSink {
+    /// Begins a new file in this directory.
+    pub(crate) fn begin(hub: Arc<NodeHub>, dir: &Path, node: NodeId) -> std::io::Result<Self> {
+        let log = AppliedLog::create(dir, node)?;
+        Ok(Self { hub, log })
+    }
+}
+
+impl ApplySink for RecordingSink {
+    fn applied(&self, applied: &AppliedEntry) {
+        self.hub.applied(applied);
+    }
+
+    fn restored(&self) {
+        self.hub.restored();
+    }
+
+    fn vouched(&self, from: NodeId, sessions: &[SessionId]) {
+        self.hub.vouched(from, sessions);
+    }
+
+    fn witness(&self) -> Option<&dyn ApplyObserver> {
+        Some(self)
+    }
+}
+
+impl ApplyObserver for RecordingSink {
+    fn applied(&self, entry: &ObservedEntry<'_>) {
+        let record = Applied {
+            at: machine_clock(),
+            node: self.log.node(),
+            life: self.log.life(),
+            ..Applied::of(entry.core, entry.term, &entry.data, entry.commands, entry.applied)
+        };
+        if let Err(error) = self.log.append(&record) {
+            error!(%error, index = entry.index, "applied entries are not recorded any more");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use muster_core::{Command, CommandBatch, Core};
+    use muster_record::{AppliedReader, digest};
+
+    use super::*;
+
+    #[test]
+    fn an_entry_is_recorded_with_its_hash_and_digest() {
+        let dir = tempfile::tempdir().unwrap();
+        let witness = RecordingSink::begin(NodeHub::new(), dir.path(), 3).unwrap();
+        let mut core = Core::new();
+        let commands = vec![Command::Bootstrap {
+            cluster: 5,
+            history: None,
+        }];
+        let batch = CommandBatch {
+            stamped_at: 7,
+            commands: commands.clone(),
+            memory: None,
+        };
+        let applied = core.apply(1, batch);
+        let entry = ObservedEntry {
+            index: 1,
+            term: 4,
+            data: "bytes".into(),
+            commands: &commands,
+            applied: &applied,
+            core: &core,
+        };
+        ApplyObserver::applied(&witness, &entry);
+        let read: Vec<_> = AppliedReader::open(dir.path(), 3).map(Result::unwrap).collect();
+        assert_eq!(read.len(), 1);
+        assert_eq!((read[0].index, read[0].term, read[0].now), (1, 4, 7));
+        assert_eq!(read[0].hash, core.meta().hash);
+        assert_eq!(read[0].digest, digest(b"bytes"));
+    }
+}
