@@ -70,7 +70,7 @@ impl ApiOptions {
     pub fn validate(&self) -> Result<(), String> {
         let timeout = self.call_timeout_max;
         if !(Duration::from_millis(100)..=Duration::from_mins(10)).contains(&timeout) {
-            return Err(format!("call_timeout_max is {timeout:?}, allowed is 100ms to 10m"));
+            return Err(format!("call_timeout_max is {timeout:?}; expected 100ms to 10m"));
         }
         for (key, value) in [
             ("calls_max", self.calls_max),
@@ -79,7 +79,7 @@ impl ApiOptions {
             ("connections_max", self.connections_max),
         ] {
             if !(1..=1_000_000).contains(&value) {
-                return Err(format!("{key} is {value}, allowed is 1 to 1000000"));
+                return Err(format!("{key} is {value}; expected 1 to 1000000"));
             }
         }
         Ok(())

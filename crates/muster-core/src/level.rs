@@ -24,11 +24,11 @@ pub const THIRD_RELEASE: u32 = 4;
 /// Describes what a level introduced.
 pub fn level_means(level: u32) -> &'static str {
     match level {
-        0 | LEVEL_MIN => "the first release",
-        ANSWERS_IN_HASH => "the state hash covers the answers to callers",
-        SECOND_RELEASE => "the rules of the second release",
-        THIRD_RELEASE => "the rules of release 0.3",
-        _ => "not known to this program",
+        0 | LEVEL_MIN => "the behaviour of release 0.1",
+        ANSWERS_IN_HASH => "the state hash includes responses to clients",
+        SECOND_RELEASE => "the behaviour of release 0.2",
+        THIRD_RELEASE => "the behaviour of release 0.3",
+        _ => "not supported by this version",
     }
 }
 
@@ -39,7 +39,7 @@ mod tests {
     #[test]
     fn each_level_up_to_the_highest_is_explained() {
         let unknown = level_means(LEVEL_MAX + 1);
-        assert_eq!(unknown, "not known to this program");
+        assert_eq!(unknown, "not supported by this version");
         assert!((LEVEL_MIN..=LEVEL_MAX).all(|level| level_means(level) != unknown));
     }
 }

@@ -142,7 +142,7 @@ pub enum Refusal {
     #[error("tenant {0:?} does not exist")]
     UnknownTenant(Name),
     /// `create_only` met an existing one.
-    #[error("tenant {0:?} exists already")]
+    #[error("tenant {0:?} already exists")]
     TenantExists(Name),
     /// No such job in this tenant, live or lately ended.
     #[error("job {0} does not exist")]
@@ -166,7 +166,7 @@ pub enum Refusal {
         needed: LogIndex,
     },
     /// Another item of an all-or-nothing call was refused.
-    #[error("not accepted because item {item} of the same call was refused")]
+    #[error("not accepted because item {item} of the same call was rejected")]
     OtherItemRefused {
         /// Position of the first refused item.
         item: u32,
@@ -193,13 +193,16 @@ pub enum Refusal {
         allowed: Name,
     },
     /// The id of an administrative request stands for another command.
-    #[error("request {request} was another command before; give each command an id of its own")]
+    #[error("request id {request} was already used for a different command; use a unique id for each command")]
     RequestReused {
         /// The id.
         request: RequestId,
     },
     /// So many requests were made since that it cannot be told whether this one was done.
-    #[error("it cannot be told any more whether request {request} was done; look before you make a new one")]
+    #[error(
+        "request {request} is too old for its outcome to be known; check whether it took effect before you send a \
+         new request"
+    )]
     RequestForgotten {
         /// The id.
         request: RequestId,
@@ -208,7 +211,7 @@ pub enum Refusal {
     #[error(transparent)]
     Cluster(ClusterRefusal),
     /// A feature level never falls.
-    #[error("the feature level is {current} and never falls; {asked} was asked for")]
+    #[error("the feature level is {current} and cannot be lowered to {asked}")]
     LevelFalls {
         /// In force.
         current: u32,
@@ -224,7 +227,7 @@ pub enum Refusal {
         excess: Excess,
     },
     /// The attempt is over: its lease is not in force.
-    #[error("the lease {lease} of job {job} is not in force any more; stop the attempt")]
+    #[error("lease {lease} of job {job} is no longer valid; stop the attempt")]
     LeaseLost {
         /// The job.
         job: JobId,
@@ -232,7 +235,7 @@ pub enum Refusal {
         lease: LeaseId,
     },
     /// The step was kept before with another result.
-    #[error("step {name:?} of the job was kept before with another result; give each step a name of its own")]
+    #[error("step {name:?} of this job was already saved with a different result; use a unique name for each step")]
     StepKept {
         /// Its name.
         name: Name,
@@ -249,7 +252,7 @@ pub enum Refusal {
     #[error("schedule {0:?} does not exist")]
     UnknownSchedule(Name),
     /// One that is to be made is there already.
-    #[error("schedule {0:?} exists already")]
+    #[error("schedule {0:?} already exists")]
     ScheduleExists(Name),
     /// A schedule names a calendar that its tenant does not have.
     #[error("calendar {0:?} does not exist")]
@@ -263,22 +266,22 @@ pub enum Refusal {
         note: Name,
     },
     /// Only a suspended tenant is purged.
-    #[error("tenant {0:?} is not suspended; suspend it first, and look whether anybody misses it")]
+    #[error("tenant {0:?} is not suspended; suspend it first, and confirm that it is no longer in use")]
     TenantNotSuspended(Name),
     /// No such workflow in this tenant, or it ended long ago.
-    #[error("workflow {0} does not exist, or ended long ago")]
+    #[error("workflow {0} does not exist, or is no longer retained")]
     UnknownWorkflow(JobId),
     /// The id belongs to another graph.
-    #[error("workflow {0} was run before with other jobs; give each workflow an id of its own")]
+    #[error("workflow {0} was already submitted with different jobs; use a unique id for each workflow")]
     WorkflowConflict(JobId),
     /// Only an ended workflow is retried.
-    #[error("workflow {0} has not ended; wait for its end, or cancel it first")]
+    #[error("workflow {0} has not finished; wait for it to finish, or cancel it first")]
     WorkflowGoesOn(JobId),
     /// No such batch in this tenant, or it ended long ago.
     #[error("batch {0} does not exist, or is no longer retained")]
     UnknownBatch(JobId),
     /// The id belongs to another batch.
-    #[error("batch {0} was opened before with another name, parent or callback; give each batch an id of its own")]
+    #[error("batch {0} was already opened with a different name, parent or callback; use a unique id for each batch")]
     BatchConflict(JobId),
     /// Nothing comes in from outside.
     #[error("batch {0} is sealed; only its own jobs can add jobs to it")]
@@ -287,7 +290,7 @@ pub enum Refusal {
     #[error("batch {0} was cancelled and accepts no more jobs")]
     BatchCancelled(JobId),
     /// The id belongs to another event.
-    #[error("event {0:?} was published before with another name or payload; give each event an id of its own")]
+    #[error("event {0:?} was already published with a different name or payload; use a unique id for each event")]
     EventConflict(Name),
     /// No rule of that name in this tenant.
     #[error("event rule {0:?} does not exist")]

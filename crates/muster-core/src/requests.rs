@@ -58,7 +58,7 @@ impl Requests {
 
     pub(crate) fn restore(&mut self, row: RequestRow) -> Result<(), String> {
         if self.places.insert(row.request, row.key()).is_some() {
-            return Err(format!("request {:032x} is there twice", row.request.0));
+            return Err(format!("request {:032x} is stored twice", row.request.0));
         }
         self.rows.restore(row)
     }
@@ -66,7 +66,7 @@ impl Requests {
     pub(crate) fn check(&self) -> Result<(), String> {
         if self.rows.len() != self.places.len() || self.rows.len() > REQUESTS_MAX {
             return Err(format!(
-                "{} requests are remembered, {} of them by id, at most {REQUESTS_MAX} may be",
+                "{} requests are stored and {} are indexed by id; the limit is {REQUESTS_MAX}",
                 self.rows.len(),
                 self.places.len()
             ));

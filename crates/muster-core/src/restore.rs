@@ -16,7 +16,7 @@ use crate::tenant::Tenant;
 
 /// Rows that do not make a state.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("stored rows contradict each other: {0}")]
+#[error("the stored rows are inconsistent: {0}")]
 pub struct RestoreError(pub String);
 
 pub(crate) fn wrong<T>(text: impl Into<String>) -> Result<T, RestoreError> {
@@ -65,7 +65,7 @@ impl Core {
         for number in jobs {
             let job = &core.jobs[number];
             if core.known_number(job.spec.id).is_some() {
-                return wrong(format!("job {} is there twice", job.spec.id));
+                return wrong(format!("job {} is stored twice", job.spec.id));
             }
             core.enter_job(core.dispatch.lanes()[job.lane].tenant, number);
             core.restore_lease(number);
@@ -88,7 +88,7 @@ impl Core {
             match row {
                 Row::Meta(row) => {
                     if sorted.meta.replace(row).is_some() {
-                        return wrong("two rows of counters");
+                        return wrong("the counters row is stored twice");
                     }
                 }
                 Row::Tenant(row) => sorted.tenants.push(row),
@@ -130,7 +130,7 @@ impl Core {
         }
 
         let Some(meta) = sorted.meta else {
-            return wrong("no row of counters");
+            return wrong("the counters row is missing");
         };
         core.timers.set_offset(meta.clock_offset);
         core.meta = meta;
@@ -157,7 +157,7 @@ impl Core {
     pub(crate) fn number_of(&self, id: TenantId, what: &str) -> Result<u32, RestoreError> {
         match self.tenant_by_id(id) {
             Some(_) => Ok((id.0 - 1) as u32),
-            None => wrong(format!("{what} of tenant {}, which is not there", id.0)),
+            None => wrong(format!("{what} of tenant {}, which does not exist", id.0)),
         }
     }
 
@@ -165,7 +165,11 @@ impl Core {
         rows.sort_by_key(|row| row.id);
         for (number, row) in rows.into_iter().enumerate() {
             if row.id.0 != number as u64 + 1 {
-                return wrong(format!("tenant {} stands where {} belongs", row.id.0, number + 1));
+                return wrong(format!(
+                    "found tenant {} where tenant {} was expected",
+                    row.id.0,
+                    number + 1
+                ));
             }
             if self.tenant_of.insert(row.name.clone(), number as u32).is_some() {
                 return wrong(format!("two tenants are named {:?}", row.name));
@@ -222,7 +226,7 @@ impl Core {
         rows.sort_by_key(|row| row.spec.session);
         for row in rows {
             if self.session_of.contains_key(&row.spec.session) {
-                return wrong(format!("two sessions {:032x}", row.spec.session.0));
+                return wrong(format!("session {:032x} is stored twice", row.spec.session.0));
             }
             if !self.dispatch.fleets().is_in_use(&FleetKey::of(&row.spec.class)) {
                 return wrong(format!("session {:032x} has no fleet", row.spec.session.0));
@@ -230,9 +234,12 @@ impl Core {
             let (gathers, id) = (row.gathers, row.spec.session);
             let number = self.add_session(row, true);
             if let Some(gathers) = gathers {
-                self.number_of(gathers.tenant, "a session that gathers slots")?;
+                self.number_of(gathers.tenant, "a session that reserves slots")?;
                 if !self.restore_gather(self.sessions[number].class, number, gathers) {
-                    return wrong(format!("session {:032x} gathers slots beside another one", id.0));
+                    return wrong(format!(
+                        "session {:032x} reserves slots at the same time as another session",
+                        id.0
+                    ));
                 }
             }
         }
@@ -243,14 +250,14 @@ impl Core {
         rows.sort_by_key(|row| row.index);
         for row in rows {
             for job in row.jobs {
-                let tenant = self.number_of(job.tenant, "an ended job")?;
+                let tenant = self.number_of(job.tenant, "a finished job")?;
                 if let Some(key) = &job.idempotency_key {
                     self.keys.insert((tenant, key.clone()), job.job);
                 }
                 let id = job.job;
                 let number = self.ended.push(row.index, row.at, job);
                 if self.known_number(id).is_some() {
-                    return wrong(format!("job {id} ended twice"));
+                    return wrong(format!("job {id} finished twice"));
                 }
                 self.known.insert(id, number | ENDED);
             }
@@ -271,7 +278,7 @@ impl Core {
             return wrong(format!("live job {id} is {:?}", row.state));
         }
         if row.lease.is_some() != (row.state == JobState::Running) {
-            return wrong(format!("job {id} is {:?}, its lease {:?}", row.state, row.lease));
+            return wrong(format!("job {id} is {:?}, but its lease is {:?}", row.state, row.lease));
         }
         let run = match &row.lease {
             None => None,

@@ -86,7 +86,7 @@ macro_rules! row_kinds {
                         let names: &[&str] = &[$($(stringify!($part)),+)?];
                         KeyParts::read(rest, names.len(), |_parts| Ok(Self::$kind $(($(_parts.take::<$type>()?),+))?))
                     })+
-                    _ => Err(muster_encoding::Error::Other(format!("tag {tag} is not known"))),
+                    _ => Err(muster_encoding::Error::Other(format!("unknown tag {tag}"))),
                 }
             }
         }
@@ -191,7 +191,7 @@ impl KeyPart for LimitLevel {
     fn read(last: bool, rest: &mut &[u8]) -> Result<Self, muster_encoding::Error> {
         let number = u8::read(last, rest)?;
         let level = Self::ALL.get(usize::from(number)).copied();
-        level.ok_or_else(|| muster_encoding::Error::Other(format!("level {number} is not known")))
+        level.ok_or_else(|| muster_encoding::Error::Other(format!("unknown level {number}")))
     }
 }
 

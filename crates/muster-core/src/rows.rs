@@ -106,7 +106,7 @@ impl<R: Stored> Rows<R> {
         let key = row.key();
         match self.rows.insert(key.clone(), Held { row, written: true }) {
             None => Ok(()),
-            Some(_) => Err(format!("there are two of {:?}", R::row_key(key))),
+            Some(_) => Err(format!("{:?} is stored twice", R::row_key(key))),
         }
     }
 

@@ -41,7 +41,7 @@ impl Times {
     /// # Errors
     /// A pattern or zone that is none, with the field's name.
     pub fn of(spec: &ScheduleSpec, except: Vec<Arc<[Day]>>) -> Result<Self, OutOfRange> {
-        let unknown = || fault("zone", &spec.zone, "an IANA time zone like Europe/Berlin, or UTC");
+        let unknown = || fault("zone", &spec.zone, "an IANA time zone such as Europe/Berlin, or UTC");
         Ok(Self {
             pattern: match &spec.timing {
                 Timing::Every { period } => Pattern::Every((*period).max(1)),
@@ -189,7 +189,7 @@ pub fn check_jitter(spec: &ScheduleSpec) -> Result<(), OutOfRange> {
     let instants: Vec<Timestamp> = instants.take(LOOKED_AT).collect();
     match instants.windows(2).map(|pair| pair[1] - pair[0]).min() {
         Some(gap) if spec.jitter > gap => {
-            let allowed = format!("at most {gap} ms, the shortest time between two ticks");
+            let allowed = format!("at most {gap} ms, the shortest interval between two ticks");
             Err(fault("jitter", &format!("{} ms", spec.jitter), &allowed))
         }
         _ => Ok(()),

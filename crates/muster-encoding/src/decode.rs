@@ -28,7 +28,7 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8], counts: FieldCounts) -> Result<
     let value = T::deserialize(&mut decoder)?;
     match decoder.rest.len() {
         0 => Ok(value),
-        more => Err(Error::other(format!("{more} bytes follow its end"))),
+        more => Err(Error::other(format!("{more} unexpected trailing bytes"))),
     }
 }
 
@@ -94,7 +94,7 @@ impl<'a> Decoder<'a> {
         match self.byte()? {
             0 => Ok(false),
             1 => Ok(true),
-            other => Err(Error::other(format!("{other} stands where 0 or 1 is expected"))),
+            other => Err(Error::other(format!("found {other} where 0 or 1 was expected"))),
         }
     }
 
@@ -102,7 +102,9 @@ impl<'a> Decoder<'a> {
     #[inline]
     fn nested<T>(&mut self, visit: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
         if self.depth == DEPTH_MAX {
-            return Err(Error::other(format!("values are nested more than {DEPTH_MAX} deep")));
+            return Err(Error::other(format!(
+                "values are nested more than {DEPTH_MAX} levels deep"
+            )));
         }
         self.depth += 1;
         let value = visit(self);
@@ -122,7 +124,7 @@ impl<'a> Decoder<'a> {
             FieldCounts::Written => self.byte()?,
             FieldCounts::Known(count) => count(name, variant).ok_or_else(|| {
                 Error::other(format!(
-                    "how many fields {name} {} had is not known",
+                    "the field count of {name} {} is unknown",
                     variant.unwrap_or_default()
                 ))
             })?,
@@ -193,7 +195,7 @@ impl<'de> de::Deserializer<'de> for &mut Decoder<'_> {
     );
 
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Error> {
-        Err(Error::other("the bytes do not say of what type they are"))
+        Err(Error::other("the format is not self-describing"))
     }
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         self.deserialize_any(visitor)
@@ -209,7 +211,8 @@ impl<'de> de::Deserializer<'de> for &mut Decoder<'_> {
     }
     fn deserialize_char<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         let code: u32 = self.narrow()?;
-        visitor.visit_char(char::from_u32(code).ok_or_else(|| Error::other(format!("{code} is no character")))?)
+        visitor
+            .visit_char(char::from_u32(code).ok_or_else(|| Error::other(format!("{code} is not a valid character")))?)
     }
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         visitor.visit_string(self.primitive::<&str>()?.to_owned())
@@ -329,8 +332,7 @@ impl Elements<'_, '_> {
         }
         self.left -= 1;
         let room = self.decoder.room.checked_sub(size);
-        self.decoder.room =
-            room.ok_or_else(|| Error::other(format!("its lists take more than {ELEMENTS_MAX} bytes")))?;
+        self.decoder.room = room.ok_or_else(|| Error::other(format!("its lists exceed {ELEMENTS_MAX} bytes")))?;
         Ok(true)
     }
 }

@@ -40,7 +40,7 @@ impl Encoder<'_> {
 
     #[inline]
     fn length(&mut self, length: Option<usize>) -> Result<(), Error> {
-        self.primitive(length.ok_or_else(|| Error::other("a list of unknown length cannot be written"))?)
+        self.primitive(length.ok_or_else(|| Error::other("cannot encode a sequence of unknown length"))?)
     }
 }
 
@@ -85,10 +85,10 @@ impl<'b, 'a> ser::Serializer for &'b mut Encoder<'a> {
     );
 
     fn serialize_f32(self, _: f32) -> Result<(), Error> {
-        Err(Error::other("numbers with fractions are not stored"))
+        Err(Error::other("floating-point numbers are not supported"))
     }
     fn serialize_f64(self, _: f64) -> Result<(), Error> {
-        Err(Error::other("numbers with fractions are not stored"))
+        Err(Error::other("floating-point numbers are not supported"))
     }
     fn serialize_char(self, value: char) -> Result<(), Error> {
         self.serialize_u32(value.into())
@@ -216,7 +216,7 @@ fn too_many_fields() -> Error {
 /// A field that is left out by an attribute would move those after it.
 fn skipped(name: &str) -> Error {
     Error::other(format!(
-        "field {name} may not be skipped: fields are known by their place"
+        "field {name} cannot be skipped, because fields are identified by position"
     ))
 }
 

@@ -6,7 +6,7 @@ use std::fmt;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// A newer program wrote it: it has something that this program's type lacks.
-    #[error("{holder} has {found} {parts}, this program knows {known}")]
+    #[error("{holder} has {found} {parts}, but this version supports {known}")]
     Newer {
         /// Name of the struct or enum.
         holder: &'static str,

@@ -40,7 +40,7 @@ impl<'a> KeyParts<'a> {
         let key = key(&mut parts)?;
         match parts.rest.len() {
             0 => Ok(key),
-            more => Err(Error::other(format!("{more} bytes follow its end"))),
+            more => Err(Error::other(format!("{more} unexpected trailing bytes"))),
         }
     }
 
@@ -58,7 +58,7 @@ impl<const N: usize> KeyPart for [u8; N] {
     fn read(_: bool, rest: &mut &[u8]) -> Result<Self, Error> {
         let (part, after) = rest
             .split_first_chunk::<N>()
-            .ok_or_else(|| Error::other(format!("it has {} bytes where {N} are expected", rest.len())))?;
+            .ok_or_else(|| Error::other(format!("it has {} bytes; expected {N}", rest.len())))?;
         *rest = after;
         Ok(*part)
     }
@@ -111,11 +111,11 @@ impl KeyPart for Arc<str> {
             *rest = &rest[1..];
             name.push(0);
         }
-        Err(Error::other("it ends within a name"))
+        Err(Error::other("it is truncated inside a name"))
     }
 }
 
 fn text(bytes: &[u8]) -> Result<Arc<str>, Error> {
-    let text = std::str::from_utf8(bytes).map_err(|err| Error::other(format!("its name is not text: {err}")))?;
+    let text = std::str::from_utf8(bytes).map_err(|err| Error::other(format!("its name is not valid UTF-8: {err}")))?;
     Ok(text.into())
 }

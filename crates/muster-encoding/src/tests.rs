@@ -171,7 +171,12 @@ fn hostile_bytes_take_neither_stack_nor_memory() {
     let mut many = vec![252];
     many.extend(10_000_000_u32.to_le_bytes());
     many.resize(many.len() + 10_000_000, 0);
-    assert!(value::<Vec<New>>(&many).unwrap_err().to_string().contains("lists take"));
+    assert!(
+        value::<Vec<New>>(&many)
+            .unwrap_err()
+            .to_string()
+            .contains("lists exceed")
+    );
     let announced = [&[253][..], &u64::MAX.to_le_bytes()].concat();
     assert!(value::<Vec<u64>>(&announced).is_err());
     assert!(value::<String>(&announced).is_err());

@@ -73,7 +73,7 @@ pub(crate) fn act(name: &'static str) -> bool {
         "die" => std::process::abort(),
         "pause" => std::thread::sleep(PAUSE),
         "error" => return true,
-        other => panic!("failpoint {name}: {other:?} is neither die nor error nor pause"),
+        other => panic!("failpoint {name}: unknown action {other:?}; expected die, error or pause"),
     }
     false
 }
@@ -131,7 +131,7 @@ mod tests {
         fail::cfg("test.fails", "return(error)").unwrap();
         assert_eq!(
             fails().unwrap_err().to_string(),
-            "failpoint test.fails: an error that a test asked for"
+            "failpoint test.fails: error injected by a test"
         );
     }
 }

@@ -28,7 +28,7 @@ impl Injected {
 
 impl fmt::Display for Injected {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "failpoint {}: an error that a test asked for", self.0)
+        write!(f, "failpoint {}: error injected by a test", self.0)
     }
 }
 

@@ -76,7 +76,7 @@ impl<S> Watched<S> {
                 if let Some(link) = self.link.take() {
                     link.cut(self.full || self.unanswered >= MUCH);
                 }
-                let text = format!("nothing moved for {:?}", self.patience);
+                let text = format!("the connection made no progress for {:?}", self.patience);
                 return Poll::Ready(io::Error::new(io::ErrorKind::TimedOut, text));
             }
             self.alarm.as_mut().reset(due);

@@ -140,7 +140,7 @@ impl Acceptor {
     /// Somebody with whom TLS could not be agreed on: often a wrong certificate, on this side or the other.
     fn strange(&mut self, error: &io::Error) {
         if is_due(&mut self.told_strange) {
-            tracing::warn!(port = self.port.key, %error, "a connection was given up before it was encrypted");
+            tracing::warn!(port = self.port.key, %error, "TLS handshake failed");
         }
     }
 
@@ -151,13 +151,13 @@ impl Acceptor {
             tracing::warn!(
                 port = key,
                 connections_max = max,
-                "all connections are taken; further ones are refused"
+                "connection limit reached; rejecting new connections"
             );
         }
         if let Ok(turn) = Arc::clone(&self.refusals).try_acquire_owned() {
             tokio::spawn(async move {
                 let why =
-                    format!("this node has {max} connections at its {key} port and takes no more; try another node");
+                    format!("this node has reached its limit of {max} connections on the {key} port; try another node");
                 refuse(stream, &why).await;
                 drop(turn);
             });
@@ -172,7 +172,7 @@ impl Acceptor {
         }
         if is_due(&mut self.told_failed) {
             let advice = if files::is_used_up(error) { files::ADVICE } else { "" };
-            tracing::warn!(port = self.port.key, %error, advice, "no connection can be accepted; it is tried again");
+            tracing::warn!(port = self.port.key, %error, advice, "could not accept a connection; retrying");
         }
         tokio::time::sleep(PAUSE).await;
     }

@@ -126,7 +126,7 @@ impl<I: Unpin> AsyncRead for Connection<I> {
         if let (Poll::Pending, Some(end)) = (&read, &mut this.end)
             && end.as_mut().poll(cx).is_ready()
         {
-            let text = "the connection is too old; the next one is by today's certificates";
+            let text = "the connection reached its maximum age; the next connection uses the current certificates";
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionAborted, text)));
         }
         read

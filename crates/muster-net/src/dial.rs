@@ -53,7 +53,7 @@ pub fn connect_tls_lazy(endpoint: &Endpoint, tls: ClientTls) -> Channel {
             // Callers repeat it, and say only that nobody answers.
             encrypted.inspect_err(|error| {
                 if is_due(&mut told.lock()) {
-                    tracing::warn!(%place, %error, "no encrypted connection to another node");
+                    tracing::warn!(%place, %error, "could not establish a TLS connection to another node");
                 }
             })
         }
@@ -80,9 +80,12 @@ where
 }
 
 async fn dial(to: Uri) -> io::Result<TcpStream> {
-    let place = to
-        .authority()
-        .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, format!("{to} names no address")))?;
+    let place = to.authority().ok_or_else(|| {
+        io::Error::new(
+            io::ErrorKind::InvalidInput,
+            format!("{to} does not resolve to any address"),
+        )
+    })?;
     let stream = TcpStream::connect(place.as_str()).await?;
     stream.set_nodelay(true)?;
     Ok(stream)

@@ -6,7 +6,7 @@ use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// What is said with errors that come of it.
-pub const ADVICE: &str = "raise the limit of open files: LimitNOFILE= in a service file, ulimit -n in a shell";
+pub const ADVICE: &str = "raise the open file limit with LimitNOFILE= in a systemd unit or ulimit -n in a shell";
 
 /// Takes as many as the system allows, and returns that; `u64::MAX`: it sets no limit. Programs are started with the least that any of them
 /// needs, and may have far more if they ask.

@@ -44,7 +44,7 @@ pub(crate) async fn greet(
     };
     let agreed = tokio::time::timeout(GREETING, greeting).await;
     let agreed = agreed.unwrap_or_else(|_| {
-        let text = format!("not encrypted within {GREETING:?}");
+        let text = format!("the TLS handshake did not complete within {GREETING:?}");
         Err(io::Error::new(io::ErrorKind::TimedOut, text))
     });
     agreed.map_err(|error| io::Error::new(error.kind(), format!("from {caller}: {error}")))

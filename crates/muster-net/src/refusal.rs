@@ -20,7 +20,7 @@ pub(crate) async fn refuse(stream: TcpStream, why: &str) {
 
 /// For somebody who speaks plain text where TLS is spoken. `begun`: what he said first.
 pub(crate) async fn refuse_plain(stream: &mut TcpStream, begun: &[u8]) {
-    const WHY: &str = "This port speaks TLS: use https://";
+    const WHY: &str = "This port requires TLS: use https://";
     if begun.starts_with(b"PRI") {
         // Who hears it before he has begun a call knows only that the connection is closed.
         let _silent = tokio::time::timeout(HEAR, first_call(stream, begun.len())).await;

@@ -58,7 +58,7 @@ async fn above_its_places_a_port_refuses_with_a_reason_and_goes_on() {
     assert_eq!((heard[12], heard[25]), (7, 0xb));
     let why = String::from_utf8_lossy(&heard[26..]).into_owned();
     assert_eq!(usize::from(heard[11]), 8 + why.len());
-    assert!(why.contains("2 connections at its api port"), "{why}");
+    assert!(why.contains("2 connections on the api port"), "{why}");
     drop(first);
     let _fourth = TcpStream::connect(address).await.unwrap();
     assert!(connections.next().await.unwrap().is_ok(), "a place is free again");

@@ -39,7 +39,7 @@ impl fmt::Debug for Context {
 impl Context {
     /// The first reason stays.
     pub(crate) fn fail(&self, reason: String) {
-        tracing::error!(reason, "the node cannot go on");
+        tracing::error!(reason, "fatal error; the node is stopping");
         self.fatal.send_if_modified(|current| {
             let first = current.is_none();
             if first {

@@ -23,13 +23,13 @@ pub enum Error {
     #[error("the node is drained")]
     Drained,
     /// The node holds as many worker sessions as it may.
-    #[error("the node holds {limit} worker sessions already")]
+    #[error("the node has reached its limit of {limit} worker sessions")]
     TooManySessions {
         /// The bound.
         limit: usize,
     },
     /// A rule of the core refused the session.
-    #[error("the worker session was refused: {0}")]
+    #[error("the worker session was rejected: {0}")]
     Refused(Refusal),
     /// The session could not be proposed.
     #[error("opening a worker session: {0}")]

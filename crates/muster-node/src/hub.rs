@@ -219,7 +219,10 @@ fn count(events: &[Event]) {
             Event::JobEnded(row) => counts.ended(row.state),
             Event::LimitClosed { level, throttled, .. } => counts.limit_closed(*level, *throttled),
             Event::OrderHeld { queue, key, job, .. } => {
-                tracing::warn!(%job, %queue, %key, "a dead job holds up the jobs of its ordering key; redrive it or release the key");
+                tracing::warn!(
+                    %job, %queue, %key,
+                    "a dead job is blocking its ordering key; redrive the job or release the key"
+                );
                 counts.orders_held += 1;
             }
             Event::Ticked(ticked) => counts.ticked(&ticked.tick),

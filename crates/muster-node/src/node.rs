@@ -176,7 +176,7 @@ impl Node {
         let mut fatal = self.inner.context.fatal.subscribe();
         match fatal.wait_for(Option::is_some).await.map(|reason| reason.clone()) {
             Ok(Some(reason)) => reason,
-            Ok(None) | Err(_) => "the node is gone".to_owned(),
+            Ok(None) | Err(_) => "the node has stopped".to_owned(),
         }
     }
 

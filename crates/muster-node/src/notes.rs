@@ -214,7 +214,7 @@ async fn carry(context: Arc<Context>) {
                     tell(context, said, reply);
                 }
             }
-            other => tracing::error!(?other, "what jobs say got an answer that is none"),
+            other => tracing::error!(?other, "unexpected reply to job progress and logs"),
         }
         land(context);
         if context.notes.state.lock().rest.is_some() {

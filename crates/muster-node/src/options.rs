@@ -158,7 +158,7 @@ pub(crate) fn above_zero(field: &'static str, value: Duration) -> Result<(), Err
     Err(Error::Option {
         field,
         value: duration::show(value),
-        reason: "must be above 0s".to_owned(),
+        reason: "must be greater than 0s".to_owned(),
     })
 }
 
@@ -169,6 +169,6 @@ fn not_above(field: &'static str, value: Duration, other: &str, bound: Duration)
     Err(Error::Option {
         field,
         value: duration::show(value),
-        reason: format!("must not be above {other}, which is {}", duration::show(bound)),
+        reason: format!("must not exceed {other}, which is {}", duration::show(bound)),
     })
 }

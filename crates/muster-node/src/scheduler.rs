@@ -177,7 +177,7 @@ impl SchedulerState {
         };
         failpoint!("scheduler.reign.before");
         context.hub.desk.begin(replicated, next_due);
-        tracing::debug!(term, sessions = known.len(), "this node schedules");
+        tracing::debug!(term, sessions = known.len(), "scheduler started on this node");
         let has_leases = read(context.consensus.as_ref(), |core| core.live().running > 0) == Some(true);
         self.reign = Some(LeaderState {
             period: Period {
@@ -198,7 +198,7 @@ impl SchedulerState {
     fn step_down(&mut self) {
         self.context.hub.desk.end();
         if let Some(reign) = self.reign.take() {
-            tracing::debug!(term = reign.period.term, "this node no longer schedules");
+            tracing::debug!(term = reign.period.term, "scheduler stopped on this node");
             metrics::depths(muster_core::LiveCounts::default(), 0);
         }
     }
@@ -287,7 +287,10 @@ impl LeaderState {
         }
         for session in lost {
             failpoint!("scheduler.lost.before");
-            tracing::warn!(session = %uuid::Uuid::from_u128(session.0), "worker session lost: not heard of within its ttl");
+            tracing::warn!(
+                session = %uuid::Uuid::from_u128(session.0),
+                "worker session lost: no heartbeat within its TTL"
+            );
             commands.push(lose(context, session));
         }
         if commands.is_empty() {
@@ -325,7 +328,7 @@ pub(crate) async fn propose(context: &Context, term: u64, command: Command) -> b
     match context.consensus.propose(command, deadline).await {
         Ok(_) => true,
         Err(error) => {
-            tracing::debug!(%error, "proposal of the scheduler");
+            tracing::debug!(%error, "scheduler proposal failed");
             false
         }
     }

@@ -65,7 +65,7 @@ fn advance(context: &Context, due: &Due) -> Option<ScheduleCommand> {
         let rules = muster_cron::rules();
         tracing::info!(
             rules,
-            "newer time zone rules: all next instants of schedules are worked out again"
+            "time zone database updated; recalculating the next run of every schedule"
         );
         return Some(ScheduleCommand::SetZones { rules: rules.into() });
     }

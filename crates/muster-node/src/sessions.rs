@@ -193,7 +193,7 @@ impl SessionsState {
                 myself.send_after(wait, move || SessionsMsg::Restart(session));
             }
             Verdict::GiveUp => {
-                tracing::error!(session = %id, error, "session actor crashes again and again; closing the session");
+                tracing::error!(session = %id, error, "session actor crashed repeatedly; closing the session");
                 self.restarts.remove(&session);
                 let context = Arc::clone(&self.context);
                 self.tasks.push(OwnedTask::spawn(async move {
@@ -211,7 +211,7 @@ impl SessionsState {
         let asked = remote.map(|link| link.ask_leave(by)).count();
         tracing::info!(
             sessions = asked,
-            "the node is drained; its workers are asked to go elsewhere"
+            "the node is drained; asking its workers to reconnect to other nodes"
         );
         self.round(myself);
     }
@@ -237,7 +237,7 @@ impl SessionsState {
             if silent_at <= now {
                 if !link.is_closing() {
                     let session = uuid::Uuid::from_u128(link.id.0);
-                    tracing::warn!(%session, ttl = ?link.ttl, "worker is silent; giving it up");
+                    tracing::warn!(%session, ttl = ?link.ttl, "worker stopped responding; closing its session");
                     link.ask_close(SessionEnd::Lost);
                 }
                 // No vouching: should the proposal not get through, the leader does the same.
@@ -287,7 +287,7 @@ async fn vouch(context: Arc<Context>, links: Vec<Arc<SharedSession>>) {
             }
         }
         // They stay due, and the next round comes soon.
-        Err(error) => tracing::debug!(%error, "vouching for sessions"),
+        Err(error) => tracing::debug!(%error, "could not renew worker sessions"),
     }
 }
 

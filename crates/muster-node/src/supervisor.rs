@@ -105,7 +105,7 @@ impl Actor for NodeSupervisor {
         let (actor, error) = match event {
             SupervisionEvent::ActorFailed(actor, error) => (actor, error.to_string()),
             SupervisionEvent::ActorTerminated(actor, _, reason) => {
-                (actor, reason.unwrap_or_else(|| "it ended by itself".to_owned()))
+                (actor, reason.unwrap_or_else(|| "it exited unexpectedly".to_owned()))
             }
             SupervisionEvent::ActorStarted(_) | SupervisionEvent::ProcessGroupChanged(_) => return Ok(()),
         };
@@ -154,7 +154,7 @@ impl SupervisorState {
                 let max = self.context.options.restart.max;
                 let window = self.context.options.restart.window;
                 self.context.fail(format!(
-                    "{name} crashed more than {max} times within {window:?}, last: {error}"
+                    "{name} crashed more than {max} times within {window:?}; last error: {error}"
                 ));
             }
         }

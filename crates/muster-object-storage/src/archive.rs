@@ -145,7 +145,7 @@ impl Archiver {
                     self.end = Some(self.beginning(purged + 1));
                     continue;
                 }
-                Err(error) => return Err(Error::store("reading the log to archive it")(error)),
+                Err(error) => return Err(Error::store("reading the log for archiving")(error)),
             };
             let (repository, key, node) = (self.repository.clone(), self.key.clone(), self.raft.node());
             let clock_offset = self.raft.clock_offset();
@@ -162,7 +162,7 @@ impl Archiver {
             });
             let (head, object) = packed
                 .await
-                .map_err(|error| Error::Invalid(format!("packing did not end: {error}")))??;
+                .map_err(|error| Error::Invalid(format!("the compression task failed: {error}")))??;
             let path = self.repository.segment(head.first.index, head.last.index);
             let size = object.len() as u64;
             failpoint!("archive.segment.before_put", Error::injected);
@@ -200,8 +200,8 @@ impl Archiver {
         tracing::error!(
             from,
             to,
-            "log was purged before it could be archived: points in time between the last one archived and the next backup \
-             cannot be restored; a backup is made now"
+            "log entries were purged before they were archived, so times between the last archived entry and the \
+             next backup cannot be restored; starting a backup now"
         );
         self.status.gaps += 1;
         metrics::counter!("muster_backup_archive_gaps_total").increment(1);
@@ -246,8 +246,8 @@ impl Archiver {
             ours => Err(Error::tampered(
                 "the archived log",
                 format!(
-                    "it ends with {last:?}, this cluster has {ours:?} there: another history was archived here. Stop whatever \
-                     else archives to this place, or choose another url"
+                    "it ends with {last:?}, but this cluster has {ours:?} at that index, so a different history was \
+                     archived here. Stop any other cluster that archives to this location, or choose another url"
                 ),
             )),
         }

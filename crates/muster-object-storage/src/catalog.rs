@@ -92,7 +92,7 @@ impl Catalog {
         };
         match found {
             None => Err(Error::NoSuchBackup {
-                wanted: id.map_or_else(|| "at all".to_owned(), |id| format!("named {id}")),
+                wanted: id.map_or_else(|| "in this location".to_owned(), |id| format!("named {id}")),
             }),
             Some(Listed {
                 manifest: Ok((manifest, _)),
@@ -210,7 +210,10 @@ pub(crate) async fn manifest(
         });
     }
     if manifest.id != id {
-        return Err(Error::tampered(&path, format!("it is the manifest of {}", manifest.id)));
+        return Err(Error::tampered(
+            &path,
+            format!("it contains the manifest of {}", manifest.id),
+        ));
     }
     if manifest.store_format > muster_store::FORMAT {
         return Err(Error::NewerFormat {
@@ -220,14 +223,17 @@ pub(crate) async fn manifest(
         });
     }
     if manifest.position.index == u64::MAX {
-        return Err(Error::tampered(&path, "it is of an index that no log reaches"));
+        return Err(Error::tampered(&path, "its log index is out of range"));
     }
     let plain = |name: &str| {
         let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
         !name.is_empty() && !name.starts_with('.') && name.len() < 200 && name.bytes().all(plain)
     };
     if let Some(file) = manifest.files.iter().find(|file| !plain(&file.name)) {
-        return Err(Error::tampered(&path, format!("it names a file {:?}", file.name)));
+        return Err(Error::tampered(
+            &path,
+            format!("it lists an invalid file name, {:?}", file.name),
+        ));
     }
     Ok((manifest, opened.signed_by))
 }

@@ -175,7 +175,7 @@ impl Maker {
         };
         tokio::task::spawn_blocking(work)
             .await
-            .map_err(|error| Error::Invalid(format!("hashing did not end: {error}")))?
+            .map_err(|error| Error::Invalid(format!("the hashing task failed: {error}")))?
     }
 
     /// Files that are there already, with their lengths.

@@ -29,7 +29,7 @@ pub enum Error {
         source: Arc<object_store::Error>,
     },
     /// The object store did not answer in time.
-    #[error("{doing}: no answer within {seconds} s")]
+    #[error("{doing}: no response within {seconds} s")]
     TimedOut {
         /// What was being done.
         doing: String,
@@ -69,13 +69,13 @@ pub enum Error {
         reason: String,
     },
     /// An object has no signature, and that was not allowed.
-    #[error("{object} is not signed; if you know where it comes from, allow it with --unsigned")]
+    #[error("{object} is not signed; if you trust its origin, pass --unsigned")]
     Unsigned {
         /// The object.
         object: String,
     },
     /// An object is signed with a key that is not among those that are trusted.
-    #[error("{object} is signed with key {key}, which is not the one to be trusted")]
+    #[error("{object} is signed with key {key}, which is not the trusted key")]
     UntrustedKey {
         /// The object.
         object: String,
@@ -83,7 +83,7 @@ pub enum Error {
         key: VerifyKey,
     },
     /// An object can only be read with a key that was not given.
-    #[error("{object} is encrypted to {to}; {given}: give the file with its private key to --decrypt-key")]
+    #[error("{object} is encrypted to {to}, but {given}; pass the matching private key file to --decrypt-key")]
     Encrypted {
         /// The object.
         object: String,
@@ -93,7 +93,7 @@ pub enum Error {
         given: String,
     },
     /// Bytes that are not those that were written.
-    #[error("{object} is not what was written: {reason}")]
+    #[error("{object} is corrupt or was modified: {reason}")]
     Tampered {
         /// The object.
         object: String,
@@ -130,7 +130,9 @@ pub enum Error {
         first: Box<Error>,
     },
     /// Written by a newer program.
-    #[error("{object} is of format {found}, this program knows formats up to {newest}; use a newer program")]
+    #[error(
+        "{object} uses format {found}, but this version supports formats up to {newest}; use a newer version of Muster"
+    )]
     NewerFormat {
         /// The object.
         object: String,
@@ -150,7 +152,7 @@ pub enum Error {
         expected: u128,
     },
     /// The location holds no cluster, or not this one.
-    #[error("{url} has no backups of {wanted}; it has those of {found}")]
+    #[error("{url} has no backups of {wanted}; clusters found: {found}")]
     NoSuchCluster {
         /// The location.
         url: String,
@@ -175,8 +177,8 @@ pub enum Error {
     },
     /// Entries are missing in the archived log.
     #[error(
-        "the archived log lacks entries {from} to {to}; what follows them cannot be restored from backup {backup}. \
-         Restore to a point before with --at, or from a later backup"
+        "the archived log is missing entries {from} to {to}, so later entries cannot be restored from backup \
+         {backup}. Use --at to restore to an earlier point, or restore from a later backup"
     )]
     Gap {
         /// First entry missing.
@@ -187,7 +189,7 @@ pub enum Error {
         backup: String,
     },
     /// A point in time that cannot be restored.
-    #[error("{wanted} cannot be restored: what is here reaches from {from} to {to}")]
+    #[error("cannot restore to {wanted}: the available range is {from} to {to}")]
     OutOfRange {
         /// What was asked for.
         wanted: String,
@@ -197,7 +199,7 @@ pub enum Error {
         to: String,
     },
     /// Replaying the log gave another state than a backup of the same position holds.
-    #[error("{object}: the state hash at log index {index} is {found:016x}, must be {expected:016x}")]
+    #[error("{object}: the state hash at log index {index} is {found:016x}; expected {expected:016x}")]
     Diverged {
         /// Whose word was not met.
         object: String,
@@ -210,7 +212,8 @@ pub enum Error {
     },
     /// Somebody else is at work in the repository.
     #[error(
-        "{what} has been at work here since {since}; wait for its end (one that died is forgotten after 30 minutes)"
+        "the backup location is in use by {what} (started {since}); wait for it to finish. The lock of a crashed \
+         operation expires after 30 minutes"
     )]
     Busy {
         /// What it is.
@@ -219,18 +222,16 @@ pub enum Error {
         since: String,
     },
     /// The marker of this work was taken away: something else took it for dead.
-    #[error(
-        "the work took so long without a sign of life that it was given up by others; nothing was finished, begin anew"
-    )]
+    #[error("the operation's lock on the backup location expired before it finished; run the operation again")]
     Superseded,
     /// Asked to stop.
-    #[error("stopped before the end; nothing half-done is left")]
+    #[error("the operation was interrupted; no partial results remain")]
     Cancelled,
     /// The node has no `[backup]` table.
-    #[error("this cluster has no backups: cluster.toml has no [backup] url")]
+    #[error("backups are not configured: cluster.toml has no [backup] url")]
     NotConfigured,
     /// Nothing has been written yet.
-    #[error("the cluster is new: there is nothing to back up yet")]
+    #[error("the cluster is new and has nothing to back up yet")]
     Empty,
     /// A combination of arguments that makes no sense.
     #[error("{0}")]

@@ -65,7 +65,8 @@ pub(crate) mod digest {
 
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<[u8; 32], D::Error> {
         let text = String::deserialize(deserializer)?;
-        super::decode_array(&text).ok_or_else(|| D::Error::custom(format!("{text:?} is not 32 bytes in hexadecimal")))
+        super::decode_array(&text)
+            .ok_or_else(|| D::Error::custom(format!("{text:?} is not a 32-byte hexadecimal value")))
     }
 }
 

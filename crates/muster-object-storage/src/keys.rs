@@ -34,7 +34,8 @@ impl SigningKey {
             what: file.display().to_string(),
             reason: reason.to_owned(),
         };
-        let document = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new()).map_err(|_| wrong("no random numbers"))?;
+        let document = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new())
+            .map_err(|_| wrong("the system random number generator failed"))?;
         let io = || Error::io(format!("writing {}", file.display()));
         let mut out = std::fs::OpenOptions::new()
             .write(true)
@@ -56,9 +57,9 @@ impl SigningKey {
         let text = muster_text::file::read(file).map_err(|error| wrong(&error.to_string()))?;
         let (heading, key) = text.split_once('\n').unwrap_or_default();
         if heading.trim_end() != HEADING {
-            return Err(wrong("it is not a file written by `muster backup keygen`"));
+            return Err(wrong("the file was not created by `muster backup keygen`"));
         }
-        let document = hex::decode(key.trim()).ok_or_else(|| wrong("it is damaged"))?;
+        let document = hex::decode(key.trim()).ok_or_else(|| wrong("it is corrupt"))?;
         let pair = Ed25519KeyPair::from_pkcs8(&document).map_err(|error| wrong(&error.to_string()))?;
         Ok(Self(Arc::new(pair)))
     }
@@ -96,8 +97,11 @@ impl VerifyKey {
             what: format!("verification key {text_or_file:?}"),
             reason,
         };
-        let text = muster_text::file::read(file)
-            .map_err(|error| wrong(format!("it is neither 64 hexadecimal digits nor a file: {error}")))?;
+        let text = muster_text::file::read(file).map_err(|error| {
+            wrong(format!(
+                "it is neither 64 hexadecimal digits nor a readable file: {error}"
+            ))
+        })?;
         if text.starts_with(HEADING) {
             return Ok(SigningKey::load(file)?.verify_key());
         }
@@ -123,7 +127,7 @@ impl FromStr for VerifyKey {
     fn from_str(text: &str) -> std::result::Result<Self, String> {
         hex::decode_array(text)
             .map(Self)
-            .ok_or_else(|| format!("{text:?} is not a key of 64 hexadecimal digits"))
+            .ok_or_else(|| format!("{text:?} is not a valid key; expected 64 hexadecimal digits"))
     }
 }
 
@@ -171,7 +175,7 @@ impl Trust {
             });
         }
         if !key.verifies(message, signature) {
-            return Err(Error::tampered(object, "its signature does not fit its content"));
+            return Err(Error::tampered(object, "its signature does not match its content"));
         }
         Ok(())
     }

@@ -20,7 +20,7 @@ use crate::repository::{DEADLINE, Repository, within};
 use crate::roots::Roots;
 
 const ALLOWED: &str =
-    "write a directory, file:///directory, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix";
+    "expected a directory, file:///directory, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix";
 
 /// A place for the backups of any number of clusters. Cheap to clone.
 #[derive(Clone)]
@@ -71,7 +71,7 @@ impl Writer {
 impl fmt::Display for Writer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.last {
-            Some(last) => write!(f, "{:032x} (its newest backup is of {last:.0})", self.cluster),
+            Some(last) => write!(f, "{:032x} (latest backup at {last:.0})", self.cluster),
             None => write!(f, "{:032x} (no backups)", self.cluster),
         }
     }
@@ -234,11 +234,11 @@ fn parse(url: &str, wrong: &impl Fn(String) -> Error) -> Result<Url> {
         Url::parse(url).map_err(|error| wrong(format!("{error}; {ALLOWED}")))?
     } else {
         let path = std::path::absolute(url).map_err(|error| wrong(error.to_string()))?;
-        Url::from_directory_path(&path).map_err(|()| wrong(format!("it cannot be written as a URL; {ALLOWED}")))?
+        Url::from_directory_path(&path).map_err(|()| wrong(format!("it cannot be converted to a URL; {ALLOWED}")))?
     };
     if !parsed.username().is_empty() || parsed.password().is_some() || parsed.query().is_some() {
         return Err(wrong(
-            "credentials do not belong into it; they come from the environment".to_owned(),
+            "the URL must not contain credentials; set them in the environment instead".to_owned(),
         ));
     }
     Ok(parsed)
@@ -246,13 +246,13 @@ fn parse(url: &str, wrong: &impl Fn(String) -> Error) -> Result<Url> {
 
 fn directory(url: &Url, wrong: &impl Fn(String) -> Error) -> Result<PathBuf> {
     url.to_file_path()
-        .map_err(|()| wrong(format!("it is not a path on this machine; {ALLOWED}")))
+        .map_err(|()| wrong(format!("it is not a local path; {ALLOWED}")))
 }
 
 /// A client for a bucket, and the folder in it.
 fn bucket(url: &Url, ca: Option<&FilePath>, wrong: &impl Fn(String) -> Error) -> Result<(Arc<dyn ObjectStore>, Path)> {
     if url.host_str().is_none_or(str::is_empty) {
-        return Err(wrong(format!("it names no bucket; {ALLOWED}")));
+        return Err(wrong(format!("the bucket name is missing; {ALLOWED}")));
     }
     let root = Path::from_url_path(url.path()).map_err(|error| wrong(error.to_string()))?;
     Ok((cloud(url.scheme(), url, ca, wrong)?, root))
@@ -260,9 +260,9 @@ fn bucket(url: &Url, ca: Option<&FilePath>, wrong: &impl Fn(String) -> Error) ->
 
 fn local(dir: PathBuf, make: bool, wrong: &impl Fn(String) -> Error) -> Result<Arc<dyn ObjectStore>> {
     if make {
-        std::fs::create_dir_all(&dir).map_err(|error| wrong(format!("the directory cannot be made: {error}")))?;
+        std::fs::create_dir_all(&dir).map_err(|error| wrong(format!("could not create the directory: {error}")))?;
     } else if !dir.is_dir() {
-        return Err(wrong("there is no such directory".to_owned()));
+        return Err(wrong("the directory does not exist".to_owned()));
     }
     let store = LocalFileSystem::new_with_prefix(dir).map_err(|error| wrong(error.to_string()))?;
     // What was acknowledged survives a power cut here as well.
@@ -336,7 +336,9 @@ fn cloud(
             let builder = builder.with_config(object_store::azure::AzureConfigKey::Client(Timeout), REQUEST_MAX);
             Ok(Arc::new(builder.with_retry(retry()).build().map_err(failed)?))
         }
-        other => Err(wrong(format!("scheme {other:?} is not known to this build; {ALLOWED}"))),
+        other => Err(wrong(format!(
+            "this build does not support the scheme {other:?}; {ALLOWED}"
+        ))),
     }
 }
 
@@ -361,13 +363,13 @@ mod tests {
             assert!(error.contains(part), "{url}: {error}");
             assert!(!error.contains("hunter2"), "{error}");
         };
-        check("ftp://host/dir", "not known");
-        check("s3:///prefix", "names no bucket");
+        check("ftp://host/dir", "does not support the scheme");
+        check("s3:///prefix", "the bucket name is missing");
         check("s3://user:hunter2@bucket/prefix", "environment");
         check("s3://bucket/prefix?key=hunter2", "environment");
-        check("file://host/dir", "not a path on this machine");
-        check("http ://x", "write a directory");
-        check("/no/such/directory", "there is no such directory");
+        check("file://host/dir", "not a local path");
+        check("http ://x", "expected a directory");
+        check("/no/such/directory", "the directory does not exist");
     }
 
     #[cfg(feature = "s3")]

@@ -179,7 +179,7 @@ impl Manifest {
             if found == expected {
                 return Ok(());
             }
-            Err(format!("{what} is {found}, its manifest says {expected}"))
+            Err(format!("{what} is {found}, but the manifest specifies {expected}"))
         };
         check(
             "the position",

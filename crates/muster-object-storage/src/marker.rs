@@ -73,7 +73,7 @@ impl Marker {
                 loop {
                     tokio::time::sleep(RENEW).await;
                     if let Err(error) = repository.put(&path, bytes.clone()).await {
-                        tracing::warn!(%error, "the sign of a running backup could not be renewed");
+                        tracing::warn!(%error, "could not renew the lock of the running backup");
                     }
                 }
             }
@@ -100,7 +100,7 @@ impl Marker {
             let prunes = other.location.filename().is_some_and(|name| name.starts_with("prune-"));
             let age = (now - other.last_modified).to_std().unwrap_or_default();
             if age > DEAD_AFTER {
-                tracing::info!(marker = %other.location, "removing the sign of work that died");
+                tracing::info!(marker = %other.location, "removing an expired lock");
                 self.repository.delete(&other.location).await?;
                 continue;
             }
@@ -116,7 +116,7 @@ impl Marker {
                 what: note
                     .as_ref()
                     .map_or_else(|| other.location.to_string(), |note| note.who.clone()),
-                since: note.map_or_else(|| "a time unknown".to_owned(), |note| note.since.to_string()),
+                since: note.map_or_else(|| "at an unknown time".to_owned(), |note| note.since.to_string()),
             });
         }
         Ok(())
@@ -134,7 +134,7 @@ impl Marker {
     /// Ends the work. A marker that cannot be removed dies by its age.
     pub(crate) async fn end(self) {
         if let Err(error) = self.repository.delete(&self.path).await {
-            tracing::warn!(%error, "the sign of a finished backup could not be removed; it is forgotten in 30 minutes");
+            tracing::warn!(%error, "could not remove the lock of a finished backup; it expires in 30 minutes");
         }
     }
 }

@@ -78,41 +78,41 @@ impl BackupOptions {
     pub fn validate(&self) -> std::result::Result<(), String> {
         if self.url.is_none() {
             if let Some(ca) = &self.ca {
-                return Err(format!("ca is {}, but there is no url", ca.display()));
+                return Err(format!("ca is {}, but url is not set", ca.display()));
             }
             return match (&self.sign_key, self.encrypt_to) {
-                (Some(key), _) => Err(format!("sign_key is {}, but there is no url", key.display())),
-                (None, Some(key)) => Err(format!("encrypt_to is {key}, but there is no url")),
+                (Some(key), _) => Err(format!("sign_key is {}, but url is not set", key.display())),
+                (None, Some(key)) => Err(format!("encrypt_to is {key}, but url is not set")),
                 (None, None) => Ok(()),
             };
         }
         if self.sign_key.is_none() != self.unsigned {
             return Err(if self.unsigned {
-                "unsigned is true and sign_key is set; choose one".to_owned()
+                "unsigned = true conflicts with sign_key; remove one of them".to_owned()
             } else {
-                "sign_key is missing; make one with `muster backup keygen`, or set unsigned = true if nobody else can write \
-                 to the location"
+                "sign_key is missing; create a key with `muster backup keygen`, or set unsigned = true if only this \
+                 cluster can write to the location"
                     .to_owned()
             });
         }
         let interval = self.archive_interval;
         if !(Duration::from_millis(100)..=Duration::from_mins(5)).contains(&interval) {
-            return Err(format!("archive_interval is {interval:?}, must be 100 ms to 5 min"));
+            return Err(format!("archive_interval is {interval:?}; expected 100 ms to 5 min"));
         }
         if !self.interval.is_zero() && self.interval < Duration::from_secs(1) {
-            return Err(format!("interval is {:?}, must be 0 or at least 1 s", self.interval));
+            return Err(format!("interval is {:?}; expected 0 or at least 1 s", self.interval));
         }
         if !(64 << 10..=64 << 20).contains(&self.archive_bytes) {
             return Err(format!(
-                "archive_bytes is {} bytes, must be 64 KiB to 64 MiB",
+                "archive_bytes is {} bytes; expected 64 KiB to 64 MiB",
                 self.archive_bytes
             ));
         }
         if self.archive && self.archive_hold_bytes == 0 {
-            return Err("archive_hold_bytes is 0, must be at least log_keep_bytes of [raft]".to_owned());
+            return Err("archive_hold_bytes is 0; expected at least the value of log_keep_bytes in [raft]".to_owned());
         }
         if self.keep == 0 {
-            return Err("keep is 0, must be at least 1".to_owned());
+            return Err("keep is 0; expected at least 1".to_owned());
         }
         Ok(())
     }
@@ -182,13 +182,13 @@ mod tests {
         };
         assert!(BackupOptions::default().validate().is_ok() && with_url().validate().is_ok());
         check(|options| options.unsigned = false, "keygen");
-        check(|options| options.sign_key = Some("key".into()), "choose one");
+        check(|options| options.sign_key = Some("key".into()), "remove one of them");
         check(
             |options| {
                 options.url = None;
                 options.sign_key = Some("key".into());
             },
-            "no url",
+            "url is not set",
         );
         check(
             |options| options.archive_interval = Duration::from_millis(1),

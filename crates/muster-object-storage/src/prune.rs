@@ -75,7 +75,8 @@ async fn work(repository: &Repository, retention: Retention, trust: &Trust, mark
             Ok((manifest, _)) => backups.push(manifest),
             Err(error) => {
                 return Err(Error::Invalid(format!(
-                    "backup {} cannot be read, so nothing is removed: {error}. Remove its manifest by hand if it is of no use",
+                    "nothing was removed because backup {} cannot be read: {error}. If you do not need that backup, \
+                     delete its manifest manually",
                     listed.id
                 )));
             }

@@ -132,7 +132,7 @@ impl Repository {
     pub(crate) async fn exists(&self, path: &Path) -> Result<bool> {
         match missing(
             path,
-            within(DEADLINE, || format!("looking for {path}"), self.store.head(path)).await,
+            within(DEADLINE, || format!("checking for {path}"), self.store.head(path)).await,
         ) {
             Ok(_) => Ok(true),
             Err(Error::Missing { .. }) => Ok(false),

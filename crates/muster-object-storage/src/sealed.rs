@@ -41,7 +41,7 @@ fn message(line: &[u8]) -> Vec<u8> {
 
 /// Seals a document, with what follows it.
 pub(crate) fn seal(document: &impl Serialize, key: Option<&SigningKey>, rest: &[u8]) -> Result<Bytes> {
-    let invalid = |error: serde_json::Error| Error::Invalid(format!("a document cannot be written: {error}"));
+    let invalid = |error: serde_json::Error| Error::Invalid(format!("could not serialize a document: {error}"));
     let mut out = serde_json::to_vec(document).map_err(invalid)?;
     let seal = key.map_or_else(Seal::default, |key| Seal {
         signed_by: Some(key.verify_key()),
@@ -65,23 +65,23 @@ pub(crate) struct Opened<T> {
 
 /// Opens a sealed document. Nothing of it is looked at before its signature was judged.
 pub(crate) fn open<T: DeserializeOwned>(object: &str, bytes: &Bytes, trust: &Trust) -> Result<Opened<T>> {
-    let cut = || Error::tampered(object, "it ends too early");
+    let cut = || Error::tampered(object, "it is truncated");
     let end = |from: usize| bytes[from..].iter().position(|byte| *byte == b'\n').map(|at| from + at);
     let first = end(0).ok_or_else(cut)?;
     let second = end(first + 1).ok_or_else(cut)?;
     let (line, seal) = (&bytes[..first], &bytes[first + 1..second]);
-    let seal: Seal =
-        serde_json::from_slice(seal).map_err(|error| Error::tampered(object, format!("its second line: {error}")))?;
+    let seal: Seal = serde_json::from_slice(seal)
+        .map_err(|error| Error::tampered(object, format!("its second line is invalid: {error}")))?;
     let signature = match (seal.signed_by, seal.signature) {
         (None, None) => None,
         (Some(key), Some(signature)) => {
             let signature = hex::decode(&signature);
             Some((
                 key,
-                signature.ok_or_else(|| Error::tampered(object, "its signature is no number"))?,
+                signature.ok_or_else(|| Error::tampered(object, "its signature is not hexadecimal"))?,
             ))
         }
-        _ => return Err(Error::tampered(object, "its signature is cut in two")),
+        _ => return Err(Error::tampered(object, "its signature is truncated")),
     };
     let given = signature.as_ref().map(|(key, signature)| (*key, &signature[..]));
     trust.check(object, &message(line), given)?;

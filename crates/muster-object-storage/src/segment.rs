@@ -122,7 +122,7 @@ pub(crate) fn encode(
         of_one_clock(end, entries)?
     };
     let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
-        return Err(Error::Invalid("a stretch of the log without entries".to_owned()));
+        return Err(Error::Invalid("the log segment has no entries".to_owned()));
     };
     let mut raw = BytesMut::new();
     let (mut chain, mut time) = (end.chain, end.time_ms);
@@ -193,7 +193,7 @@ pub(crate) fn merge(
 }
 
 fn pack(head: SegmentHead, raw: &[u8], key: Option<&SigningKey>) -> Result<(SegmentHead, Bytes)> {
-    let mut packed = zstd::bulk::compress(raw, LEVEL).map_err(Error::io("packing a stretch of the log"))?;
+    let mut packed = zstd::bulk::compress(raw, LEVEL).map_err(Error::io("compressing a log segment"))?;
     if let Some(to) = &head.encrypted_to {
         let sealed = age::seal(to, &packed)?;
         // So that several can follow each other.
@@ -224,23 +224,23 @@ pub(crate) fn put_entry(raw: &mut BytesMut, entry: &LogEntry) {
 
 /// The entries of a stretch, which begins at this index; or what is wrong with it.
 pub(crate) fn take_entries(mut raw: Bytes, first: LogIndex) -> std::result::Result<Vec<LogEntry>, &'static str> {
-    const CUT: &str = "its last entry is cut off";
+    const CUT: &str = "its last entry is truncated";
     let mut entries = Vec::new();
     while raw.has_remaining() {
         if entries.len() as u64 == ENTRIES_MAX {
-            return Err("it has more entries than any that is written");
+            return Err("it exceeds the maximum number of entries");
         }
         if raw.remaining() < ENTRY_HEAD {
             return Err(CUT);
         }
         let length = raw.get_u32_le() as usize;
         let (term, node) = (raw.get_u64_le(), raw.get_u64_le());
-        let kind = EntryKind::from_byte(raw.get_u8()).ok_or("an entry is of an unknown kind")?;
+        let kind = EntryKind::from_byte(raw.get_u8()).ok_or("an entry has an unknown type")?;
         if raw.remaining() < length {
             return Err(CUT);
         }
         let index = first.checked_add(entries.len() as u64);
-        let index = index.ok_or("its entries are beyond the last index")?;
+        let index = index.ok_or("its entries exceed the maximum log index")?;
         entries.push(LogEntry {
             position: LogPosition { term, node, index },
             kind,
@@ -299,7 +299,7 @@ pub(crate) fn head(object: &str, bytes: &Bytes, cluster: u128, trust: &Trust) ->
         });
     }
     if opened.document.last.index == u64::MAX {
-        return Err(Error::tampered(object, "it ends with an index that no log reaches"));
+        return Err(Error::tampered(object, "its last log index is out of range"));
     }
     Ok((opened.document, opened.rest))
 }
@@ -308,7 +308,7 @@ pub(crate) fn head(object: &str, bytes: &Bytes, cluster: u128, trust: &Trust) ->
 pub(crate) fn packed(object: &str, bytes: &Bytes, cluster: u128, trust: &Trust) -> Result<(SegmentHead, Bytes)> {
     let (head, packed) = head(object, bytes, cluster, trust)?;
     if packed.len() as u64 != head.packed_bytes || blake3::hash(&packed).as_bytes() != &head.blake3 {
-        return Err(Error::tampered(object, "its entries are not those that its head names"));
+        return Err(Error::tampered(object, "its entries do not match its header"));
     }
     Ok((head, packed))
 }
@@ -325,9 +325,9 @@ pub(crate) fn entries(object: &str, head: &SegmentHead, packed: &[u8], secrecy: 
     let size = usize::try_from(head.raw_bytes)
         .ok()
         .filter(|size| *size <= RAW_BYTES_MAX);
-    let size = size.ok_or_else(|| wrong("it is larger than any that is written"))?;
+    let size = size.ok_or_else(|| wrong("it exceeds the maximum size"))?;
     let unpack = |packed: &[u8], size: usize| {
-        zstd::bulk::decompress(packed, size).map_err(|error| wrong(&format!("it cannot be unpacked: {error}")))
+        zstd::bulk::decompress(packed, size).map_err(|error| wrong(&format!("it cannot be decompressed: {error}")))
     };
     secrecy.check(object, head.encrypted_to)?;
     let raw = if head.encrypted_to.is_none() {
@@ -336,7 +336,7 @@ pub(crate) fn entries(object: &str, head: &SegmentHead, packed: &[u8], secrecy: 
         let mut raw = Vec::new();
         let mut rest = packed;
         while !rest.is_empty() {
-            let (part, later) = take_part(rest).ok_or_else(|| wrong("its last part is cut off"))?;
+            let (part, later) = take_part(rest).ok_or_else(|| wrong("its last part is truncated"))?;
             raw.extend(unpack(&age::open(object, part, &secrecy.keys)?, size - raw.len())?);
             rest = later;
         }
@@ -347,7 +347,7 @@ pub(crate) fn entries(object: &str, head: &SegmentHead, packed: &[u8], secrecy: 
     let ends = entries.first().zip(entries.last());
     let ends = ends.map(|(first, last)| (Position::from(first.position), Position::from(last.position)));
     if ends != Some((head.first, head.last)) || chain.0 != head.chain_after {
-        return Err(wrong("its entries do not make the chain that its head names"));
+        return Err(wrong("its entries do not match the hash chain in its header"));
     }
     Ok(entries)
 }

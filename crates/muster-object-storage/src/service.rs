@@ -181,7 +181,7 @@ impl Backups {
     pub async fn latest_status(&self) -> BackupStatus {
         let shared = &self.0.shared;
         let unanswered = || Error::TimedOut {
-            doing: format!("looking for the newest backup in {}", shared.status.lock().location),
+            doing: format!("finding the latest backup in {}", shared.status.lock().location),
             seconds: ANSWER.as_secs(),
         };
         let found = tokio::time::timeout(ANSWER, shared.newest()).await;
@@ -220,7 +220,7 @@ impl Shared {
                     bytes = manifest.bytes,
                     new_bytes = created.new_bytes,
                     took = ?created.took,
-                    "backup made"
+                    "backup completed"
                 );
                 status.error = None;
                 status.last = Some(LastBackup {
@@ -304,7 +304,7 @@ async fn archive(shared: Arc<Shared>, mut archiver: Archiver, stop: Cancellation
                 match archiver.round().await {
                     Ok(round) if round.gap => shared.wanted.notify_one(),
                     Ok(_) => {}
-                    Err(error) => tracing::warn!(%error, "the log could not be archived; it is tried again"),
+                    Err(error) => tracing::warn!(%error, "could not archive the log; retrying"),
                 }
             } else {
                 if archiver.status.active {
@@ -347,9 +347,9 @@ async fn merge(shared: Arc<Shared>, mut merger: Merger, stop: CancellationToken)
         };
         match merged {
             Ok(0) => {}
-            Ok(stretches) => tracing::debug!(stretches, "archived log was merged into larger objects"),
+            Ok(stretches) => tracing::debug!(stretches, "merged archived log segments into larger objects"),
             Err(error) => {
-                tracing::warn!(%error, "archived log could not be merged into larger objects; it is tried again");
+                tracing::warn!(%error, "could not merge archived log segments; retrying");
             }
         }
     }
@@ -383,7 +383,7 @@ async fn by_schedule(shared: Arc<Shared>, stop: CancellationToken) {
             // Before the first entry, or while somebody makes one: soon again.
             Err(Error::Empty | Error::Busy { .. } | Error::Cancelled) => {}
             Err(error) => {
-                tracing::warn!(%error, "the backup failed; it is tried again");
+                tracing::warn!(%error, "backup failed; retrying");
                 not_before = Instant::now() + RETRY;
             }
         }
@@ -418,10 +418,10 @@ async fn make_if_due(
             files = pruned.files,
             segments = pruned.segments,
             bytes = pruned.bytes,
-            "old backups removed"
+            "removed old backups"
         ),
         Err(Error::Busy { .. }) => {}
-        Err(error) => tracing::warn!(%error, "old backups could not be removed"),
+        Err(error) => tracing::warn!(%error, "could not remove old backups"),
     }
     Ok(Some(Timestamp::now()))
 }

@@ -127,9 +127,12 @@ fn doing(path: &Path) -> impl Fn() -> String + '_ {
 }
 
 async fn remove(mut parts: Box<dyn MultipartUpload>, path: &Path) {
-    let removed = within(DEADLINE, || format!("giving up {path}"), parts.abort()).await;
+    let removed = within(DEADLINE, || format!("aborting the upload of {path}"), parts.abort()).await;
     if let Err(error) = removed {
-        tracing::warn!(%error, "parts of an upload stay in the store, unseen, until a lifecycle rule removes them");
+        tracing::warn!(
+            %error,
+            "parts of an incomplete upload remain in the object store until a lifecycle rule removes them"
+        );
     }
 }
 

@@ -59,7 +59,7 @@ pub enum LoginError {
     #[error("the login has ended: {0}")]
     Refused(String),
     /// The provider is unavailable or misconfigured. The login may still be valid.
-    #[error("the identity provider cannot be used: {0}")]
+    #[error("cannot use the identity provider: {0}")]
     Unusable(String),
 }
 
@@ -74,7 +74,8 @@ impl Provider {
     pub async fn login_page(&self, client: &OAuthClient, departure: &Departure) -> Result<Url, LoginError> {
         let (web, found) = self.described().await?;
         let page = found.authorization_endpoint.as_deref();
-        let mut page = web.endpoint(page.ok_or_else(|| "it names no page for logins".to_owned())?)?;
+        let mut page =
+            web.endpoint(page.ok_or_else(|| "it does not advertise an authorization endpoint".to_owned())?)?;
         page.query_pairs_mut().extend_pairs([
             ("response_type", "code"),
             ("client_id", &client.id),

@@ -38,7 +38,8 @@ pub(crate) async fn discover(web: &Web, issuer: &str) -> Result<Discovery, Strin
     let found: Discovery = web.get(web.endpoint(&address)?).await?;
     if found.issuer != issuer {
         return Err(format!(
-            "{address} is of the issuer {:?}, not of {issuer:?}: write the issuer as the provider does",
+            "{address} reports the issuer {:?}, not {issuer:?}; configure the issuer exactly as the provider reports \
+             it",
             found.issuer
         ));
     }

@@ -83,7 +83,10 @@ impl Login {
         let web = Web::new(issuer, ca).map_err(|error| format!("{issuer}: {error}"))?;
         let found = discover(&web, issuer).await?;
         let lacks = || {
-            format!("{issuer} offers no login with a code; ask for an API key instead, and give it to `muster login`")
+            format!(
+                "{issuer} does not support device code login; request an API key instead, and pass it to `muster \
+                 login`"
+            )
         };
         let codes = web.endpoint(found.device_authorization_endpoint.as_deref().ok_or_else(lacks)?)?;
         let tokens = token_endpoint(&web, &found)?;
@@ -145,7 +148,7 @@ impl Login {
         let short = whole.map_or_else(String::new, |whole| format!("\nOr open {whole}"));
         let page = code.verification_uri.as_deref().or(code.verification_url.as_deref());
         format!(
-            "Open {} on any device, and type the code {}{short}",
+            "Open {} on any device and enter the code {}{short}",
             page.unwrap_or_default(),
             code.user_code
         )
@@ -176,7 +179,7 @@ impl Login {
                 },
                 // Connections break; the code stays good.
                 Err(error) => {
-                    tracing::debug!(error, "the identity provider did not answer");
+                    tracing::debug!(error, "the identity provider did not respond");
                     pause += SLOWER;
                 }
             }
@@ -254,7 +257,7 @@ pub(crate) async fn revoke(
     let revocations = found
         .revocation_endpoint
         .as_deref()
-        .ok_or("the identity provider ends no logins on demand")?;
+        .ok_or("the identity provider does not support token revocation")?;
     let form = client.form(&[("token", refresh_token), ("token_type_hint", "refresh_token")]);
     web.tell(&web.endpoint(revocations)?, &form).await
 }
@@ -264,6 +267,6 @@ fn token_endpoint(web: &Web, found: &Discovery) -> Result<Url, String> {
         found
             .token_endpoint
             .as_deref()
-            .ok_or("the identity provider names no place for tokens")?,
+            .ok_or("the identity provider does not advertise a token endpoint")?,
     )
 }

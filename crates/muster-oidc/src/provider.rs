@@ -114,7 +114,7 @@ impl Provider {
                         issuer = inner.issuer.address,
                         error,
                         keys,
-                        "the identity provider's keys cannot be fetched; known ones go on to count"
+                        "could not fetch the identity provider's keys; continuing with the cached keys"
                     );
                     RETRY
                 }
@@ -133,12 +133,12 @@ impl Provider {
         }
         let keys = sent.read();
         if keys.is_empty() {
-            return Err(format!("{} has no key that signs", found.jwks_uri));
+            return Err(format!("{} contains no signing key", found.jwks_uri));
         }
         tracing::info!(
             issuer = inner.issuer.address,
             keys = keys.len(),
-            "keys of the identity provider"
+            "fetched the identity provider's keys"
         );
         // What an old key signed is checked anew.
         inner.known.store(Arc::new(KeyCache {

@@ -28,18 +28,18 @@ pub struct Token {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// Its time is over.
-    #[error("the token has expired; get a new one: `muster login --oidc`, or from your identity provider")]
+    #[error("the token has expired; get a new one with `muster login --oidc` or from your identity provider")]
     Expired,
     /// Its time has not begun.
     #[error(
-        "the token is not good yet: the clocks of this node and of the identity provider differ by more than a minute"
+        "the token is not valid yet: the clocks of this node and the identity provider differ by more than a minute"
     )]
     Early,
     /// It is for another program.
     #[error("the token is for the audience {0}, not for this cluster")]
     OtherAudience(String),
     /// Another provider made it.
-    #[error("the token is from the issuer {0:?}, whose tokens this cluster does not take")]
+    #[error("the token was issued by {0:?}, which this cluster does not trust")]
     OtherIssuer(String),
     /// Its key is not known, or not yet.
     #[error("the token is signed with an unknown key")]
@@ -51,7 +51,7 @@ pub enum Refusal {
     #[error("{0}")]
     Unsupported(String),
     /// It is something else, or forged.
-    #[error("this is no token of the identity provider")]
+    #[error("the token is not a valid identity provider token")]
     Stranger,
 }
 

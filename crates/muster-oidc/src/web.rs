@@ -66,16 +66,16 @@ impl Web {
         if url.scheme() == "https" || url.origin() == self.issuer.origin() {
             Ok(url)
         } else {
-            Err(format!("{text:?} is not encrypted: it must begin with https://"))
+            Err(format!("{text:?} is not encrypted; the URL must start with https://"))
         }
     }
 
     pub(crate) async fn get<T: DeserializeOwned>(&self, url: Url) -> Result<T, String> {
         let (status, body) = send(self.client.get(url.clone())).await?;
         if !status.is_success() {
-            return Err(format!("{url} answered {status}"));
+            return Err(format!("{url} returned {status}"));
         }
-        serde_json::from_slice(&body).map_err(|error| format!("{url} answered something else: {error}"))
+        serde_json::from_slice(&body).map_err(|error| format!("{url} returned an invalid response: {error}"))
     }
 
     /// Sends a form.
@@ -96,7 +96,7 @@ impl Web {
         if status.is_success() {
             Ok(())
         } else {
-            Err(format!("{url} answered {status}"))
+            Err(format!("{url} returned {status}"))
         }
     }
 
@@ -115,7 +115,7 @@ async fn send(request: RequestBuilder) -> Result<(StatusCode, Vec<u8>), String> 
     while let Some(part) = response.chunk().await.map_err(in_words)? {
         if body.len() + part.len() > ANSWER_BYTES_MAX {
             return Err(format!(
-                "{} answered more than {ANSWER_BYTES_MAX} bytes",
+                "{} returned more than {ANSWER_BYTES_MAX} bytes",
                 response.url()
             ));
         }
@@ -138,7 +138,7 @@ pub(crate) fn address(text: &str) -> Result<Url, String> {
     match url.scheme() {
         "https" => Ok(url),
         "http" if is_local(&url) => Ok(url),
-        _ => Err("must begin with https://, unless it is on this machine".to_owned()),
+        _ => Err("must start with https:// unless it is a loopback address".to_owned()),
     }
 }
 

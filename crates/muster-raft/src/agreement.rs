@@ -170,8 +170,8 @@ impl Agreement {
                             own = format!("{own:016x}"),
                             other = format!("{other:016x}"),
                             of = node,
-                            "two nodes hold different states at one log index, and no majority says which is right; see \
-                             docs/operations/recovery.md, Replicas that differ"
+                            "two nodes have different states at the same log index, and no majority agrees on \
+                             either; see docs/operations/recovery.md, Replicas that differ"
                         );
                     }
                 }
@@ -202,9 +202,12 @@ impl Agreement {
             own,
             majority,
         };
-        tracing::error!(%error, "the process must end");
+        tracing::error!(%error, "fatal error; the process must exit");
         if let Err(failed) = self.store.note_divergence(&error.to_string()) {
-            tracing::error!(error = %failed, "this could not be noted; the next start will find out anew");
+            tracing::error!(
+                error = %failed,
+                "could not record the state mismatch; the next start will detect it again"
+            );
         }
         fatal.send_replace(Some(error));
     }

@@ -173,7 +173,7 @@ impl Starter<'_> {
             node = self.options.node,
             from,
             to = FORMAT,
-            "data of an earlier release is taken over"
+            "migrating data from an earlier release"
         );
         Ok(true)
     }
@@ -379,7 +379,9 @@ impl Starter<'_> {
             match answer {
                 Ok(answer) => found.extend(answer),
                 Err(error @ Error::EarlierRelease { .. }) if format < FORMAT => return Err(error),
-                Err(error) => tracing::warn!(node = self.options.node, %error, "a node is passed over"),
+                Err(error) => {
+                    tracing::warn!(node = self.options.node, %error, "could not use a node's response; skipping that node")
+                }
             }
         }
         Ok(found)

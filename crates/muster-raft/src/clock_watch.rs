@@ -51,17 +51,18 @@ impl ClockWatch {
                 (false, true) => tracing::warn!(
                     node,
                     ahead_ms = ahead,
-                    "this node's clock differs from those of most nodes, and the cluster goes by theirs; set this one right"
+                    "this node's clock differs from the majority of nodes, whose time the cluster uses; correct this \
+                     node's clock"
                 ),
-                (true, false) => tracing::info!(node, "this node's clock agrees with those of most nodes again"),
+                (true, false) => tracing::info!(node, "this node's clock agrees with the majority of nodes again"),
                 _ => {}
             }
             if is_early && !was_early {
                 tracing::warn!(
                     node,
                     ahead_ms = status.cluster,
-                    "the cluster's time is ahead of the clocks of most nodes, and jobs that are to start at a time of day start early \
-                     by as much; see muster cluster clock"
+                    "cluster time is ahead of the clocks of most nodes, so jobs scheduled for a specific time start \
+                     early by the same amount; see `muster cluster clock`"
                 );
             }
             // A clock that is set right at once costs no change of the leader.

@@ -119,7 +119,7 @@ impl DiskWatcher {
             let space = match looked {
                 Ok(Ok(space)) => space,
                 Ok(Err(error)) => {
-                    tracing::warn!(%error, "the room on the disk is not known");
+                    tracing::warn!(%error, "could not determine the free disk space");
                     continue;
                 }
                 Err(_) => return,
@@ -155,18 +155,19 @@ impl DiskWatcher {
     fn changed(&self, was: SpaceLevel, space: muster_store::Space) {
         let (free, reserve) = (space.free, space.reserve);
         match space.room {
-            SpaceLevel::Enough => tracing::info!(node = self.node, free, "there is room on the disk again"),
+            SpaceLevel::Enough => tracing::info!(node = self.node, free, "disk space is available again"),
             SpaceLevel::Low => tracing::warn!(
                 node = self.node,
                 free,
                 reserve,
-                "the disk is nearly full: make room, or new jobs are refused when a majority has none"
+                "the disk is nearly full; free up space, because new jobs are rejected when a majority of nodes are \
+                 low on disk space"
             ),
             SpaceLevel::Out => tracing::error!(
                 node = self.node,
                 free,
                 reserve,
-                "the disk is full: this node accepts no entries until there is room again"
+                "the disk is full; this node accepts no log entries until space is freed"
             ),
         }
         if (was == SpaceLevel::Out) != (space.room == SpaceLevel::Out) && !self.store.refilling() {
@@ -207,7 +208,7 @@ impl DiskWatcher {
         tracing::warn!(
             node = self.node,
             to = target,
-            "the disk is nearly full; the lead is handed over"
+            "the disk is nearly full; transferring leadership"
         );
         // Raft reports what stands against it.
         let _asked = self.raft.trigger().transfer_leader(target).await;
@@ -218,12 +219,12 @@ impl DiskWatcher {
 fn report(was: SpaceLevel, now: SpaceLevel) {
     metrics::gauge!("muster_disk_refusing").set(f64::from(now as u8));
     match now {
-        SpaceLevel::Enough => tracing::info!("commands are taken again"),
+        SpaceLevel::Enough => tracing::info!("accepting commands again"),
         SpaceLevel::Low => tracing::warn!(
             ?was,
-            "a majority lacks room on its disks: new jobs are refused, all else goes on"
+            "a majority of nodes are low on disk space; rejecting new jobs, while other operations continue"
         ),
-        SpaceLevel::Out => tracing::error!(?was, "disks are full: all commands are refused, reads go on"),
+        SpaceLevel::Out => tracing::error!(?was, "disks are full; rejecting all writes, while reads continue"),
     }
 }
 

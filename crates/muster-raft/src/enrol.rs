@@ -35,7 +35,7 @@ pub async fn enrol(options: &RaftOptions, token: &JoinToken, public_key: &[u8]) 
     let own = options.own();
     let authority = token
         .authority
-        .ok_or_else(|| no_certificate(own.id, "its token names no authority"))?;
+        .ok_or_else(|| no_certificate(own.id, "its join token does not identify a certificate authority"))?;
     let config = first_contact(authority).map_err(|error| no_certificate(own.id, error))?;
     // Whichever member it is, the authority vouches for it.
     let anybody = ServerName::try_from("muster.internal").map_err(|error| no_certificate(own.id, error))?;
@@ -59,7 +59,7 @@ pub async fn enrol(options: &RaftOptions, token: &JoinToken, public_key: &[u8]) 
                     tracing::info!(
                         node = own.id,
                         member = member.id,
-                        "the certificate of this node is signed"
+                        "received a signed certificate for this node"
                     );
                     return Ok(signed);
                 }
@@ -79,7 +79,7 @@ pub async fn enrol(options: &RaftOptions, token: &JoinToken, public_key: &[u8]) 
                 node = own.id,
                 ?silent,
                 ?refused,
-                "waiting for a member that signs the certificate of this node"
+                "waiting for a member to sign this node's certificate"
             );
         }
         tokio::time::sleep(PAUSE).await;
@@ -136,7 +136,7 @@ async fn ask(
             Ok(Ok(Signed { certificate, authority }))
         }
         Some(Outcome::Refused(reason)) => Ok(Err(reason)),
-        None => Err("an answer without an outcome".to_owned()),
+        None => Err("the response has no outcome".to_owned()),
     }
 }
 
@@ -155,17 +155,16 @@ pub(crate) fn terms(
 ) -> Result<Terms, String> {
     let node = request.node;
     if !request.secret.is_empty() {
-        let hosts =
-            hosts(running, request).ok_or("it does not know the token, or the token was used or has expired")?;
+        let hosts = hosts(running, request).ok_or("the token is unknown, already used or expired")?;
         let holder = Subject::Node { node, hosts };
         return Ok(Terms { holder, days: DAYS });
     }
     if tls.caller(caller)? != node {
-        return Err("the certificate is that of another node".to_owned());
+        return Err("the certificate belongs to another node".to_owned());
     }
     let state = running.membership.state.lock();
     if state.core.node(node).is_none_or(|row| row.state != NodeState::Member) {
-        return Err(format!("node {node} is no member"));
+        return Err(format!("node {node} is not a member"));
     }
     // The next one is like the one before.
     let old = caller.map_or_else(|| Err(String::new()), Certificate::parse)?;

@@ -13,11 +13,11 @@ pub enum Error {
     Options(String),
     /// This node's disk was lost or replaced: the cluster knows the node, the node does not know the cluster.
     #[error(
-        "node {node} has no data, but node {peer} knows it as a member of cluster {cluster:032x}. A node that lost its \
-         disk has forgotten its votes and acknowledged entries and must not return under its old id, or acknowledged \
-         jobs could be lost. If the data directory was moved or not mounted, bring it back. Otherwise put a new node in \
-         its place: muster cluster replace {node} {next} --api {api} --peer {peer_address}, then start that with the token which \
-         it prints and an empty data directory"
+        "node {node} has no data, but node {peer} knows it as a member of cluster {cluster:032x}. A node that lost \
+         its disk has also lost its votes and acknowledged entries, so rejoining under its old id could lose \
+         acknowledged jobs. If the data directory was moved or is not mounted, restore it. Otherwise replace the \
+         node: run `muster cluster replace {node} {next} --api {api} --peer {peer_address}`, then start the new node \
+         with the printed token and an empty data directory"
     )]
     WipedNode {
         /// This node.
@@ -35,8 +35,8 @@ pub enum Error {
     },
     /// The data is of an earlier release, and so is the program of another node.
     #[error(
-        "node {peer} still runs the program of release 0.1. This upgrade needs the whole cluster to be stopped once: stop every \
-         node, replace the program on every machine, then start them all again. Nothing was changed here"
+        "node {peer} is still running release 0.1. This upgrade requires a full cluster restart: stop every node, \
+         replace the binary on every machine, then start all nodes again. This node's data was not changed"
     )]
     EarlierRelease {
         /// Who runs it.
@@ -44,9 +44,9 @@ pub enum Error {
     },
     /// The node left the cluster.
     #[error(
-        "node {node} was removed from cluster {cluster:032x} at log index {index}, and its id is never used again. To bring \
-         this machine back as a new node: muster cluster add {next} --api {api} --peer {peer}, then start it under that \
-         id with an empty data directory"
+        "node {node} was removed from cluster {cluster:032x} at log index {index}, and its id cannot be reused. To \
+         add this machine as a new node, run `muster cluster add {next} --api {api} --peer {peer}`, then start it \
+         with that id and an empty data directory"
     )]
     Removed {
         /// This node.
@@ -65,8 +65,8 @@ pub enum Error {
     /// The cluster knows the node at another address.
     #[error(
         "node {node} is configured with peer = {peer} and api = {api}, but the cluster knows it at {known_peer} and \
-         {known_api}. If it moved: muster cluster set-address {node} --peer {peer} --api {api}, then start it again; \
-         otherwise correct its configuration. If the whole cluster moved, see --moved"
+         {known_api}. If the node moved, run `muster cluster set-address {node} --peer {peer} --api {api}` and start \
+         it again; otherwise correct its configuration. If the whole cluster moved, see --moved"
     )]
     AddressDiffers {
         /// This node.
@@ -82,8 +82,9 @@ pub enum Error {
     },
     /// No member signed a certificate for the new node.
     #[error(
-        "node {node} gets no certificate: {reason}. Bring the authority's key (`authority_key` of [tls]) to the machine of a member while nodes \
-         join; or make the certificate where the key is, and copy it and its key to this machine: muster tls issue {node} --host ADDRESS"
+        "node {node} could not obtain a certificate: {reason}. Either place the certificate authority's key \
+         (`authority_key` in [tls]) on a member while nodes join, or run `muster tls issue {node} --host ADDRESS` on \
+         the machine that has the key and copy the certificate and its key to this machine"
     )]
     NoCertificate {
         /// The new node.
@@ -93,7 +94,8 @@ pub enum Error {
     },
     /// Another node does not take this one for a node of its cluster.
     #[error(
-        "node {peer} refuses this node: {reason}. Certificates of one cluster name nodes of one domain: `muster tls show FILE` shows them"
+        "node {peer} rejected this node: {reason}. All node certificates in a cluster must use the same domain; \
+         inspect them with `muster tls show FILE`"
     )]
     NotTrusted {
         /// The other node.
@@ -102,7 +104,10 @@ pub enum Error {
         reason: String,
     },
     /// A member refused the join token.
-    #[error("node {node} may not join: {reason}. For another token: muster cluster token create --node {node}")]
+    #[error(
+        "node {node} is not allowed to join: {reason}. To create a new token, run `muster cluster token create \
+         --node {node}`"
+    )]
     JoinRefused {
         /// This node.
         node: NodeId,
@@ -111,8 +116,9 @@ pub enum Error {
     },
     /// The token is for another cluster than that of the configured members.
     #[error(
-        "the join token is for cluster {token:032x}, but node {peer} belongs to cluster {theirs:032x}; check the addresses in \
-         the configuration, or have a token made there: muster cluster token create --node {node}"
+        "the join token is for cluster {token:032x}, but node {peer} belongs to cluster {theirs:032x}; check the \
+         addresses in the configuration, or create a token in that cluster with `muster cluster token create --node \
+         {node}`"
     )]
     TokenOfOtherCluster {
         /// This node.
@@ -126,8 +132,8 @@ pub enum Error {
     },
     /// The data directory belongs to another node.
     #[error(
-        "the data directory belongs to node {found}, but this node is configured as node {configured}. A node keeps its id: \
-         start it with --node {found}, or give node {configured} a directory of its own"
+        "the data directory belongs to node {found}, but this node is configured as node {configured}. A node's id \
+         cannot change: start it with --node {found}, or give node {configured} its own data directory"
     )]
     OtherNode {
         /// By configuration.
@@ -137,7 +143,8 @@ pub enum Error {
     },
     /// A node at a configured address belongs to another cluster.
     #[error(
-        "node {peer} belongs to cluster {theirs:032x}, this node to cluster {ours:032x}; check the addresses in the configuration"
+        "node {peer} belongs to cluster {theirs:032x}, but this node belongs to cluster {ours:032x}; check the \
+         addresses in the configuration"
     )]
     OtherCluster {
         /// The other node.
@@ -149,9 +156,10 @@ pub enum Error {
     },
     /// The cluster was recovered without this node, after its majority had been given up for lost.
     #[error(
-        "cluster {ours:032x} was recovered as cluster {theirs:032x} at node {peer}, without this node {node}. What this node \
-         alone knows is not part of the new cluster, and it must not take part in either. Move its data directory away, keep \
-         it until nobody misses a job, and add the machine as a new node with an id that was never used"
+        "cluster {ours:032x} was recovered as cluster {theirs:032x} on node {peer}, without this node (node {node}). \
+         Data that only this node has is not in the new cluster, and this node must not join either cluster. Move \
+         its data directory aside and keep it until you are sure that no jobs are missing, then add the machine as a \
+         new node with an unused id"
     )]
     Superseded {
         /// This node.
@@ -164,7 +172,10 @@ pub enum Error {
         theirs: u128,
     },
     /// The log on disk belongs to another cluster than the identity beside it.
-    #[error("the state in the data directory belongs to cluster {state:032x}, its identity file says {identity:032x}")]
+    #[error(
+        "the state in the data directory belongs to cluster {state:032x}, but the identity file specifies cluster \
+         {identity:032x}"
+    )]
     MixedData {
         /// By the replicated state.
         state: u128,
@@ -173,9 +184,10 @@ pub enum Error {
     },
     /// The whole data directory is older than what this node told another: a copy was brought back.
     #[error(
-        "the data directory of node {node} is an older copy: node {peer} has seen {seen}, the directory has {found}. What this \
-         node voted for since then is forgotten, so it must not return under its id. If the right directory still exists, \
-         bring it back; otherwise replace the node, with an id that was never used: muster cluster replace {node} NEW_ID"
+        "the data directory of node {node} is an outdated copy: node {peer} has seen {seen}, but the directory has \
+         {found}. The node's later votes are lost, so it must not rejoin under its id. If the current directory \
+         still exists, restore it; otherwise replace the node, using an unused id: muster cluster replace {node} \
+         NEW_ID"
     )]
     RolledBack {
         /// This node.
@@ -189,8 +201,9 @@ pub enum Error {
     },
     /// The state of this node differs from that of a majority.
     #[error(
-        "the state of node {node} at log index {index} has hash {own:016x}, a majority has {majority:016x}: this node is wrong, by a \
-         defect or by damage that no checksum shows. It must be rebuilt: muster node rebuild --node {node}"
+        "the state of node {node} at log index {index} has hash {own:016x}, but the majority has {majority:016x}: \
+         this node has diverged, because of a bug or corruption that checksums did not detect. Rebuild it with \
+         `muster node rebuild --node {node}`"
     )]
     Diverged {
         /// This node.
@@ -204,8 +217,8 @@ pub enum Error {
     },
     /// An entry of the log needs a newer program than this one.
     #[error(
-        "log entry {index} needs a program that understands feature level {needed}, this one understands levels up to {newest}; start \
-         node {node} with a newer program"
+        "log entry {index} requires feature level {needed}, but this version supports levels up to {newest}; start \
+         node {node} with a newer version of Muster"
     )]
     LevelTooHigh {
         /// This node.
@@ -219,7 +232,8 @@ pub enum Error {
     },
     /// An entry of the log cannot be understood at all.
     #[error(
-        "log entry {index} cannot be understood by this program: {detail}; is it older than the leader's? Node {node} did not apply it"
+        "log entry {index} cannot be decoded by this version: {detail}. Node {node} did not apply it; check whether \
+         the leader runs a newer version"
     )]
     NotUnderstood {
         /// This node.
@@ -231,8 +245,8 @@ pub enum Error {
     },
     /// Damaged data of a cluster of one: there is nobody to bring it again.
     #[error(
-        "the data of node {node} is damaged ({reason}), and no other node is configured that could bring it again; restore \
-         a backup"
+        "the data of node {node} is corrupt ({reason}), and no other node is configured to refill it from; restore a \
+         backup"
     )]
     NobodyToRefillFrom {
         /// This node.
@@ -241,12 +255,12 @@ pub enum Error {
         reason: String,
     },
     /// Stored data turned out to be damaged while the node ran. The process must end; its next start refills it.
-    #[error("{0}; the next start of this node refills it from the others")]
+    #[error("{0}; on its next start, this node refills its data from the other nodes")]
     Damaged(String),
     /// The cluster exists, and this node is not a member.
     #[error(
-        "node {node} is not a member of cluster {cluster:032x}, whose members are {members:?}. To add it: muster cluster add \
-         {node} --api {api} --peer {peer}, then start it with the token which that prints"
+        "node {node} is not a member of cluster {cluster:032x}, whose members are {members:?}. To add it, run \
+         `muster cluster add {node} --api {api} --peer {peer}`, then start it with the printed token"
     )]
     NotMember {
         /// This node.
@@ -262,7 +276,8 @@ pub enum Error {
     },
     /// Nodes that should form a cluster are configured with different members.
     #[error(
-        "node {node} is configured with members {ours:?}, node {peer} with {theirs:?}; a new cluster needs the same list on all nodes"
+        "node {node} is configured with members {ours:?}, but node {peer} with {theirs:?}; a new cluster needs the \
+         same list on all nodes"
     )]
     MembersDiffer {
         /// This node.
@@ -275,7 +290,7 @@ pub enum Error {
         theirs: Vec<NodeId>,
     },
     /// Another node answers at the address of a member.
-    #[error("at the configured address of node {expected} answers node {actual}")]
+    #[error("node {actual} responded at the address configured for node {expected}")]
     WrongNode {
         /// By configuration.
         expected: NodeId,
@@ -330,7 +345,7 @@ pub enum ProposeError {
     },
     /// Too much is waiting; no effect.
     #[error(
-        "overloaded: {value} {what}{} wait already, at most {limit} may, retry after {retry_after:?}",
+        "overloaded: {value} {what}{} are already waiting, and the limit is {limit}; retry after {retry_after:?}",
         if *own { " of this tenant" } else { "" }
     )]
     Overloaded {
@@ -346,13 +361,13 @@ pub enum ProposeError {
         retry_after: Duration,
     },
     /// The disks of a majority are full; no effect. It goes on by itself when there is room again.
-    #[error("the disks of a majority of the nodes are full, retry after {retry_after:?}")]
+    #[error("the disks of a majority of nodes are full; retry after {retry_after:?}")]
     DiskFull {
         /// When to look again.
         retry_after: Duration,
     },
     /// Live jobs take all the memory that they may; no effect. It goes on by itself when some have ended.
-    #[error("live jobs take {used} of the {limit} bytes of memory that they may, retry after {retry_after:?}")]
+    #[error("live jobs use {used} of the {limit} bytes of memory available to them; retry after {retry_after:?}")]
     MemoryFull {
         /// Bytes that they take, about.
         used: u64,
@@ -363,7 +378,8 @@ pub enum ProposeError {
     },
     /// Those that it would wait behind on the leader wait too long for their turn; no effect.
     #[error(
-        "commands wait {waited:?} for their turn on the leader, longer than lag_max of {lag_max:?}, retry after {retry_after:?}"
+        "commands are queued for {waited:?} on the leader, which exceeds lag_max ({lag_max:?}); retry after \
+         {retry_after:?}"
     )]
     Late {
         /// How long the first one waits.
@@ -407,13 +423,13 @@ impl std::fmt::Display for Waits {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// No leader confirmed the read before the deadline.
-    #[error("no confirmation by a leader in time: {reason}")]
+    #[error("no leader confirmed the read in time: {reason}")]
     Unconfirmed {
         /// The last obstacle.
         reason: String,
     },
     /// Confirmed, but this node did not catch up before the deadline.
-    #[error("this node has applied up to {applied}, the read needs {needed}")]
+    #[error("this node has applied the log up to index {applied}, but the read requires index {needed}")]
     Behind {
         /// Applied here.
         applied: u64,

@@ -146,7 +146,7 @@ impl Raft {
                 wait_for_end(ended).await;
                 return Err(match failed {
                     Ok(Err(error)) => error,
-                    _ => Error::Start("the raft thread ended".to_owned()),
+                    _ => Error::Start("the raft thread exited".to_owned()),
                 });
             }
         };
@@ -385,7 +385,8 @@ impl Raft {
             tracing::warn!(
                 node = self.node(),
                 ?outcome,
-                "no other node took the lead; this one stops all the same, and the rest elect a leader in about a second if they are a majority"
+                "could not transfer leadership; stopping anyway. The remaining nodes elect a leader in about a \
+                 second if they form a quorum"
             );
         }
     }
@@ -481,7 +482,7 @@ impl Raft {
         });
         written
             .await
-            .map_err(|err| Error::Storage(format!("the checkpoint did not end: {err}")))?
+            .map_err(|err| Error::Storage(format!("the checkpoint task failed: {err}")))?
     }
 
     /// Writes a checkpoint and pins it for a backup, with what it contains. `None` before the first entry.
@@ -494,7 +495,7 @@ impl Raft {
         });
         pinned
             .await
-            .map_err(|err| Error::Storage(format!("pinning the state did not end: {err}")))?
+            .map_err(|err| Error::Storage(format!("the task that pins the state failed: {err}")))?
     }
 
     /// With [`RaftOptions::log_hold_bytes`] set: the log is archived up to here, so that it may be purged up to here.

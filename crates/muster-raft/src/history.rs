@@ -65,7 +65,7 @@ impl HistoryWatch {
                 Ok(Ok(Some(until))) => until,
                 Ok(Ok(None)) => continue,
                 Ok(Err(error)) => {
-                    tracing::warn!(%error, "the room that the history takes is not known");
+                    tracing::warn!(%error, "could not measure the disk usage of the history");
                     continue;
                 }
                 Err(_) => return,
@@ -73,11 +73,11 @@ impl HistoryWatch {
             tracing::warn!(
                 limit,
                 until,
-                "the history takes more room than it may: the jobs that leave next are removed"
+                "the history exceeds its disk limit; removing the jobs that are closest to expiry"
             );
             let trim = vec![HistoryCommand::Trim { until }.into()];
             if let Err(error) = self.submitter.submit(trim, Instant::now() + PROPOSE).await {
-                tracing::warn!(%error, "nothing was removed from the history yet");
+                tracing::warn!(%error, "could not trim the history yet");
             }
         }
     }

@@ -83,9 +83,7 @@ impl fmt::Debug for JoinToken {
 
 /// A text that is no token. Says what is wrong and never shows the secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "not a join token: {0}; a token looks like {PREFIX}.CLUSTER.NODE.SECRET, as `muster cluster token create` prints it"
-)]
+#[error("invalid join token: {0}; expected {PREFIX}.CLUSTER.NODE.SECRET, as printed by `muster cluster token create`")]
 pub struct BadToken(&'static str);
 
 impl FromStr for JoinToken {
@@ -96,16 +94,18 @@ impl FromStr for JoinToken {
         let (prefix, cluster, node, secret, authority) = match parts[..] {
             [prefix, cluster, node, secret] => (prefix, cluster, node, secret, None),
             [prefix, cluster, node, secret, authority] => (prefix, cluster, node, secret, Some(authority)),
-            _ => return Err(BadToken("it does not have four parts, or five")),
+            _ => return Err(BadToken("it does not have four or five parts")),
         };
         if prefix != PREFIX {
-            return Err(BadToken("it begins otherwise"));
+            return Err(BadToken("it has the wrong prefix"));
         }
-        let cluster = u128::from_str_radix(cluster, 16).map_err(|_| BadToken("its cluster is no number"))?;
-        let node = node.parse().map_err(|_| BadToken("its node is no number"))?;
-        let secret = bytes(secret).ok_or(BadToken("its secret is cut or damaged"))?;
+        let cluster = u128::from_str_radix(cluster, 16).map_err(|_| BadToken("its cluster id is not a number"))?;
+        let node = node.parse().map_err(|_| BadToken("its node id is not a number"))?;
+        let secret = bytes(secret).ok_or(BadToken("its secret is truncated or corrupt"))?;
         let authority = match authority {
-            Some(text) => Some(bytes(text).ok_or(BadToken("its authority is cut or damaged"))?),
+            Some(text) => Some(bytes(text).ok_or(BadToken(
+                "its certificate authority fingerprint is truncated or corrupt",
+            ))?),
             None => None,
         };
         Ok(Self {
@@ -156,7 +156,7 @@ pub(crate) async fn join(
                         node = own.id,
                         member,
                         cluster = format!("{:032x}", token.cluster),
-                        "the join was accepted"
+                        "join request accepted"
                     );
                     return Ok(());
                 }
@@ -199,7 +199,7 @@ async fn ask(channels: &Channels, token: &JoinToken, own: &MemberConfig, instanc
         Some(wire::join_reply::Outcome::Accepted(_)) => Answer::Accepted,
         Some(wire::join_reply::Outcome::Refused(reason)) => Answer::Refused(reason),
         Some(wire::join_reply::Outcome::Wait(reason)) => Answer::Wait(reason),
-        None => Answer::Wait("an answer without an outcome".to_owned()),
+        None => Answer::Wait("the response has no outcome".to_owned()),
     }
 }
 
@@ -227,7 +227,7 @@ mod tests {
     fn a_damaged_token_is_refused_without_showing_it() {
         let text = JoinToken::mint(0xabc, 4).to_string();
         for (bad, wrong) in [
-            (String::new(), "four parts"),
+            (String::new(), "four or five parts"),
             (text.replace("join-1", "join-2"), "begins"),
             (text.replace(".4.", ".x."), "node"),
             (text[..text.len() - 1].to_owned(), "secret"),

@@ -92,17 +92,17 @@ fn replace<T: PartialEq>(old: &mut T, new: T) -> bool {
 fn log(node: u64, now: Role) {
     let term = now.term();
     match now {
-        Role::Leader { .. } => tracing::info!(node, term, "this node leads"),
+        Role::Leader { .. } => tracing::info!(node, term, "this node is the leader"),
         Role::BecomingLeader { .. } => {
             tracing::info!(
                 node,
                 term,
-                "this node was elected and leads when it has applied its log"
+                "this node was elected and becomes the leader after applying its log"
             );
         }
         Role::Follower {
             leader: Some(leader), ..
-        } => tracing::info!(node, term, leader, "another node leads"),
+        } => tracing::info!(node, term, leader, "another node is the leader"),
         Role::Follower { leader: None, .. } => tracing::info!(node, term, "there is no leader"),
     }
 }

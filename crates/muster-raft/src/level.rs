@@ -86,7 +86,9 @@ impl NewCluster {
                 break level;
             }
             if Instant::now() >= end {
-                tracing::warn!("not all members said which feature level they understand; see muster cluster upgrade");
+                tracing::warn!(
+                    "some members did not report their supported feature level; see `muster cluster upgrade`"
+                );
                 return;
             }
             tokio::select! {
@@ -98,7 +100,10 @@ impl NewCluster {
             .submit(vec![Command::SetLevel { level }], Instant::now() + PROPOSE)
             .await;
         if let Err(error) = raised {
-            tracing::warn!(%error, level, "the feature level of the new cluster was not raised; see muster cluster upgrade");
+            tracing::warn!(
+                %error, level,
+                "could not raise the feature level of the new cluster; see `muster cluster upgrade`"
+            );
         }
     }
 }

@@ -129,11 +129,12 @@ impl MemoryWatch {
                     node = self.node,
                     used,
                     limit,
-                    "the memory for live jobs is nearly full: the greediest tenants are refused (muster tenant list)"
+                    "memory for live jobs is nearly full; rejecting new jobs from the tenants that use the most (see \
+                     `muster tenant list`)"
                 );
             } else if nearly_full && free > limit / 4 {
                 nearly_full = false;
-                tracing::info!(node = self.node, used, limit, "there is memory for live jobs again");
+                tracing::info!(node = self.node, used, limit, "memory for live jobs is available again");
             }
         }
     }

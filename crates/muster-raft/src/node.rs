@@ -129,17 +129,17 @@ pub(crate) async fn run(seed: Seed, started: oneshot::Sender<Result<Started, Err
         return;
     }
     if let Err(error) = raft.shutdown().await {
-        tracing::error!(%error, "raft did not end in order");
+        tracing::error!(%error, "raft did not shut down cleanly");
     }
     closing.cancel();
     if tokio::time::timeout(SERVER_STOP, server).await.is_err() {
-        tracing::debug!("streams of other nodes were cut at shutdown");
+        tracing::debug!("closed open peer streams at shutdown");
     }
     // Optional: it only shortens the next start.
     match blocking(move || checkpointer.write()).await {
-        Ok(Ok(stats)) => tracing::info!(applied = stats.applied, "last checkpoint written"),
-        Ok(Err(error)) => tracing::warn!(%error, "the last checkpoint was not written"),
-        Err(error) => tracing::warn!(%error, "the last checkpoint was not written"),
+        Ok(Ok(stats)) => tracing::info!(applied = stats.applied, "final checkpoint written"),
+        Ok(Err(error)) => tracing::warn!(%error, "could not write the final checkpoint"),
+        Err(error) => tracing::warn!(%error, "could not write the final checkpoint"),
     }
 }
 
@@ -351,8 +351,8 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
             let reason = watched.metrics().borrow_watched().running_state.clone();
             let reason = reason
                 .err()
-                .map_or_else(|| "its task ended".to_owned(), |fatal| fatal.to_string());
-            tracing::error!(node, reason, "raft stopped; the process must end");
+                .map_or_else(|| "its task exited".to_owned(), |fatal| fatal.to_string());
+            tracing::error!(node, reason, "raft stopped; the process must exit");
             // What the storage said first is the cause.
             fatal.send_if_modified(|fatal| {
                 let first = fatal.is_none();
@@ -382,7 +382,7 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
             .collect();
         if let Err(error) = raft.initialize(members).await {
             // A vote of a faster node may have come in between: then there is a cluster.
-            tracing::info!(node, %error, "raft was not initialised here");
+            tracing::info!(node, %error, "raft was not initialised on this node");
         }
     }
     Ok((handle, serving))
@@ -490,7 +490,7 @@ async fn load(store: &Store) -> Result<AppliedState, Error> {
     let begun = Instant::now();
     let loaded = blocking(move || {
         let applied = AppliedState::restore(store.state().restore()?)?;
-        tracing::info!(jobs = applied.core.live().total(), took = ?begun.elapsed(), "the saved state is loaded");
+        tracing::info!(jobs = applied.core.live().total(), took = ?begun.elapsed(), "loaded the saved state");
         Ok(applied)
     });
     loaded.await.map_err(|err| Error::Start(err.to_string()))?
@@ -534,7 +534,7 @@ async fn first_command(
     loop {
         let leads = role.borrow_and_update().is_leader();
         if let Err(error) = check_cluster(&state, cluster) {
-            tracing::error!(%error, "the process must end");
+            tracing::error!(%error, "fatal error; the process must exit");
             fatal.send_replace(Some(error));
             return;
         }
@@ -578,9 +578,9 @@ async fn set_level(submitter: &Submitter) -> bool {
     let raised = submitter.submit(vec![Command::SetLevel { level }], deadline).await;
     let done = raised.as_deref().is_ok_and(|replies| replies == [Reply::Done]);
     if done {
-        tracing::info!(level, "the cluster follows the rules of the second release");
+        tracing::info!(level, "the cluster now uses the feature level of release 0.2");
     } else {
-        tracing::warn!(?raised, level, "the feature level was not raised yet");
+        tracing::warn!(?raised, level, "the feature level has not been raised yet");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     done

@@ -120,10 +120,10 @@ impl OfflineState {
         let last = self
             .applied
             .last
-            .ok_or_else(|| Error::Storage("the state is empty: there is nothing to begin a cluster with".to_owned()))?;
+            .ok_or_else(|| Error::Storage("the state is empty and cannot be used to start a cluster".to_owned()))?;
         if beginning.index <= last.index {
             return Err(Error::Options(format!(
-                "a new cluster cannot begin at log index {}, the state is of {}",
+                "a new cluster cannot start at log index {}, because the state is at index {}",
                 beginning.index, last.index
             )));
         }
@@ -162,8 +162,8 @@ impl OfflineState {
 fn understood(needed: u32, index: LogIndex) -> Result<(), Error> {
     if needed > LEVEL_MAX {
         return Err(Error::Options(format!(
-            "log index {index} needs a program that understands feature level {needed}, this one understands levels up to \
-             {LEVEL_MAX}; use a newer program"
+            "log index {index} requires feature level {needed}, but this version supports levels up to {LEVEL_MAX}; \
+             use a newer version of Muster"
         )));
     }
     Ok(())

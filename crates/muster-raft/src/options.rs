@@ -122,64 +122,67 @@ impl RaftOptions {
         let mut ids: Vec<_> = self.members.iter().map(|member| member.id).collect();
         ids.sort_unstable();
         if ids.contains(&0) || ids.windows(2).any(|pair| pair[0] == pair[1]) {
-            return invalid(format!("member ids must be distinct and above 0, they are {ids:?}"));
+            return invalid(format!("member ids are {ids:?}; expected distinct ids greater than 0"));
         }
         if let Some(token) = self.join.as_ref().filter(|token| token.node != self.node) {
             return invalid(format!(
-                "the join token is for node {}, this is node {}",
+                "the join token is for node {}, but this is node {}",
                 token.node, self.node
             ));
         }
         if self.join.is_some() && self.members.len() < 2 {
             return invalid(format!(
-                "node {} is to join, but no member of the cluster is configured: name one that it can ask",
+                "node {} cannot join, because its configuration lists no other member; add at least one existing \
+                 member",
                 self.node
             ));
         }
         if self.connections_max == 0 {
-            return invalid("connections_max is 0, must be from 1".to_owned());
+            return invalid("connections_max is 0; expected at least 1".to_owned());
         }
         if self.heartbeat < Duration::from_millis(1) {
-            return invalid(format!("heartbeat is {:?}, must be at least 1ms", self.heartbeat));
+            return invalid(format!("heartbeat is {:?}; expected at least 1ms", self.heartbeat));
         }
         if self.election_min < self.heartbeat * 3 {
             return invalid(format!(
-                "election_min is {:?}, must be at least three heartbeats of {:?}",
+                "election_min is {:?}; expected at least three times the heartbeat of {:?}",
                 self.election_min, self.heartbeat
             ));
         }
         if self.election_max <= self.election_min {
             return invalid(format!(
-                "election_max is {:?}, must be above election_min of {:?}",
+                "election_max is {:?}; expected more than election_min, which is {:?}",
                 self.election_max, self.election_min
             ));
         }
         if self.election_max < self.heartbeat * 5 {
             return invalid(format!(
-                "election_max is {:?}, must be at least five heartbeats of {:?}",
+                "election_max is {:?}; expected at least five times the heartbeat of {:?}",
                 self.election_max, self.heartbeat
             ));
         }
         if self.log_keep_bytes < 1 << 20 {
             return invalid(format!(
-                "log_keep_bytes is {} bytes, must be at least 1 MiB",
+                "log_keep_bytes is {} bytes; expected at least 1 MiB",
                 self.log_keep_bytes
             ));
         }
         if self.log_keep < Duration::from_mins(1) {
-            return invalid(format!("log_keep is {:?}, must be at least 1 minute", self.log_keep));
+            return invalid(format!("log_keep is {:?}; expected at least 1 minute", self.log_keep));
         }
         if self.log_hold_bytes != 0 && self.log_hold_bytes < self.log_keep_bytes {
             return invalid(format!(
-                "log_hold_bytes is {} bytes, must be 0 or at least log_keep_bytes of {} bytes",
+                "log_hold_bytes is {} bytes; expected 0 or at least log_keep_bytes, which is {} bytes",
                 self.log_hold_bytes, self.log_keep_bytes
             ));
         }
         if self.state_hash_every == 0 {
-            return invalid("state_hash_every is 0, must be from 1".to_owned());
+            return invalid("state_hash_every is 0; expected at least 1".to_owned());
         }
         if !(1..=16).contains(&self.entries_in_flight_max) || self.entry_commands_max == 0 {
-            return invalid("entries_in_flight_max must be 1 to 16, entry_commands_max above 0".to_owned());
+            return invalid(
+                "entries_in_flight_max must be 1 to 16, and entry_commands_max must be greater than 0".to_owned(),
+            );
         }
         if self.command_bytes_max > 20 << 20 || self.entry_bytes > self.command_bytes_max {
             return invalid("command_bytes_max must be at most 20 MiB and at least entry_bytes".to_owned());
@@ -187,14 +190,14 @@ impl RaftOptions {
         if for_jobs(self.waiting_bytes_max) < self.command_bytes_max
             || for_jobs(self.waiting_commands_max) < self.entry_commands_max
         {
-            return invalid("the waiting limits must admit at least one full entry".to_owned());
+            return invalid("the limits on waiting commands must allow at least one full entry".to_owned());
         }
         if self.lag_max < Duration::from_millis(100) {
-            return invalid(format!("lag_max is {:?}, must be at least 100ms", self.lag_max));
+            return invalid(format!("lag_max is {:?}; expected at least 100ms", self.lag_max));
         }
         if (1..LIMIT_MIN).contains(&self.jobs_memory) {
             return invalid(format!(
-                "jobs_memory is {} bytes, must be 0 or at least 16 MiB",
+                "jobs_memory is {} bytes; expected 0 or at least 16 MiB",
                 self.jobs_memory
             ));
         }

@@ -57,7 +57,7 @@ impl Purger {
             match tidied.await {
                 Ok(Ok(_)) => {}
                 Ok(Err(error)) => {
-                    tracing::warn!(%error, "what has left the history could not be removed; it is tried again");
+                    tracing::warn!(%error, "could not delete expired history; retrying");
                 }
                 Err(_) => return,
             }
@@ -73,7 +73,7 @@ impl Purger {
             tokio::select! {
                 done = self.purge(upto) => match done {
                     Ok(()) => purged_at = Instant::now(),
-                    Err(reason) => tracing::warn!(upto, reason, "the log could not be purged; it is tried again"),
+                    Err(reason) => tracing::warn!(upto, reason, "could not purge the log; retrying"),
                 },
                 () = stop.cancelled() => return,
             }
@@ -86,7 +86,7 @@ impl Purger {
         if log.is_reclaimable()
             && let Ok(Err(error)) = blocking(move || log.reclaim()).await
         {
-            tracing::warn!(%error, "files of the log that hold nothing but purged entries could not be removed; it is tried again");
+            tracing::warn!(%error, "could not delete log files that contain only purged entries; retrying");
         }
     }
 
@@ -135,7 +135,7 @@ impl Purger {
         let covered = |id: Option<&LogId>| id.is_some_and(|id| id.index >= upto);
         let flushed = covered(self.raft.metrics().borrow_watched().snapshot.as_ref());
         if !flushed && self.store.room() == SpaceLevel::Out {
-            return Err("the disk has no room for flushing the state".to_owned());
+            return Err("not enough disk space to flush the state".to_owned());
         }
         if !flushed {
             failpoint!("purge.flush.before", Injected::into_text);
@@ -153,12 +153,12 @@ impl Purger {
         // Openraft waits while it sends entries that are to go.
         self.raft
             .wait(Some(STEP))
-            .metrics(|metrics| covered(metrics.purged.as_ref()), "the entries are gone")
+            .metrics(|metrics| covered(metrics.purged.as_ref()), "the entries are purged")
             .await
             .map_err(|error| error.to_string())?;
         failpoint!("purge.log.after", Injected::into_text);
         let took_ms = begun.elapsed().as_millis() as u64;
-        tracing::info!(upto, bytes = self.log().bytes(), took_ms, "the log is purged");
+        tracing::info!(upto, bytes = self.log().bytes(), took_ms, "purged the log");
         Ok(())
     }
 }

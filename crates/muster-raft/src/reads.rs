@@ -93,7 +93,7 @@ impl Reader {
             }
             let now = Instant::now();
             for call in calls.extract_if(.., |call| call.deadline <= now || call.reply.is_closed()) {
-                answer(call, Err("no leader confirmed it"));
+                answer(call, Err("no leader confirmed the read"));
             }
             let Some(longest) = calls.iter().map(|call| call.deadline).max() else {
                 return;

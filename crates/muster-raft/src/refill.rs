@@ -57,10 +57,10 @@ async fn ask(channels: &Channels, node: NodeId) -> Result<LogId, String> {
     request.set_timeout(ASK);
     let reply = tokio::time::timeout(ASK, client.log_end(request)).await;
     let reply = reply
-        .map_err(|_| "it does not answer".to_owned())?
+        .map_err(|_| "it is not responding".to_owned())?
         .map_err(|status| status.message().to_owned())?;
     let last = reply.into_inner().last_log.map(convert::log_id_in);
-    last.ok_or_else(|| "its answer is empty".to_owned())
+    last.ok_or_else(|| "its response is empty".to_owned())
 }
 
 /// Waits until one of the other nodes leads, for a node whose damaged data has not been touched yet: if too many nodes are
@@ -98,9 +98,9 @@ pub async fn wait_for_leader(
                 node,
                 damage = reason,
                 others = said.collect::<Vec<_>>().join("; "),
-                "the data of this node is damaged; it waits for the others to elect a leader without it, to be refilled. \
-                 Nothing has been thrown away. Should no majority come back, see docs/operations/recovery.md, \
-                 Damaged data"
+                "the data of this node is corrupt; waiting for the other nodes to elect a leader that can refill it. \
+                 No data has been deleted. If the other nodes cannot form a quorum, see \
+                 docs/operations/recovery.md, Damaged data"
             );
         }
         tokio::time::sleep(PAUSE).await;
@@ -150,7 +150,7 @@ impl Refill {
         metrics::gauge!("muster_refilling").set(1.0);
         tracing::warn!(
             node = self.node,
-            "the data of this node is got anew from the others; until that is done it does not vote"
+            "refilling this node's data from the other nodes; it does not vote until the refill is complete"
         );
         let end = tokio::select! {
             end = self.caught_up() => end,
@@ -173,7 +173,7 @@ impl Refill {
             node = self.node,
             upto = end.index,
             took = ?begun.elapsed(),
-            "the data is complete again; this node votes"
+            "refill complete; this node votes again"
         );
     }
 
@@ -193,8 +193,9 @@ impl Refill {
                 tracing::warn!(
                     node = self.node,
                     ?known,
-                    "no leader brings this node its data, and it does not vote until one does. If none of the nodes that it \
-                     knows is a member any more, list the members in its cluster.toml and start it again"
+                    "no leader is sending this node its data, and it cannot vote until one does. If none of the \
+                     nodes that it knows is still a member, list the current members in its cluster.toml and restart \
+                     it"
                 );
             }
             tokio::time::sleep(PAUSE).await;
@@ -206,7 +207,7 @@ impl Refill {
         match ask(&self.channels, leader).await {
             Ok(end) => Some(end),
             Err(reason) => {
-                tracing::debug!(leader, reason, "the leader did not say where its log ends");
+                tracing::debug!(leader, reason, "the leader did not report its last log index");
                 None
             }
         }
@@ -226,7 +227,7 @@ impl Refill {
             if reminded.elapsed() >= REMIND {
                 reminded = Instant::now();
                 let last = self.store.log().bounds().last.map_or(0, |last| last.index);
-                tracing::info!(node = self.node, last, upto = end.index, "being refilled");
+                tracing::info!(node = self.node, last, upto = end.index, "refill in progress");
             }
             tokio::time::sleep(LOOK).await;
         }

@@ -64,10 +64,11 @@ pub(crate) async fn report_silence(
             tracing::warn!(
                 node,
                 leads,
-                "nothing can be written: no majority of the nodes runs and reaches each other; start the others, or mend the network"
+                "quorum lost: writes are unavailable because a majority of nodes is not reachable; start the other \
+                 nodes or repair the network"
             );
         } else if stood_still && !stands_still {
-            tracing::info!(node, "a majority of the nodes is there again");
+            tracing::info!(node, "quorum restored");
         }
         let mut now = answered(&raft, node, recent);
         for other in channels.sending() {
@@ -75,11 +76,11 @@ pub(crate) async fn report_silence(
         }
         for (other, answers) in &now {
             match (known.get(other), answers) {
-                (Some(false), true) => tracing::info!(node, member = other, "the member answers again"),
+                (Some(false), true) => tracing::info!(node, member = other, "member is responding again"),
                 (Some(true), false) => tracing::warn!(
                     node,
                     member = other,
-                    "the member does not answer; the others go on as long as they are a majority"
+                    "member is not responding; the cluster remains available while it has a quorum"
                 ),
                 _ => {}
             }

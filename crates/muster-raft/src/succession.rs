@@ -42,7 +42,7 @@ impl Ours {
             tracing::warn!(
                 node = self.node,
                 peer,
-                "node {peer} still runs in cluster {theirs:032x}, which this cluster took the place of; stop it"
+                "node {peer} is still running in cluster {theirs:032x}, which this cluster replaced; stop that node"
             );
             return Ok(());
         }
@@ -80,7 +80,7 @@ pub(crate) async fn watch_succession(
             let Some(theirs) = answer.cluster else { continue };
             // Another cluster at a member's address is no reason to stop what works.
             if let Err(error @ Error::Superseded { .. }) = ours.judge(*member, theirs, answer.predecessor) {
-                tracing::error!(%error, "the process must end");
+                tracing::error!(%error, "fatal error; the process must exit");
                 fatal.send_replace(Some(error));
                 return;
             }

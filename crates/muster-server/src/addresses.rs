@@ -75,7 +75,7 @@ impl ServerConfig {
         for node in &self.nodes {
             let id = node.id;
             if id == 0 {
-                return Err("id of a [[node]] is 0, must be at least 1".to_owned());
+                return Err("the id of a [[node]] is 0; expected at least 1".to_owned());
             }
             let others = [("data", node.data.display().to_string()), ("id", format!("id {id}"))];
             let values = node.addresses().map(|(key, address)| (key, address.to_string()));
@@ -89,7 +89,7 @@ impl ServerConfig {
                 });
                 if let Some((_, other, other_key)) = conflict {
                     return Err(format!(
-                        "{key} of node {id} is {value}, already used as {other_key} of node {}",
+                        "{key} of node {id} is {value}, which is already used as {other_key} of node {}",
                         other.id
                     ));
                 }
@@ -97,12 +97,12 @@ impl ServerConfig {
             }
             for (key, address) in node.addresses() {
                 if address.port() == 0 {
-                    return Err(format!("{key} of node {id} is {address}, needs a port other than 0"));
+                    return Err(format!("{key} of node {id} is {address}; expected a port other than 0"));
                 }
                 if !key.ends_with("_listen") && address.ip().is_some_and(|ip| ip.is_unspecified()) {
                     return Err(format!(
-                        "{key} of node {id} is {address}, must be the address at which others reach it; to bind all interfaces, set \
-                         {key}_listen = \"{address}\""
+                        "{key} of node {id} is {address}; expected an address at which other machines can reach the \
+                         node. To bind all interfaces, set {key}_listen = \"{address}\""
                     ));
                 }
                 self.require_tls(&format!("{key} of node {id}"), &address, id, &node.api)?;

@@ -13,27 +13,27 @@ pub struct ServerArgs {
     /// Configuration file that lists all nodes
     #[arg(long, default_value = "cluster.toml", env = "MUSTER_CONFIG", value_name = "FILE")]
     pub config: PathBuf,
-    /// Id of the node that this process is
+    /// Id of the node to run
     #[arg(long, env = "MUSTER_NODE", value_name = "ID")]
     pub node: u64,
-    /// Token from `muster cluster add`, with which a new node joins. Other users of this machine can see it on the command
-    /// line: prefer MUSTER_JOIN or --join-file. Ignored once the node has joined
+    /// Join token for a new node, from `muster cluster add`. Prefer MUSTER_JOIN or --join-file, because other users of
+    /// this machine can see the command line. Ignored once the node has joined
     #[arg(long, env = "MUSTER_JOIN", value_name = "TOKEN", hide_env_values = true)]
     pub join: Option<String>,
     /// File that contains the join token
     #[arg(long, env = "MUSTER_JOIN_FILE", value_name = "FILE")]
     pub join_file: Option<PathBuf>,
-    /// Start although the cluster knows other addresses, and look for the other nodes at those in the file: for a cluster
-    /// that has moved as a whole
+    /// Use the addresses in the configuration file even if they differ from the stored ones. Use this after moving the
+    /// whole cluster
     #[arg(long)]
     pub moved: bool,
-    /// Check the configuration, print the settings in force, and exit
+    /// Check the configuration, print the effective settings, and exit
     #[arg(long)]
     pub check: bool,
-    /// Behave like an older release, up to this feature level: to rehearse an upgrade
+    /// Support feature levels only up to this one, like an older release. Use this to rehearse an upgrade
     #[arg(long, value_name = "LEVEL", value_parser = clap::value_parser!(u32).range(1..=i64::from(muster_core::LEVEL_MAX)))]
     pub level_max: Option<u32>,
-    /// Format of the log on standard error; RUST_LOG filters it
+    /// Format of the log on standard error. RUST_LOG sets the log level
     #[arg(long, value_enum, default_value = "text")]
     pub log_format: LogFormat,
 }
@@ -47,15 +47,16 @@ impl ServerArgs {
             (Some(_), Some(file)) => {
                 return Err(Error::Config {
                     file: file.clone(),
-                    reason: "a join token is given in two ways, --join (MUSTER_JOIN) and --join-file (MUSTER_JOIN_FILE); leave one out"
-                        .to_owned(),
+                    reason:
+                        "both --join (MUSTER_JOIN) and --join-file (MUSTER_JOIN_FILE) are set; use only one of them"
+                            .to_owned(),
                 });
             }
             (Some(text), None) => (text.clone(), PathBuf::from("--join")),
             (None, Some(file)) => {
                 let text = muster_text::file::read(file).map_err(|error| Error::Config {
                     file: file.clone(),
-                    reason: format!("the join token cannot be read: {error}"),
+                    reason: format!("could not read the join token: {error}"),
                 })?;
                 (text, file.clone())
             }
@@ -75,17 +76,17 @@ pub struct DevArgs {
     /// Keep the data in this directory instead of a temporary one
     #[arg(long, value_name = "DIR")]
     pub keep: Option<PathBuf>,
-    /// Take payloads of up to 16 MiB, and keep the large ones in a directory beside the data
+    /// Accept payloads of up to 16 MiB, and store large payloads in a directory next to the data
     #[arg(long)]
     pub large_payloads: bool,
-    /// First of nine ports: three for clients, three for peers, three for metrics
+    /// First of nine consecutive ports: three for clients, three for peers, three for metrics
     #[arg(long, default_value_t = 7001, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=65_000))]
     pub port: u16,
     /// Accept clients on all network interfaces, without TLS or keys. Use it only inside a container: anyone who can reach the
     /// ports has full access
     #[arg(long)]
     pub insecure_public: bool,
-    /// Format of the log on standard error; RUST_LOG filters it (default here: warn)
+    /// Format of the log on standard error. RUST_LOG sets the log level (default: warn)
     #[arg(long, value_enum, default_value = "text")]
     pub log_format: LogFormat,
 }

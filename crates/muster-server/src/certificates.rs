@@ -25,8 +25,9 @@ impl ServerConfig {
             Tls::load(options.clone(), node.id).and_then(|tls| check_advertised_name(&options, node).map(|()| tls))
         } else {
             let reason = format!(
-                "is missing. Make it where the authority's key is (muster tls issue {} --host {}), and copy it and its key to this machine. A \
-                 node that joins gets its own with the token of `muster cluster add`",
+                "is missing. Run `muster tls issue {} --host {}` on the machine that has the certificate authority's \
+                 key, and copy the certificate and its key to this machine. A joining node obtains its certificate \
+                 automatically with the token from `muster cluster add`",
                 node.id,
                 node.api.host()
             );
@@ -85,10 +86,11 @@ pub(crate) async fn keep_renewed(config: &ServerConfig, node: &NodeConfig, raft:
     loop {
         if tls.is_to_renew() {
             match renew(&options, raft).await {
-                Ok(()) => info!(node = node.id, "the certificate of this node is renewed"),
+                Ok(()) => info!(node = node.id, "renewed this node's certificate"),
                 Err(error) => warn!(
                     node = node.id,
-                    error, "the certificate of this node has lived for two thirds of its time, and no member renews it"
+                    error,
+                    "this node's certificate has passed two thirds of its lifetime, and no member has renewed it"
                 ),
             }
         }

@@ -232,13 +232,14 @@ impl ServerConfig {
     fn validate(&self) -> Result<(), String> {
         if self.cluster.is_empty() || self.cluster.len() > 128 {
             return Err(format!(
-                "cluster is {:?}, must be a name of 1 to 128 bytes",
+                "cluster is {:?}; expected a name of 1 to 128 bytes",
                 self.cluster
             ));
         }
         if self.nodes.is_empty() {
             return Err(
-                "there is no [[node]]; a cluster has at least one, three to survive the loss of one".to_owned(),
+                "no [[node]] is defined; a cluster needs at least one node, or three to tolerate a node failure"
+                    .to_owned(),
             );
         }
         self.validate_nodes()?;
@@ -249,7 +250,7 @@ impl ServerConfig {
             self.memory().validate()?;
         }
         if self.store.flush_interval.is_zero() {
-            return Err("[store] flush_interval is 0s, must be above 0s".to_owned());
+            return Err("[store] flush_interval is 0s; expected more than 0s".to_owned());
         }
         self.raft_options(self.nodes[0].id)
             .validate()
@@ -264,8 +265,8 @@ impl ServerConfig {
             .map_err(|error| format!("[identity] {error}"))?;
         if !self.identity.certificates.is_empty() && !self.tls.as_ref().is_some_and(|tls| tls.client_certificates) {
             return Err(
-                "[identity] certificates says what clients with certificates are, but nobody asks them for one: set \
-                        client_certificates = true in [tls]"
+                "[identity] certificates assigns roles to client certificates, but the node does not request them; \
+                 set client_certificates = true in [tls]"
                     .to_owned(),
             );
         }
@@ -276,7 +277,10 @@ impl ServerConfig {
     pub fn node(&self, id: u64) -> Result<&NodeConfig, String> {
         self.nodes.iter().find(|node| node.id == id).ok_or_else(|| {
             let ids: Vec<_> = self.nodes.iter().map(|node| node.id.to_string()).collect();
-            format!("there is no [[node]] with id = {id}; the file has {}", ids.join(", "))
+            format!(
+                "there is no [[node]] with id = {id}; the file defines {}",
+                ids.join(", ")
+            )
         })
     }
 
@@ -520,30 +524,30 @@ mod tests {
         check("127.0.0.1:7002", "127.0.0.1:7101", "already used as peer of node 1");
         check("data/node-2", "data/node-1", "already used as data of node 1");
         check("127.0.0.1:7001", "127.0.0.1", "is not a valid address");
-        check("127.0.0.1:7001", "127.0.0.1:0", "needs a port");
-        check("127.0.0.1:7001", "0.0.0.0:7001", "must be the address at which");
+        check("127.0.0.1:7001", "127.0.0.1:0", "expected a port");
+        check("127.0.0.1:7001", "0.0.0.0:7001", "expected an address at which");
         check("127.0.0.1:7001", "10.0.0.1:7001", "muster tls issue 1 --host 10.0.0.1");
         check("127.0.0.1:7102", "10.0.0.2:7102", "peer of node 2 is 10.0.0.2:7102");
-        check("\"demo\"", "\"\"", "must be a name");
+        check("\"demo\"", "\"\"", "expected a name");
         let check = |table: &str, expected: &str| {
             let error = load(&format!("{GOOD}\n{table}")).unwrap_err();
             assert!(error.contains(expected), "{table:?}: {error}");
         };
-        check("[raft]\nheartbeat = \"0ms\"", "heartbeat is 0ns, must be at least 1ms");
+        check("[raft]\nheartbeat = \"0ms\"", "heartbeat is 0ns; expected at least 1ms");
         check(
             "[raft]\nheartbeat = \"400ms\"",
-            "election_min is 500ms, must be at least three heartbeats of 400ms",
+            "election_min is 500ms; expected at least three times the heartbeat of 400ms",
         );
-        check("[raft]\nheartbeat = 100", "expected a duration like 500ms");
-        check("[raft]\nheartbeat = \"100\"", "\"100\" is not a duration like 500ms");
-        check("[store]\ncache = 64", "expected a size like 512KiB");
+        check("[raft]\nheartbeat = 100", "expected a quoted duration such as 500ms");
+        check("[raft]\nheartbeat = \"100\"", "\"100\" is not a duration such as 500ms");
+        check("[store]\ncache = 64", "expected a quoted size such as 512KiB");
         check(
             "[store]\nflush_interval = \"0s\"",
-            "flush_interval is 0s, must be above 0s",
+            "flush_interval is 0s; expected more than 0s",
         );
         check(
             "[server]\npropose_timeout = \"0s\"",
-            "propose_timeout is 0s: must be above 0s",
+            "propose_timeout is 0s: must be greater than 0s",
         );
         check("[server.restart]\nwindow = \"0s\"", "restart.window is 0s");
         check("[server.checkpoint]\npause_min = \"0s\"", "checkpoint.pause_min is 0s");
@@ -551,14 +555,17 @@ mod tests {
             "[server.checkpoint]\nlock_target = \"0s\"",
             "checkpoint.lock_target is 0s",
         );
-        check("[raft]\nstate_hash_every = 0", "state_hash_every is 0, must be from 1");
+        check(
+            "[raft]\nstate_hash_every = 0",
+            "state_hash_every is 0; expected at least 1",
+        );
         check("[store]\ncache = \"64\"", "is not a size");
         check("[store]\ndisk_reserve = \"much\"", "is not a size");
         check(
             "[raft]\nmemory_limit = \"1MiB\"",
-            "memory_limit is 1048576 bytes, must be 0 or at least",
+            "memory_limit is 1048576 bytes; expected 0 or at least",
         );
-        check("[raft]\nlag_max = \"1ms\"", "lag_max is 1ms, must be at least 100ms");
+        check("[raft]\nlag_max = \"1ms\"", "lag_max is 1ms; expected at least 100ms");
         check("[server]\nsessions_max = 0", "sessions_max");
         check("[server]\nbeat = 0", "unknown field `beat`");
         check("[backup]\nurl = \"/backups\"", "keygen");
@@ -566,7 +573,7 @@ mod tests {
         check("[backup]\narchive_bytes = \"4\"", "is not a size");
         check(
             "[backup]\nurl = \"/backups\"\nunsigned = true\narchive_hold_bytes = \"1MiB\"",
-            "log_hold_bytes is 1048576 bytes, must be 0 or at least log_keep_bytes",
+            "log_hold_bytes is 1048576 bytes; expected 0 or at least log_keep_bytes",
         );
         check("[payloads]\nurl = \"ftp://a/b\"", "[payloads] url is \"ftp://a/b\"");
         check("[identity]\nrequire = true", "unknown field `require`");

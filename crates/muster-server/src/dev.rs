@@ -34,7 +34,7 @@ async fn serve(args: DevArgs) -> Result<(), Error> {
             .tempdir()
             .map_err(|error| Error::Config {
                 file: std::env::temp_dir(),
-                reason: format!("cannot make a temporary directory: {error}; name one with --keep"),
+                reason: format!("could not create a temporary directory: {error}; specify a directory with --keep"),
             })?;
         temporary.path().to_owned()
     };
@@ -42,7 +42,7 @@ async fn serve(args: DevArgs) -> Result<(), Error> {
     let innermost = payloads.as_ref().unwrap_or(&dir);
     std::fs::create_dir_all(innermost).map_err(|error| Error::Config {
         file: innermost.clone(),
-        reason: format!("cannot be made: {error}"),
+        reason: format!("cannot be created: {error}"),
     })?;
     let file = dir.join("cluster.toml");
     std::fs::write(&file, config_text(args.port, payloads.as_deref())).map_err(|error| Error::Config {
@@ -180,15 +180,15 @@ In another terminal, enqueue the first job and wait for its result:
 
   muster job enqueue echo --payload '{{\"hello\": \"world\"}}' --wait{option}
 
-Then look around:
+Then inspect the jobs and the cluster:
 
   muster job list{option}
   muster cluster status{option}
 
-Ctrl-C stops it.",
+Press Ctrl-C to stop.",
         took.as_secs_f64(),
         nodes.join(", "),
-        if kept { "kept" } else { "removed at the end" },
+        if kept { "kept" } else { "removed on exit" },
     )
 }
 
@@ -204,7 +204,10 @@ fn samples() -> HandlerRegistry {
 async fn echo(job: JobContext) -> Result<Bytes, HandlerError> {
     let data = job.job.payload.data.clone();
     if data.len() > 64 << 10 {
-        return Err(HandlerError::fatal("too_large", "a result has at most 64 KiB"));
+        return Err(HandlerError::fatal(
+            "too_large",
+            "the result exceeds the limit of 64 KiB",
+        ));
     }
     Ok(data)
 }

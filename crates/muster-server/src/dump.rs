@@ -27,7 +27,7 @@ pub struct DumpArgs {
     /// Last log index to print
     #[arg(long, default_value_t = u64::MAX, hide_default_value = true, value_name = "INDEX")]
     pub to: u64,
-    /// A table with a line for each entry, or a JSON object for each entry, with all its commands
+    /// Output format: a table with one line per entry, or one JSON object per entry with all its commands
     #[arg(long, short = 'o', value_enum, default_value = "table", value_name = "FORMAT")]
     pub output: OutputFormat,
 }
@@ -80,7 +80,7 @@ pub fn dump(args: &DumpArgs) -> u8 {
 fn line(entry: &LogEntry) -> String {
     let at = entry.position;
     let content = match entry.kind {
-        EntryKind::Blank => "blank: a leader's first entry".to_owned(),
+        EntryKind::Blank => "blank: first entry of a new leader".to_owned(),
         EntryKind::Membership => "membership".to_owned(),
         EntryKind::Commands => match decode_batch(&entry.data) {
             Ok(batch) => {

@@ -37,9 +37,10 @@ pub enum Error {
     },
     /// It is not known how this node voted, so its data cannot be refilled.
     #[error(
-        "node {node}: data directory {dir}: both copies of the high-water mark are lost: {detail}. It is not known how this node \
-         voted, so it must not return under its id. If the directory was moved, not mounted or restored in parts, bring the whole \
-         of it back. Otherwise replace the node, with an id that was never used: muster cluster replace {node} NEW_ID",
+        "node {node}: data directory {dir}: both copies of the high-water mark are lost: {detail}. This node's votes \
+         are unknown, so it must not rejoin under its id. If the directory was moved, is not mounted or was only \
+         partly restored, restore all of it. Otherwise replace the node, using an unused id: muster cluster replace \
+         {node} NEW_ID",
         dir = .dir.display()
     )]
     VotesLost {
@@ -83,7 +84,7 @@ pub enum Error {
         source: muster_tls::Error,
     },
     /// Too many files and connections are open, so that something else failed.
-    #[error("{source}. {}; now it is {limit}", muster_net::files::ADVICE)]
+    #[error("{source}; {} (the current limit is {limit})", muster_net::files::ADVICE)]
     OpenFiles {
         /// What failed.
         source: Box<Self>,

@@ -19,7 +19,7 @@ pub struct FsckArgs {
     /// Data directory of a stopped node
     #[arg(long, value_name = "DIR")]
     pub data: PathBuf,
-    /// A table for people, or JSON for scripts
+    /// Output format
     #[arg(long, short = 'o', value_enum, default_value = "table", value_name = "FORMAT")]
     pub output: OutputFormat,
 }
@@ -59,7 +59,7 @@ fn table(found: &Inspection) -> String {
     use std::fmt::Write as _;
     let mut text = String::new();
     let owner = found.identity.map_or_else(
-        || "of no node yet".to_owned(),
+        || "not assigned to a node yet".to_owned(),
         |identity| format!("node {} of cluster {:032x}", identity.node, identity.cluster),
     );
     let (log, state) = (&found.log, &found.state);
@@ -83,7 +83,7 @@ fn table(found: &Inspection) -> String {
         (
             "history",
             format!(
-                "{} ended jobs, {} by id, {} by key",
+                "{} finished jobs, {} indexed by id, {} by key",
                 state.ended_jobs, state.ids, state.keys
             ),
         ),
@@ -97,18 +97,19 @@ fn table(found: &Inspection) -> String {
         let _ = writeln!(text, "{kind:<11}{}: {}", part(finding.part), finding.text);
     }
     if found.more > 0 {
-        let _ = writeln!(text, "DAMAGE     {} more of it", found.more);
+        let _ = writeln!(text, "DAMAGE     {} more findings not shown", found.more);
     }
     let verdict = if found.is_whole() {
-        "All that was read is whole."
+        "No corruption was found."
     } else if found
         .findings
         .iter()
-        .any(|finding| finding.damage && finding.text.contains("it is not known how this node voted"))
+        .any(|finding| finding.damage && finding.text.contains("this node's votes are unknown"))
     {
-        "The votes of this node are lost: it must be replaced (docs/operations/recovery.md, Damaged data)."
+        "This node's votes are lost, so it must be replaced (docs/operations/recovery.md, Damaged data)."
     } else {
-        "The next start of this node refills it from the others (docs/operations/recovery.md, Damaged data)."
+        "On its next start, this node refills its data from the other nodes (docs/operations/recovery.md, Damaged \
+         data)."
     };
     let _ = writeln!(text, "{verdict}");
     text

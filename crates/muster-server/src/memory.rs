@@ -64,8 +64,8 @@ impl MemoryPlan {
             return Ok(());
         }
         Err(format!(
-            "memory_limit is {} bytes, must be 0 or at least {least}: log_tail, cache and buffers take {} of it, and live jobs need \
-             something, too",
+            "memory_limit is {} bytes; expected 0 or at least {least}, because log_tail, cache and buffers use {} \
+             and live jobs also need memory",
             self.limit, self.fixed
         ))
     }

@@ -46,10 +46,16 @@ pub(crate) fn serve(
     begin_at_zero();
     if !address.ip().is_loopback() {
         if tls.is_none() {
-            tracing::warn!(node, %address, "metrics are served in plain text: set metrics = true in [tls]");
+            tracing::warn!(
+                node, %address,
+                "metrics are served without TLS; set metrics = true in [tls] to encrypt them"
+            );
         }
         if key_file.is_none() {
-            tracing::warn!(node, %address, "metrics are served to whoever reaches this address: set key_file in [metrics]");
+            tracing::warn!(
+                node, %address,
+                "metrics are served without authentication; set key_file in [metrics] to require a key"
+            );
         }
     }
     tokio::spawn(keep(figures.clone()));
@@ -96,7 +102,7 @@ async fn answer(
     } else if let Some(file) = key_file
         && !tokio::task::spawn_blocking(move || shows_key(&request, &file)).await?
     {
-        let help = "send the key of [metrics] key_file as Authorization: Bearer KEY\n";
+        let help = "authentication required: send the key from [metrics] key_file as Authorization: Bearer KEY\n";
         ("401 Unauthorized\r\nwww-authenticate: Bearer", help.to_owned())
     } else {
         ("200 OK", figures.render())
@@ -121,7 +127,7 @@ pub(crate) fn key(file: &Path) -> Result<blake3::Hash, String> {
     if key.len() < KEY_BYTES_MIN || key.contains('\n') {
         let (bytes, lines) = (key.len(), key.lines().count());
         return Err(wrong(format!(
-            "has {bytes} bytes in {lines} lines, must be one line of at least {KEY_BYTES_MIN}"
+            "has {bytes} bytes in {lines} lines; expected one line of at least {KEY_BYTES_MIN} bytes"
         )));
     }
     Ok(blake3::hash(key.as_bytes()))
@@ -136,7 +142,7 @@ fn shows_key(request: &[u8], file: &Path) -> bool {
         let is_key = name.eq_ignore_ascii_case("authorization") && scheme.eq_ignore_ascii_case("bearer");
         is_key.then(|| blake3::hash(key.trim().as_bytes()))
     });
-    let key = key(file).inspect_err(|reason| tracing::warn!(reason, "a scrape is refused"));
+    let key = key(file).inspect_err(|reason| tracing::warn!(reason, "rejected a metrics request"));
     key.is_ok_and(|key| shown == Some(key))
 }
 

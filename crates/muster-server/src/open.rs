@@ -24,11 +24,14 @@ pub(crate) async fn open(node: &NodeConfig, options: StoreOptions, raft: &RaftOp
         };
         return Err(Error::Raft { node: node.id, source });
     }
-    warn!(node = node.id, data = %node.data.display(), damage, "the data is damaged; this node refills itself from the others");
+    warn!(
+        node = node.id, data = %node.data.display(), damage,
+        "the data is corrupt; refilling this node from the other nodes"
+    );
     let waited = muster_raft::wait_for_leader(raft, identity.cluster, damaged.members(), &damage).await;
     let leader = waited.map_err(|source| Error::Raft { node: node.id, source })?;
     let store = blocking(node, damaged, DamagedStore::empty).await?.map_err(refused)?;
-    info!(node = node.id, leader, "the damaged data was put aside");
+    info!(node = node.id, leader, "moved the corrupt data aside");
     Ok(store)
 }
 

@@ -11,7 +11,7 @@ pub struct RebuildArgs {
     /// Configuration file that lists all nodes
     #[arg(long, default_value = "cluster.toml", env = "MUSTER_CONFIG", value_name = "FILE")]
     pub config: std::path::PathBuf,
-    /// The node to rebuild; it must be stopped
+    /// Id of the node to rebuild. The node must be stopped
     #[arg(long, env = "MUSTER_NODE", value_name = "ID")]
     pub node: u64,
 }
@@ -24,7 +24,7 @@ pub fn rebuild(args: &RebuildArgs) -> Result<(), Error> {
         reason,
     };
     let node = config.node(args.node).map_err(invalid)?.clone();
-    let reason = "an operator asked for it with `muster node rebuild`";
+    let reason = "an operator requested it with `muster node rebuild`";
     let identity =
         Store::request_refill(config.store_options(&node), reason).map_err(|source| open::refusal(&node, source))?;
     if identity.node != node.id {
@@ -37,8 +37,9 @@ pub fn rebuild(args: &RebuildArgs) -> Result<(), Error> {
         });
     }
     muster_print::line(format_args!(
-        "The data of node {node} ({dir}) will be got anew from the other nodes. Start it:\n\n  muster server --config {config} \
-         --node {node}\n\nIt needs a leader among the others, and does not vote until it is done.",
+        "Node {node} ({dir}) will refill its data from the other nodes on its next start. Start it with:\n\n  \
+         muster server --config {config} --node {node}\n\nThe other nodes must have a leader. This node does not \
+         vote until the refill is complete.",
         node = node.id,
         dir = node.data.display(),
         config = args.config.display(),

@@ -53,7 +53,7 @@ impl ApplyObserver for RecordingSink {
             ..Applied::of(entry.core, entry.term, &entry.data, entry.commands, entry.applied)
         };
         if let Err(error) = self.log.append(&record) {
-            error!(%error, index = entry.index, "applied entries are not recorded any more");
+            error!(%error, index = entry.index, "stopped recording applied entries");
         }
     }
 }

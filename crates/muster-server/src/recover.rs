@@ -184,16 +184,16 @@ fn open_copy(
         reason,
     };
     if !data.join("identity.json").exists() {
-        return Err(failed("it holds no node of a cluster".to_owned()));
+        return Err(failed("it does not contain a cluster node's data".to_owned()));
     }
     offline::copy(data, working).map_err(|error| match error {
-        muster_store::Error::Locked { .. } => failed("the node runs; stop it first".to_owned()),
+        muster_store::Error::Locked { .. } => failed("the node is running; stop it first".to_owned()),
         error => data_error(data, error),
     })?;
     let store = Store::open(options).map_err(|error| data_error(data, error))?;
     let identity = store
         .identity()
-        .ok_or_else(|| failed("it holds no node of a cluster".to_owned()))?;
+        .ok_or_else(|| failed("it does not contain a cluster node's data".to_owned()))?;
     if identity.node != node {
         return Err(failed(format!(
             "it belongs to node {}, not to node {node}",
@@ -204,7 +204,7 @@ fn open_copy(
     let committed = state.applied();
     state.replay().map_err(|error| data_error(data, error))?;
     let facts = state.facts().filter(|facts| facts.cluster == identity.cluster);
-    let facts = facts.ok_or_else(|| failed("the cluster was never used: there is nothing to recover".to_owned()))?;
+    let facts = facts.ok_or_else(|| failed("the cluster was never used, so there is nothing to recover".to_owned()))?;
     let found = Inspected {
         node,
         cluster: identity.cluster,
@@ -233,13 +233,13 @@ async fn judge(
     let voters = &found.voters;
     if !voters.contains(&node.id) {
         return refused(format!(
-            "node {} does not vote in this cluster ({voters:?} do), so it may lack what they acknowledged",
+            "node {} is not a voter (the voters are {voters:?}), so it may be missing acknowledged entries",
             node.id
         ));
     }
     for lost in &request.lost {
         if *lost == node.id {
-            return refused(format!("node {lost} cannot be lost and survive"));
+            return refused(format!("node {lost} is the surviving node; remove it from --lost"));
         }
         if !facts.members.iter().any(|member| member.id == *lost) {
             return refused(format!(
@@ -251,8 +251,8 @@ async fn judge(
     let left: Vec<u64> = voters.iter().copied().filter(|id| !request.lost.contains(id)).collect();
     if left.len() * 2 > voters.len() {
         return refused(format!(
-            "nodes {left:?} are a majority of {voters:?}: start them and the cluster goes on without any loss. Name nodes as \
-             lost only when their disks are gone for good"
+            "nodes {left:?} are a majority of {voters:?}; start them, and the cluster continues without data loss. \
+             List nodes in --lost only if their disks are permanently lost"
         ));
     }
     let others = others(node.id, facts, &restore::members(request.config));
@@ -264,21 +264,23 @@ async fn judge(
         match answer {
             Some(answer) if answer.cluster.is_some_and(|cluster| cluster != found.cluster) => {
                 return refused(format!(
-                    "node {} answers and belongs to cluster {:032x}: this cluster seems to have been recovered before",
+                    "node {} is running and belongs to cluster {:032x}; this cluster appears to have been recovered \
+                     already",
                     member.id,
                     answer.cluster.unwrap_or_default()
                 ));
             }
             Some(_) if lost => {
                 return refused(format!(
-                    "node {} answers at {}: it is not lost. Start all nodes that are left and look at `muster cluster status`",
+                    "node {} is responding at {}, so it is not lost. Start all remaining nodes and check `muster \
+                     cluster status`",
                     member.id, member.peer
                 ));
             }
             Some(answer) => {
                 if let Some(leader) = answer.leader {
                     return refused(format!(
-                        "node {} follows leader {leader}: the cluster has a majority",
+                        "node {} is following leader {leader}, so the cluster has a quorum",
                         member.id
                     ));
                 }
@@ -289,9 +291,9 @@ async fn judge(
                 Some((_, position)) => compare(found, member.id, Some(*position))?,
                 None => {
                     return refused(format!(
-                        "node {0} was not named as lost and does not answer. Start it, or tell its log's end, which \
-                         `muster cluster recover --node {0} --inspect` prints on its machine: --survivor {0}=TERM.NODE.INDEX; or name it \
-                         as lost",
+                        "node {0} is not responding and is not listed in --lost. Start it, add it to --lost, or pass \
+                         its last log position as --survivor {0}=TERM.NODE.INDEX. To print that position, run \
+                         `muster cluster recover --node {0} --inspect` on its machine",
                         member.id
                     ));
                 }
@@ -320,7 +322,8 @@ fn others(own: u64, facts: &StateFacts, configured: &[MemberConfig]) -> Vec<Memb
 fn compare(found: &Inspected, other: u64, theirs: Option<LogPosition>) -> Result<(), RecoverError> {
     if further(theirs, Some(found.log_end)) {
         return Err(RecoverError::Refused(format!(
-            "node {other} has more: its log ends at {}, that of node {} at {}. Recover there",
+            "node {other} has a more recent log: it ends at {}, while the log of node {} ends at {}. Run the \
+             recovery on that node",
             position(theirs.unwrap_or(found.log_end)),
             found.node,
             position(found.log_end)
@@ -352,7 +355,7 @@ fn remove(dir: &Path) {
     if let Err(error) = std::fs::remove_dir_all(dir)
         && error.kind() != std::io::ErrorKind::NotFound
     {
-        tracing::warn!(%error, dir = %dir.display(), "cannot remove");
+        tracing::warn!(%error, dir = %dir.display(), "could not remove a temporary directory");
     }
 }
 
@@ -368,5 +371,5 @@ async fn blocking<R: Send + 'static>(
 ) -> Result<R, RecoverError> {
     tokio::task::spawn_blocking(work)
         .await
-        .map_err(|error| RecoverError::Refused(format!("the work did not end: {error}")))?
+        .map_err(|error| RecoverError::Refused(format!("the background task failed: {error}")))?
 }

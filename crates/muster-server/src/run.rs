@@ -69,7 +69,7 @@ async fn serve(args: ServerArgs) -> Result<(), Error> {
             payloads.check().await.map_err(unusable)?;
         }
         muster_print::line(format_args!(
-            "{} is right; node {} would run with:\n{:#?}\n{:#?}\n{:#?}",
+            "{} is valid; node {} would run with:\n{:#?}\n{:#?}\n{:#?}",
             args.config.display(),
             node.id,
             config,
@@ -86,7 +86,7 @@ async fn serve(args: ServerArgs) -> Result<(), Error> {
         tokio::select! {
             enrolled = certificates::enrol(&config, &node, token) => enrolled?,
             signal = &mut stop => {
-                info!(node = node.id, signal, "stopped before this node had a certificate");
+                info!(node = node.id, signal, "stopped before this node obtained a certificate");
                 return Ok(());
             }
         }
@@ -186,7 +186,7 @@ pub async fn start_node(
         for_databases = files.databases,
         for_other_nodes = files.peers,
         for_clients = files.clients,
-        "open files and connections"
+        "limits on open files and connections"
     );
     let payloads = open_payloads(config, node.id)?;
     let hub = NodeHub::new();
@@ -254,7 +254,10 @@ fn sink(hub: &Arc<NodeHub>, node: u64) -> Result<Arc<dyn ApplySink>, Error> {
         node,
         reason: format!("{RECORD_APPLIED}: {}: {error}", Path::new(&dir).display()),
     })?;
-    warn!(node, dir = %Path::new(&dir).display(), "every applied entry is recorded, which is for tests and slow");
+    warn!(
+        node, dir = %Path::new(&dir).display(),
+        "recording every applied entry; this is slow and intended only for tests"
+    );
     Ok(Arc::new(witness))
 }
 
@@ -279,7 +282,7 @@ impl RunningNode {
         if tokio::time::timeout(ABANDON, self.node.raft().abandon()).await.is_err() {
             warn!(
                 node = self.id,
-                "the log did not end in {ABANDON:?}; the process ends without waiting for it"
+                "the log did not shut down within {ABANDON:?}; exiting without waiting for it"
             );
         }
         // After a failure RocksDB's background jobs pause for a second, and closing a database waits for them.
@@ -292,7 +295,10 @@ impl RunningNode {
         self.node.raft().leave_lead().await;
         self.stop_api.send_replace(true);
         if tokio::time::timeout(STOP_CALLS, &mut self.api).await.is_err() {
-            warn!(node = self.id, "open calls did not end in {STOP_CALLS:?}; closing them");
+            warn!(
+                node = self.id,
+                "in-flight calls did not finish within {STOP_CALLS:?}; closing them"
+            );
             self.api.abort();
         }
         self.node.raft().shutdown().await;

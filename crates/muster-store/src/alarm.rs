@@ -101,12 +101,16 @@ impl Alarm {
         let listeners = std::mem::take(&mut raised.listeners);
         drop(raised);
         if damage {
-            tracing::error!(%error, "stored data is damaged; this node ends, and its next start refills it from the others");
+            tracing::error!(%error, "stored data is corrupt; this node is exiting, and will refill its data from the other nodes on its \
+                 next start");
             if let Err(failed) = note(&self.dir, &error.to_string()) {
-                tracing::error!(error = %failed, "the damage could not be noted; the next start may meet it again");
+                tracing::error!(
+                    error = %failed,
+                    "could not record the corruption; the next start may encounter it again"
+                );
             }
         } else {
-            tracing::error!(%error, "stored data cannot be read or written; this node ends");
+            tracing::error!(%error, "could not read or write stored data; this node is exiting");
         }
         for listener in listeners {
             listener(failure.clone());
@@ -153,7 +157,7 @@ fn read(dir: &Path, name: &str) -> Result<Option<String>> {
 pub(crate) fn reason(name: &str, bytes: &[u8]) -> String {
     match serde_json::from_slice::<Note>(bytes) {
         Ok(note) => note.reason,
-        Err(_) => format!("{name} says so, and cannot be read"),
+        Err(_) => format!("the marker file {name} exists, but cannot be read"),
     }
 }
 
@@ -205,7 +209,7 @@ mod tests {
 
         let alarm = Alarm::new(dir.path());
         assert!(alarm.read::<()>(Err(Error::damaged("row", "bad"))).is_err());
-        assert_eq!(noted(dir.path()).unwrap(), Some("row is damaged: bad".into()));
+        assert_eq!(noted(dir.path()).unwrap(), Some("row is corrupt: bad".into()));
         std::fs::write(dir.path().join(NOTE), "{").unwrap();
         assert!(noted(dir.path()).unwrap().is_some());
         note_divergence(dir.path(), "another hash").unwrap();

@@ -40,7 +40,9 @@ pub enum Error {
         source: rocksdb::Error,
     },
     /// The data directory was written by a newer Muster.
-    #[error("data is of format {found}, this program knows formats up to {newest}; start a newer program")]
+    #[error(
+        "the data uses format {found}, but this version supports formats up to {newest}; use a newer version of Muster"
+    )]
     NewerFormat {
         /// Format of the data directory.
         found: u32,
@@ -49,7 +51,8 @@ pub enum Error {
     },
     /// The data directory holds data of a feature level that this program does not understand.
     #[error(
-        "the data is of feature level {found}, this program understands levels up to {newest}; start a program that understands it"
+        "the data is at feature level {found}, but this version supports levels up to {newest}; use a newer version \
+         of Muster"
     )]
     NewerLevel {
         /// Level of the data.
@@ -58,7 +61,7 @@ pub enum Error {
         newest: u32,
     },
     /// A stored value has a version byte that this program does not know.
-    #[error("{what} has version {found}, this program knows versions up to {newest}")]
+    #[error("{what} has version {found}, but this binary supports versions up to {newest}")]
     UnknownVersion {
         /// Kind of value.
         what: &'static str,
@@ -68,7 +71,7 @@ pub enum Error {
         newest: u8,
     },
     /// A stored value has a field or variant that this program does not know: a newer one wrote it.
-    #[error("{what} was written by a newer program: {detail}; start that program")]
+    #[error("{what} was written by a newer version of Muster: {detail}; use that version")]
     NewerValue {
         /// Kind of value.
         what: &'static str,
@@ -76,7 +79,7 @@ pub enum Error {
         detail: String,
     },
     /// Bytes that are not what they should be.
-    #[error("{what} is damaged: {detail}")]
+    #[error("{what} is corrupt: {detail}")]
     Damaged {
         /// Kind of value or file.
         what: &'static str,
@@ -84,7 +87,7 @@ pub enum Error {
         detail: String,
     },
     /// A log entry's hash does not fit its bytes or its predecessor, or the entry is missing.
-    #[error("log entry {index} is damaged: {detail}")]
+    #[error("log entry {index} is corrupt: {detail}")]
     LogDamaged {
         /// Index of the entry.
         index: u64,
@@ -110,13 +113,13 @@ pub enum Error {
     },
     /// Both copies of the high-water mark are unreadable or missing beside data. Which votes this node gave is not known, so
     /// no refill makes it safe again: it must be replaced by a node with another id.
-    #[error("both copies of the high-water mark are lost: {detail}; it is not known how this node voted")]
+    #[error("both copies of the high-water mark are lost: {detail}; this node's votes are unknown")]
     MarkLost {
         /// What is wrong with them.
         detail: String,
     },
     /// The directory was marked: its data is to be thrown away and got anew from the other nodes.
-    #[error("the data is to be refilled from the other nodes: {reason}")]
+    #[error("the data must be refilled from the other nodes: {reason}")]
     ToRefill {
         /// Why, as it was noted.
         reason: String,
@@ -128,7 +131,7 @@ pub enum Error {
         reason: String,
     },
     /// The saved state ends before the log begins: entries between are lost.
-    #[error("state is saved up to {}, but the log begins only after {purged}", shown(*applied))]
+    #[error("the state is saved up to {}, but the log starts after {purged}", shown(*applied))]
     StateBelowLog {
         /// Applied position of the saved state.
         applied: Option<LogPosition>,
@@ -136,7 +139,7 @@ pub enum Error {
         purged: LogPosition,
     },
     /// An append that does not follow the log's last entry.
-    #[error("append at index {found}, but the log continues at {expected}")]
+    #[error("cannot append at index {found}; the next log index is {expected}")]
     NotContiguous {
         /// Index that may be appended.
         expected: u64,
@@ -144,7 +147,7 @@ pub enum Error {
         found: u64,
     },
     /// A read below the log's beginning.
-    #[error("log entry {index} was purged; the log begins after {purged}")]
+    #[error("log entry {index} was purged; the log starts after {purged}")]
     Purged {
         /// Index asked for.
         index: u64,
@@ -152,7 +155,7 @@ pub enum Error {
         purged: u64,
     },
     /// A value above its limit.
-    #[error("{what} has {size} bytes, at most {max} are allowed")]
+    #[error("{what} is {size} bytes long; the limit is {max} bytes")]
     TooLarge {
         /// Kind of value.
         what: &'static str,
@@ -177,13 +180,13 @@ pub enum Error {
         found_node: u64,
     },
     /// A data directory that was to be made holds something already.
-    #[error("{dir} is not empty; move away what is in it, or choose another data directory")]
+    #[error("{dir} is not empty; move its contents elsewhere, or choose another data directory")]
     NotEmpty {
         /// The directory.
         dir: PathBuf,
     },
     /// An earlier write or sync failed. What is on disk is unknown, so nothing is done any more: the node must exit.
-    #[error("storage failed before and does nothing any more: {reason}")]
+    #[error("storage is unavailable after an earlier failure: {reason}")]
     Failed {
         /// The first failure.
         reason: Arc<str>,

@@ -10,7 +10,7 @@ use crate::{Error, Result};
 
 /// Makes a directory and its parents.
 pub(crate) fn make_dir(dir: &Path) -> Result<()> {
-    std::fs::create_dir_all(dir).map_err(Error::io(format!("making directory {}", dir.display())))
+    std::fs::create_dir_all(dir).map_err(Error::io(format!("creating directory {}", dir.display())))
 }
 
 /// Makes entries of a directory (new, renamed, removed files) durable.

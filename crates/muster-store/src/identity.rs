@@ -131,7 +131,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Identity> {
             .transpose()?,
     };
     if text.checksum != checksum(&identity) {
-        return Err(Error::damaged(WHAT, "its checksum does not fit its lines"));
+        return Err(Error::damaged(WHAT, "its checksum does not match its content"));
     }
     if format > FORMAT { Err(newer) } else { Ok(identity) }
 }
@@ -156,7 +156,7 @@ pub(crate) fn owner(dir: &Path, mark: Option<&HighWaterMark>) -> Result<Ownershi
                 identity: None,
                 repaired: false,
             }),
-            _ => lost("they are missing beside an identity file".into()),
+            _ => lost("they are missing, although an identity file exists".into()),
         };
     };
     let Some(owner) = mark.owner else {

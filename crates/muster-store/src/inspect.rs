@@ -109,7 +109,7 @@ pub fn inspect(dir: &Path, progress: &mut dyn FnMut(Progress)) -> Result<Inspect
     if mark.refill == Refill::Emptying {
         found.note(
             Part::Directory,
-            "damaged data is being put aside; the next start goes on with it, so log and state are not looked at",
+            "corrupt data is being moved aside, which the next start will complete; the log and state were not checked",
         );
         return Ok(found);
     }
@@ -157,7 +157,7 @@ fn directory(dir: &Path, found: &mut Inspection) -> Result<HighWaterMark> {
     for name in HighWaterMarkFiles::damaged_copies(dir)? {
         found.fault(
             Part::Directory,
-            format!("{name} is damaged; the other copy serves, and the next start writes both anew"),
+            format!("{name} is corrupt; the other copy is intact, and the next start rewrites both"),
         );
     }
     match identity::owner(dir, mark.as_ref()) {
@@ -166,7 +166,7 @@ fn directory(dir: &Path, found: &mut Inspection) -> Result<HighWaterMark> {
             if repaired {
                 found.fault(
                     Part::Directory,
-                    "the identity file is damaged or lost; the next start writes it anew from the mark",
+                    "the identity file is corrupt or missing; the next start restores it from the high-water mark",
                 );
             }
         }
@@ -182,14 +182,14 @@ fn directory(dir: &Path, found: &mut Inspection) -> Result<HighWaterMark> {
     if refill::aside_exists(dir) {
         found.note(
             Part::Directory,
-            "damaged data was put aside in damaged/, and goes when the refill is complete",
+            "corrupt data was moved to damaged/, and will be deleted when the refill is complete",
         );
     }
     let mark = mark.unwrap_or_default();
     if mark.refill == Refill::Filling {
         found.note(
             Part::Directory,
-            "the node is being refilled, and does not vote until that is done",
+            "the node is being refilled, and does not vote until the refill is complete",
         );
     }
     Ok(mark)
@@ -204,7 +204,7 @@ fn state(dir: &Path, scratch: &Path, found: &mut Inspection, progress: &mut dyn 
     for path in generation::all(dir).unwrap_or_default() {
         if path != dir.join(generation::name(number)) {
             let text = format!(
-                "{} was left by an interrupted install, and goes with the next start",
+                "{} was left by an interrupted snapshot installation; the next start removes it",
                 path.display()
             );
             found.note(Part::Directory, text);
@@ -229,10 +229,10 @@ fn state(dir: &Path, scratch: &Path, found: &mut Inspection, progress: &mut dyn 
             match restored.core {
                 Ok(core) => {
                     if let Err(broken) = core.check_invariants() {
-                        found.fault(Part::State, format!("the rows contradict each other: {broken}"));
+                        found.fault(Part::State, format!("the rows are inconsistent: {broken}"));
                     }
                 }
-                Err(error) => found.fault(Part::State, format!("the rows do not make a state: {error}")),
+                Err(error) => found.fault(Part::State, format!("the rows do not form a valid state: {error}")),
             }
         }
         Err(error) => found.fault(Part::State, error),
@@ -255,7 +255,10 @@ fn joined(found: &mut Inspection) {
     {
         found.note(
             Part::State,
-            format!("the state contains {applied}, the log ends at {last}: a crash came after a snapshot"),
+            format!(
+                "the state contains {applied}, but the log ends at {last}: the node crashed after installing a \
+                 snapshot"
+            ),
         );
     }
 }
@@ -289,7 +292,10 @@ pub fn dump_log(dir: &Path, from: u64, to: u64, each: &mut dyn FnMut(LogEntry) -
 /// Takes the lock of a directory that is there, so that no node starts on it meanwhile.
 fn hold(dir: &Path) -> Result<File> {
     if !dir.join("mark-a").exists() && !dir.join(log::DIR).is_dir() {
-        let none = std::io::Error::new(std::io::ErrorKind::NotFound, "it has neither a mark nor a log");
+        let none = std::io::Error::new(
+            std::io::ErrorKind::NotFound,
+            "it has neither a high-water mark nor a log",
+        );
         return Err(Error::io(format!(
             "{} is not the data directory of a node",
             dir.display()

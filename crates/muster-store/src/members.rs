@@ -37,7 +37,7 @@ pub(crate) fn load(dir: &Path) -> BTreeMap<u64, String> {
 pub(crate) fn decode(bytes: &[u8]) -> Result<BTreeMap<u64, String>> {
     let text: Text = serde_json::from_slice(bytes).map_err(damaged)?;
     if text.checksum != checksum(&text.members) {
-        return Err(damaged("its checksum does not fit"));
+        return Err(damaged("its checksum does not match"));
     }
     Ok(text.members)
 }

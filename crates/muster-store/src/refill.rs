@@ -42,7 +42,7 @@ impl DamagedStore {
         let Ownership { identity, .. } = identity::owner(&options.dir, mark.as_ref())?;
         let (Some(mark), Some(identity)) = (mark, identity) else {
             return Err(Error::MarkLost {
-                detail: "they do not say to which node and cluster the data belongs".into(),
+                detail: "the remaining files do not identify the node and cluster".into(),
             });
         };
         if mark.level > options.level_max {
@@ -162,7 +162,7 @@ fn remove(path: &Path) -> Result<()> {
 pub(crate) fn remove_aside(dir: &Path) {
     let place = dir.join(ASIDE);
     if let Err(error) = remove(&place) {
-        tracing::warn!(%error, "the damaged data that was put aside stays");
+        tracing::warn!(%error, "could not delete the corrupt data that was moved aside");
     }
 }
 

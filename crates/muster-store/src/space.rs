@@ -107,7 +107,7 @@ impl SpaceGuard {
             tracing::warn!(
                 free,
                 ballast = held,
-                "the disk is full; the ballast is given up so that what is in flight can end"
+                "the disk is full; releasing the reserved space so that in-flight writes can finish"
             );
             // What it gave is for what is in flight, so it does not count as room.
         } else if *possible == Ballast::Possible
@@ -117,7 +117,7 @@ impl SpaceGuard {
             && free - reserve > size
         {
             if let Err(error) = make(&ballast, size) {
-                tracing::warn!(%error, "no room can be held back for a full disk; the node goes on without it");
+                tracing::warn!(%error, "could not reserve space for a full disk; continuing without a reserve");
                 drop(files::remove(&ballast));
                 *possible = Ballast::Impossible;
             }
@@ -132,7 +132,7 @@ impl SpaceGuard {
     /// Free bytes, the reserve, and the size of the file system.
     fn measure(&self) -> Result<(u64, u64, u64)> {
         let found = statvfs(&self.dir)
-            .map_err(|error| Error::io(format!("looking at the room in {}", self.dir.display()))(error.into()))?;
+            .map_err(|error| Error::io(format!("checking the free space in {}", self.dir.display()))(error.into()))?;
         let size = found.f_blocks.saturating_mul(found.f_frsize);
         let reserve = self.reserve.unwrap_or(RESERVE_MAX.min(size / RESERVE_SHARE));
         Ok((found.f_bavail.saturating_mul(found.f_frsize), reserve, size))
@@ -162,7 +162,7 @@ impl SpaceGuard {
 }
 
 fn make(path: &Path, size: u64) -> Result<()> {
-    let io = || Error::io(format!("making {}", path.display()));
+    let io = || Error::io(format!("creating {}", path.display()));
     let file = File::create(path).map_err(io())?;
     // Blocks that are taken, not a hole.
     fallocate(&file, FallocateFlags::empty(), 0, size).map_err(|error| io()(error.into()))?;

@@ -80,7 +80,10 @@ impl Store {
             refill::empty(dir, &files, mark)?;
         }
         if let (true, Some(identity)) = (repaired, &identity) {
-            tracing::warn!(dir = %dir.display(), "the identity file was damaged or lost; it is restored from the high-water mark");
+            tracing::warn!(
+                dir = %dir.display(),
+                "the identity file was corrupt or missing; restored it from the high-water mark"
+            );
             identity::save(dir, identity)?;
         }
         let refilling = mark.as_ref().is_some_and(|mark| mark.refill != Refill::No);
@@ -189,7 +192,7 @@ impl Store {
         if self.state.durable_applied() != Some(position) {
             return Err(Error::damaged(
                 "state",
-                format!("it is of {:?}, not of {position:?}", self.state.durable_applied()),
+                format!("it is at {:?}; expected {position:?}", self.state.durable_applied()),
             ));
         }
         self.log.purge(position)?;

@@ -17,14 +17,14 @@ const UNITS: [(&str, u64); 5] = [
     ("ms", 1),
 ];
 
-const FORM: &str = "a duration like 500ms, 30s, 1h30m or 7d in quotes";
+const FORM: &str = "a quoted duration such as 500ms, 30s, 1h30m or 7d";
 
 /// Reads numbers with units: `500ms`, `1m30s`, `7d`. Also longer spellings, fractions and ISO 8601: `1 hour`, `1.5h`, `PT90S`.
 /// A day has 24 hours.
 pub fn parse(text: &str) -> Result<Duration, String> {
     sum(text)
         .or_else(|| long_form(text))
-        .ok_or_else(|| format!("{text:?} is not a duration like 500ms, 30s, 1h30m or 7d"))
+        .ok_or_else(|| format!("{text:?} is not a duration such as 500ms, 30s, 1h30m or 7d"))
 }
 
 /// Reads a duration of a configuration file.
@@ -111,7 +111,7 @@ mod tests {
         ] {
             let error = parse(wrong).unwrap_err();
             assert!(
-                error.starts_with(&format!("{wrong:?} is not a duration like 500ms")),
+                error.starts_with(&format!("{wrong:?} is not a duration such as 500ms")),
                 "{error}"
             );
         }

@@ -11,8 +11,8 @@ use std::path::Path;
 pub enum NotText {
     /// A byte that UTF-8 does not have there, as in the code pages of Windows.
     #[error(
-        "line {line} has the byte 0x{byte:02x}, which is not UTF-8: save the file as UTF-8, or convert it, from a Western code \
-         page with `iconv -f WINDOWS-1252 -t UTF-8`"
+        "line {line} contains the byte 0x{byte:02x}, which is not valid UTF-8; save the file as UTF-8, or convert it \
+         from a Western code page with `iconv -f WINDOWS-1252 -t UTF-8`"
     )]
     NotUtf8 {
         /// Counted from 1.
@@ -21,7 +21,7 @@ pub enum NotText {
         byte: u8,
     },
     /// It begins as UTF-16 and does not go on so.
-    #[error("it begins as UTF-16, but goes on otherwise: save the file as UTF-8")]
+    #[error("it starts with a UTF-16 byte order mark, but is not valid UTF-16; save the file as UTF-8")]
     BrokenUtf16,
 }
 
@@ -36,7 +36,7 @@ pub fn read(path: &Path) -> io::Result<String> {
 pub fn read_secret(path: &Path) -> io::Result<String> {
     if fs::metadata(path)?.permissions().mode() & 0o007 != 0 {
         let reason = format!(
-            "everybody on this machine has access to it: chmod o-rwx {}",
+            "it is accessible to all users of this machine; run chmod o-rwx {}",
             path.display()
         );
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
@@ -135,7 +135,7 @@ mod tests {
     fn other_encodings_are_refused_with_the_place() {
         let refused = |bytes: &[u8]| decode(bytes).unwrap_err().to_string();
         let error = refused(b"a = 1\nb = \"Zo\xeb\"\n");
-        assert!(error.starts_with("line 2 has the byte 0xeb"), "{error}");
+        assert!(error.starts_with("line 2 contains the byte 0xeb"), "{error}");
         assert!(error.contains("save the file as UTF-8"), "{error}");
         assert_eq!(decode(b"\xff\xfea\0b"), Err(NotText::BrokenUtf16));
         assert_eq!(decode(b"\xff\xfe\x00\xd8"), Err(NotText::BrokenUtf16), "half a pair");

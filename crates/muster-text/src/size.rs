@@ -13,7 +13,7 @@ const UNITS: [(&str, u64); 5] = [
     ("B", 1),
 ];
 
-const FORM: &str = "a size like 512KiB, 64MiB or 2GiB in quotes";
+const FORM: &str = "a quoted size such as 512KiB, 64MiB or 2GiB";
 
 /// Reads a whole number and its unit.
 pub fn parse(text: &str) -> Result<u64, String> {
@@ -24,7 +24,10 @@ pub fn parse(text: &str) -> Result<u64, String> {
         number.trim().parse::<u64>().ok()?.checked_mul(*unit)
     };
     read().ok_or_else(|| {
-        format!("{text:?} is not a size; write a whole number and B, KiB, MiB, GiB or TiB, like 512KiB, 64MiB or 2GiB")
+        format!(
+            "{text:?} is not a size; expected a whole number followed by B, KiB, MiB, GiB or TiB, such as 512KiB, \
+             64MiB or 2GiB"
+        )
     })
 }
 
@@ -33,7 +36,7 @@ pub fn deserialize<'de, D: Deserializer<'de>, T: TryFrom<u64>>(deserializer: D) 
     deserializer.deserialize_str(Written {
         parse: |text| {
             let bytes = parse(text)?;
-            T::try_from(bytes).map_err(|_| format!("{text:?} is more than this machine can address"))
+            T::try_from(bytes).map_err(|_| format!("{text:?} exceeds the address space of this machine"))
         },
         form: FORM,
     })
@@ -59,7 +62,7 @@ mod tests {
         check("0B", 0);
         for wrong in ["", "64", "256MB", "64M", "-1MiB", "1.5MiB", "99999999999GiB", "MiB"] {
             let error = parse(wrong).unwrap_err();
-            assert!(error.contains("like 512KiB, 64MiB"), "{error}");
+            assert!(error.contains("such as 512KiB, 64MiB"), "{error}");
         }
     }
 }

@@ -50,7 +50,8 @@ impl Authority {
     pub fn create(certificate: &Path, key: &Path, domain: Option<&str>) -> Result<Self, Error> {
         for file in [certificate, key] {
             if file.exists() {
-                let reason = "exists already; an authority is made once. For another cluster choose another folder";
+                let reason = "already exists; a certificate authority is created only once. For another cluster, \
+                     choose a different directory";
                 return Err(Error::file(file, reason));
             }
         }
@@ -61,7 +62,7 @@ impl Authority {
             return Err(Error::Value {
                 field: "domain",
                 value: domain,
-                allowed: "must be a name like jobs.example.com".to_owned(),
+                allowed: "but must be a name such as jobs.example.com".to_owned(),
             });
         }
         let mut params = own(&pair);
@@ -89,7 +90,8 @@ impl Authority {
             }
         }
         let reason = format!(
-            "has no authority made by `muster tls init` to which {} belongs; other authorities sign certificates with their own tools",
+            "contains no certificate authority created by `muster tls init` that matches {}; to use another \
+             authority, sign certificates with its own tools",
             key.display()
         );
         Err(Error::file(certificate, reason))
@@ -152,7 +154,8 @@ impl Authority {
             return Err(Error::Value {
                 field: "host",
                 value: host.to_owned(),
-                allowed: "must be a name like jobs.example.com or an address like 10.0.0.1, without a port".to_owned(),
+                allowed: "but must be a name such as jobs.example.com or an address such as 10.0.0.1, without a port"
+                    .to_owned(),
             });
         }
         dns(host)
@@ -216,7 +219,7 @@ mod tests {
         let again = Authority::create(&path("tls/ca.pem"), &path("tls/ca.key"), None)
             .err()
             .unwrap();
-        assert!(again.to_string().contains("exists already"), "{again}");
+        assert!(again.to_string().contains("already exists"), "{again}");
         let authority = Authority::open(&path("tls/ca.pem"), &path("tls/ca.key")).unwrap();
         assert_eq!(authority.domain(), made.domain());
 
@@ -250,6 +253,9 @@ mod tests {
             .unwrap();
         assert!(refused.to_string().contains("domain is"), "{refused}");
         let other = Authority::open(&path("a.pem"), &path("a.key")).err().unwrap();
-        assert!(other.to_string().contains("has no authority"), "{other}");
+        assert!(
+            other.to_string().contains("contains no certificate authority"),
+            "{other}"
+        );
     }
 }

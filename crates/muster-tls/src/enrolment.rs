@@ -62,7 +62,7 @@ impl Authority {
     /// Signs for the key that a node has made.
     pub(crate) fn enrol(&self, holder: &Subject, days: u32, public_key: &[u8]) -> Result<String, Error> {
         let point = public_key.try_into().map(Point).ok().filter(|point| point.0[0] == 4);
-        let point = point.ok_or_else(|| Error::make("the node showed no key that can be used"))?;
+        let point = point.ok_or_else(|| Error::make("the node did not present a usable public key"))?;
         let made = self.sign(holder, days, &point)?;
         Ok(made.pem())
     }

@@ -24,7 +24,7 @@ pub enum Error {
         allowed: String,
     },
     /// A certificate could not be made.
-    #[error("the certificate cannot be made: {0}")]
+    #[error("could not create the certificate: {0}")]
     Make(String),
 }
 

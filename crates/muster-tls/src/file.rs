@@ -35,11 +35,12 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
 /// The same of its bytes.
 pub(crate) fn certificates_in(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, Error> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem(bytes)).collect();
-    let found = found.map_err(|error| Error::file(path, format!("a certificate cannot be read: {error}")))?;
+    let found =
+        found.map_err(|error| Error::file(path, format!("contains a certificate that cannot be parsed: {error}")))?;
     if found.is_empty() {
         return Err(Error::file(
             path,
-            "has no certificate that begins with -----BEGIN CERTIFICATE-----",
+            "contains no certificate; expected a block that starts with -----BEGIN CERTIFICATE-----",
         ));
     }
     Ok(found)
@@ -50,7 +51,7 @@ pub(crate) fn key_in(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>
     PrivateKeyDer::from_pem_slice(&pem(bytes)).map_err(|error| {
         Error::file(
             path,
-            format!("has no key that can be used: {error}; it is to be in PEM and without a password"),
+            format!("contains no usable key: {error}; expected an unencrypted key in PEM format"),
         )
     })
 }

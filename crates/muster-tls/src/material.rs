@@ -82,8 +82,8 @@ impl Material {
         let own = read(&chain, &options.certificate)?;
         let name = own.nodes().find(|name| name.node == node).ok_or_else(|| {
             let reason = format!(
-                "is not the certificate of node {node}: its names are {:?}, and one must be node-{node}.DOMAIN, with the same domain \
-                 for all nodes of the cluster",
+                "is not the certificate of node {node}: its names are {:?}, but one must be node-{node}.DOMAIN, with \
+                 the same domain for all nodes in the cluster",
                 own.names
             );
             Error::file(&options.certificate, reason)
@@ -176,7 +176,7 @@ fn why(error: &rustls::Error) -> String {
         return error.to_string();
     };
     match reason {
-        UnknownIssuer => "was not signed by an authority whose certificate is in `authority`".to_owned(),
+        UnknownIssuer => "was not signed by any certificate authority in `authority`".to_owned(),
         Expired | ExpiredContext { .. } => {
             "has expired, or one of its intermediate certificates has; see `muster tls show`".to_owned()
         }

@@ -58,7 +58,7 @@ impl TlsOptions {
         Err(Error::Value {
             field: given.0,
             value: given.1.display().to_string(),
-            allowed: format!("which needs {missing} as well"),
+            allowed: format!("which also requires {missing}"),
         })
     }
 

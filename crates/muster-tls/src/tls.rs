@@ -69,14 +69,14 @@ impl Tls {
 
     /// The node of this cluster that a caller's certificate names; an error says what it names instead.
     pub fn caller(&self, certificate: Option<&CertificateDer<'_>>) -> Result<u64, String> {
-        let certificate = certificate.ok_or("the caller showed no certificate")?;
+        let certificate = certificate.ok_or("the caller did not present a certificate")?;
         let read = Certificate::parse(certificate)?;
         let current = self.0.current.load();
         let domain = &current.1.domain;
         let found = read.nodes().find(|name| name.domain == *domain);
         found.map(|name| name.node).ok_or_else(|| {
             format!(
-                "the caller's certificate names {:?}, no node of {domain}, the domain of this cluster",
+                "the caller's certificate is for {:?}, which is not a node of this cluster's domain {domain}",
                 read.names
             )
         })
@@ -117,7 +117,7 @@ impl Tls {
                 Ok(false) => broken = None,
                 Ok(true) => {
                     broken = None;
-                    tracing::info!(node = self.0.node, "changed certificates are in force");
+                    tracing::info!(node = self.0.node, "reloaded the changed certificates");
                 }
                 Err(error) => {
                     // Several files are not written in one moment: it counts if it is still so at the next look, and is told once.
@@ -125,7 +125,10 @@ impl Tls {
                     let times = if known == error { times + 1 } else { 1 };
                     if times == 2 {
                         metrics::counter!("muster_certificate_refused_total").increment(1);
-                        tracing::error!(node = self.0.node, %error, "changed certificates cannot be used; the old ones stay in force");
+                        tracing::error!(
+                            node = self.0.node, %error,
+                            "could not load the changed certificates; continuing with the previous ones"
+                        );
                     }
                     broken = Some((times, error));
                 }
@@ -193,7 +196,7 @@ mod tests {
         std::fs::write(&own.certificate, "half a").unwrap();
         let error = tls.look().unwrap_err().to_string();
         assert!(
-            error.contains("node-1.pem") && error.contains("has no certificate"),
+            error.contains("node-1.pem") && error.contains("contains no certificate"),
             "{error}"
         );
         assert!(Arc::ptr_eq(&before, &tls.api()));
@@ -293,10 +296,10 @@ mod tests {
             .unwrap();
         let refused = tls.caller(Some(&first(&client))).unwrap_err();
         assert!(
-            refused.contains("no node of") && refused.contains("muster.internal"),
+            refused.contains("not a node of") && refused.contains("muster.internal"),
             "{refused}"
         );
-        assert!(tls.caller(None).unwrap_err().contains("no certificate"));
+        assert!(tls.caller(None).unwrap_err().contains("did not present a certificate"));
         let (other, _) = folder(&[2]);
         assert!(tls.caller(Some(&first(&options(other.path(), 2).certificate))).is_err());
     }

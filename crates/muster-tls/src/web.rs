@@ -42,7 +42,7 @@ pub fn web_roots(ca: Option<&Path>) -> Result<Vec<CertificateDer<'static>>, Stri
 /// Reads the root certificates in a PEM file.
 pub fn web_authorities(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let text = std::fs::read(file).map_err(|error| format!("cannot be read: {error}"))?;
-    let unusable = |error: &dyn Error| format!("has a certificate that cannot be used: {error}");
+    let unusable = |error: &dyn Error| format!("contains an unusable certificate: {error}");
     let mut found = Vec::new();
     for certificate in CertificateDer::pem_slice_iter(&pem(&text)) {
         let certificate = certificate.map_err(|error| unusable(&error))?;
@@ -50,7 +50,11 @@ pub fn web_authorities(file: &Path) -> Result<Vec<CertificateDer<'static>>, Stri
         found.push(certificate);
     }
     if found.is_empty() {
-        return Err("has no certificate that begins with -----BEGIN CERTIFICATE-----; `openssl x509 -inform der` converts other files".to_owned());
+        return Err(
+            "contains no certificate; expected a block that starts with -----BEGIN CERTIFICATE-----. Convert DER \
+             files with `openssl x509 -inform der`"
+                .to_owned(),
+        );
     }
     Ok(found)
 }

@@ -82,7 +82,7 @@ async fn a_node_that_differs_from_a_majority_ends_and_is_rebuilt_by_one_command(
         .await;
         let log = cluster.log(victim);
         assert_eq!(code, Some(5), "{log}");
-        assert!(log.contains("has hash") && log.contains("a majority has"), "{log}");
+        assert!(log.contains("has hash") && log.contains("the majority has"), "{log}");
         // The others go on.
         ids.extend(enqueue(&client, 20).await);
         // It must not come back as it is.
@@ -105,7 +105,7 @@ async fn a_node_that_differs_from_a_majority_ends_and_is_rebuilt_by_one_command(
         assert_eq!(rebuilt.code, Some(0), "{rebuilt:?}");
         cluster.start_node(victim);
         eventually("the node is refilled", LONG, || async {
-            cluster.log(victim).contains("the data is complete again").then_some(())
+            cluster.log(victim).contains("refill complete").then_some(())
         })
         .await;
         cluster.agree().await;
@@ -134,10 +134,7 @@ async fn without_a_majority_it_is_told_and_nobody_ends() {
     let leader = cluster.leader().await;
     for id in [victim, leader] {
         eventually("it is told", LONG, || async {
-            cluster
-                .log(id)
-                .contains("no majority says which is right")
-                .then_some(())
+            cluster.log(id).contains("no majority agrees on either").then_some(())
         })
         .await;
     }

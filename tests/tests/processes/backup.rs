@@ -179,7 +179,7 @@ async fn a_cluster_is_restored_to_exactly_what_it_was() {
     // Now it dies while it makes a backup.
     let making = create(&old, leader);
     eventually("the backup has begun", LONG, || async {
-        let running = old.log(leader).contains("backup made") || running(dir.path());
+        let running = old.log(leader).contains("backup completed") || running(dir.path());
         running.then_some(())
     })
     .await;
@@ -377,7 +377,7 @@ async fn what_is_not_set_up_is_said() {
     let empty = ["backup", "verify", "--url", &place, "--any-signer"];
     let missing = muster(&empty, &[]).await;
     assert!(
-        missing.code == Some(2) && missing.stderr.contains("no such directory"),
+        missing.code == Some(2) && missing.stderr.contains("the directory does not exist"),
         "{missing:?}"
     );
     std::fs::create_dir(&place).unwrap();

@@ -46,7 +46,7 @@ async fn run_all(client: &Client, ids: &[JobId]) {
 async fn refilled(cluster: &Cluster, node: u64) {
     eventually("the node is refilled", LONG, || async {
         let status = cluster.status(node).await?;
-        (!status.storage.refilling && cluster.log(node).contains("the data is complete again")).then_some(())
+        (!status.storage.refilling && cluster.log(node).contains("refill complete")).then_some(())
     })
     .await;
 }
@@ -85,7 +85,7 @@ async fn nodes_with_damaged_data_come_back_by_themselves() {
         cluster.agree().await;
         let log = cluster.log(victim);
         assert!(
-            log.contains("the data is damaged") && log.contains("does not vote"),
+            log.contains("the data is corrupt") && log.contains("does not vote"),
             "{log}"
         );
         eventually("the damaged data goes", LONG, || async {
@@ -174,7 +174,7 @@ async fn a_node_that_lost_its_votes_must_be_replaced() {
     let exit = cluster.run_to_exit(&cluster.config(), victim).await;
     assert_eq!(exit.code, Some(4), "{exit:?}");
     assert!(
-        exit.stderr.contains("is an older copy") && exit.stderr.contains(&command),
+        exit.stderr.contains("is an outdated copy") && exit.stderr.contains(&command),
         "{exit:?}"
     );
     all_there(&client, &ids).await;
@@ -194,10 +194,7 @@ async fn a_damaged_majority_waits_and_throws_nothing_away() {
     cluster.start_all();
     for victim in [2, 3] {
         eventually("the node says that it waits", LONG, || async {
-            cluster
-                .log(victim)
-                .contains("Nothing has been thrown away")
-                .then_some(())
+            cluster.log(victim).contains("No data has been deleted").then_some(())
         })
         .await;
     }
@@ -256,7 +253,9 @@ async fn damage_that_a_running_node_meets_ends_it_and_the_next_start_refills() {
     assert_eq!(code, Some(5), "{}", cluster.log(victim));
     assert!(cluster.data(victim).join("damage.json").exists());
     assert!(
-        cluster.log(victim).contains("its next start refills it"),
+        cluster
+            .log(victim)
+            .contains("will refill its data from the other nodes on its next start"),
         "{}",
         cluster.log(victim)
     );
@@ -284,7 +283,7 @@ async fn a_stopped_node_can_be_looked_into() {
 
     let whole = cluster.muster_beside(&["fsck", "--data", &data]).await;
     assert_eq!(whole.code, Some(0), "{whole:?}");
-    assert!(whole.stdout.contains("All that was read is whole."), "{whole:?}");
+    assert!(whole.stdout.contains("No corruption was found."), "{whole:?}");
     let json = cluster.muster_beside(&["fsck", "--data", &data, "-o", "json"]).await;
     let found: serde_json::Value = serde_json::from_str(&json.stdout).unwrap();
     assert_eq!(
@@ -336,7 +335,7 @@ async fn a_stopped_node_can_be_looked_into() {
     let damaged = cluster.muster_beside(&["fsck", "--data", &data]).await;
     assert_eq!(damaged.code, Some(1), "{damaged:?}");
     assert!(
-        damaged.stdout.contains("DAMAGE") && damaged.stdout.contains("refills it from the others"),
+        damaged.stdout.contains("DAMAGE") && damaged.stdout.contains("refills its data from the other nodes"),
         "{damaged:?}"
     );
     assert_eq!(
@@ -375,5 +374,5 @@ async fn an_operator_can_have_a_node_rebuilt() {
     cluster.terminate(victim).await;
     cluster.start_node(victim);
     cluster.agree().await;
-    assert_eq!(cluster.log(victim).matches("was put aside").count(), 1);
+    assert_eq!(cluster.log(victim).matches("moved the corrupt data aside").count(), 1);
 }

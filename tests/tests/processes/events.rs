@@ -30,7 +30,7 @@ async fn a_secret_event_reaches_its_jobs_once_whoever_leads() {
     cluster
         .muster("event rule set own --on paid mail --payload 1")
         .await
-        .bad(&["payload", "that of the event"]);
+        .bad(&["payload", "inherits it from the event"]);
     let wait = async || {
         let options = Enqueue::new().wait_for(WaitFor::new("paid", "order-7"));
         client

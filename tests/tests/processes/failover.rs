@@ -32,7 +32,7 @@ async fn a_leader_that_is_stopped_hands_over_first() {
         led.push(cluster.status(id).await.unwrap().leader_id);
     }
     assert!(led.iter().any(|now| now.is_some_and(|now| now != leader)), "{led:?}");
-    assert!(cluster.log(leader).contains("handing over the lead"));
+    assert!(cluster.log(leader).contains("transferring leadership"));
     let second = client.enqueue_raw(job("stopped"), Enqueue::new()).await.unwrap();
     for id in [first.id, second.id] {
         assert_eq!(client.get(id).await.unwrap().state, JobState::Available);
@@ -419,7 +419,7 @@ async fn a_node_that_missed_what_was_purged_gets_a_snapshot() {
     eventually("both purge what the other one lacks", LONG, || async {
         let purged = |id: &u64| {
             let log = cluster.log(*id);
-            let upto = log.split("the log is purged upto=").skip(1);
+            let upto = log.split("purged the log upto=").skip(1);
             let numbers = upto.filter_map(|rest| rest.split(' ').next()?.parse::<u64>().ok());
             numbers.max() > Some(20)
         };

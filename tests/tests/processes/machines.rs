@@ -223,7 +223,7 @@ async fn three_machines_are_a_cluster_and_a_fourth_joins() {
     eventually("node 2 shows its new certificate", LONG, || async {
         machines
             .log(2)
-            .contains("changed certificates are in force")
+            .contains("reloaded the changed certificates")
             .then_some(())
     })
     .await;

@@ -340,7 +340,7 @@ async fn muster_dev_says_what_to_type_next() {
         .expect("it says where the data is");
     let data = data
         .trim()
-        .strip_suffix(" (removed at the end)")
+        .strip_suffix(" (removed on exit)")
         .expect("it says what becomes of them");
     assert!(!Path::new(data).exists(), "{data}");
 }

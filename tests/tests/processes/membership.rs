@@ -129,7 +129,7 @@ async fn a_node_is_added_and_a_member_is_removed() {
     let seen = status(&cluster).await;
     assert_eq!((role(&seen, 4), seen.next_node_id), ("follower", 5));
     cluster.agree().await;
-    assert!(cluster.log(4).contains("the join was accepted"));
+    assert!(cluster.log(4).contains("join request accepted"));
 
     // Its start does not need the token any more, nor is it disturbed by it.
     cluster.kill(4);
@@ -252,7 +252,7 @@ async fn tokens_are_made_listed_and_revoked() {
     assert_eq!(exit.code, REFUSED);
     let last = exit.stderr.lines().last().unwrap();
     assert!(
-        last.contains("may not join") && !last.contains(first.rsplit('.').next().unwrap()),
+        last.contains("is not allowed to join") && !last.contains(first.rsplit('.').next().unwrap()),
         "{last}"
     );
 
@@ -289,7 +289,7 @@ async fn tokens_are_made_listed_and_revoked() {
         .run_to_exit_with(&config(5), 5, &["--join", &other[..other.len() - 1]])
         .await;
     assert_eq!(exit.code, Some(2), "{exit:?}");
-    assert!(exit.stderr.contains("not a join token"), "{exit:?}");
+    assert!(exit.stderr.contains("invalid join token"), "{exit:?}");
     // Without a token a node that is no member is told how to become one.
     let exit = cluster.run_to_exit(&config(7), 7).await;
     assert_eq!(exit.code, REFUSED, "{exit:?}");
@@ -347,7 +347,7 @@ async fn the_lead_goes_where_it_is_told_to() {
     cluster
         .muster(&format!("cluster transfer-leader {leader}"))
         .await
-        .bad(&["CANNOT_LEAD", "leads already"]);
+        .bad(&["CANNOT_LEAD", "is already the leader"]);
     cluster
         .muster("cluster transfer-leader 9")
         .await
@@ -363,7 +363,7 @@ async fn the_lead_goes_where_it_is_told_to() {
     cluster
         .muster(&format!("cluster transfer-leader {leader}"))
         .await
-        .bad(&["CANNOT_LEAD", "does not answer"]);
+        .bad(&["CANNOT_LEAD", "is not responding"]);
     cluster.start_node(leader);
     cluster.agree().await;
 }
@@ -514,7 +514,7 @@ async fn a_change_is_given_up() {
     cluster.start_joining(4, made.stdout.trim());
     // It is stopped as soon as it was let in, so that it cannot catch up.
     eventually("the join has begun", LONG, || async {
-        cluster.log(4).contains("the join was accepted").then_some(())
+        cluster.log(4).contains("join request accepted").then_some(())
     })
     .await;
     cluster.pause(4);
@@ -560,7 +560,7 @@ async fn a_node_joins_after_the_log_was_purged() {
         ids.insert(enqueued.unwrap().id.to_string());
     }
     eventually("all purge their logs", LONG, || async {
-        let purged = |id: &u64| cluster.log(*id).contains("the log is purged");
+        let purged = |id: &u64| cluster.log(*id).contains("purged the log");
         cluster.ids().iter().all(purged).then_some(())
     })
     .await;

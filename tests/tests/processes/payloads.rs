@@ -75,7 +75,7 @@ async fn a_large_payload_comes_to_its_worker_as_it_was_sent() {
     cluster
         .muster(&format!("{enqueue} --timeout 2s"))
         .await
-        .bad(&["the payload cannot be stored"]);
+        .bad(&["could not store the payload"]);
     cluster
         .muster(&format!("job get {id} --payload"))
         .await

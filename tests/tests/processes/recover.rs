@@ -79,16 +79,16 @@ async fn a_cluster_that_lost_its_majority_goes_on_with_what_is_left() {
     cluster.agree().await;
     let old_id = client.cluster_status().await.unwrap().cluster_id;
 
-    refused(&cluster, &["--lost", "2,3"], "the node runs").await;
+    refused(&cluster, &["--lost", "2,3"], "the node is running").await;
     cluster.kill_all();
     drop(client);
     refused(&cluster, &["--lost", "3"], "are a majority").await;
     refused(&cluster, &["--lost", "2,3,4"], "node 4 is not a member").await;
-    refused(&cluster, &["--lost", "1,2"], "cannot be lost and survive").await;
+    refused(&cluster, &["--lost", "1,2"], "is the surviving node").await;
     // What only the old majority knows, and node 1 never hears of.
     let spare = [2, 3].map(|id| (id, cluster.path().join(format!("spare-{id}"))));
     cluster.start_node(2);
-    refused(&cluster, &["--lost", "2,3"], "node 2 answers").await;
+    refused(&cluster, &["--lost", "2,3"], "node 2 is responding").await;
     cluster.start_node(3);
     cluster.leader().await;
     refused(&cluster, &["--lost", "2,3"], "it is not lost").await;

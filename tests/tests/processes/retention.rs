@@ -162,5 +162,5 @@ async fn what_was_revived_and_succeeded_does_not_run_again_when_the_history_has_
     let shown = client.workflow(flow.parse().unwrap()).await.unwrap();
     assert_eq!(shown.members[0].state, None, "its last run is forgotten");
     let retry = cluster.muster(&format!("workflow retry {flow}")).await;
-    retry.bad(&["nothing failed"]);
+    retry.bad(&["no failed jobs"]);
 }

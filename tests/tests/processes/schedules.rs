@@ -22,7 +22,7 @@ async fn each_tick_runs_once_while_leaders_die_on_it() {
     let create = "schedule create pulse --every 1s --overlap allow tick -o json";
     let made = cluster.muster(create).await.json();
     assert_eq!((&made["every_ms"], &made["overlap"]), (&1_000.into(), &"allow".into()));
-    cluster.muster(create).await.bad(&["exists already"]);
+    cluster.muster(create).await.bad(&["already exists"]);
 
     for _ in 0..3 {
         let leader = cluster.leader().await;

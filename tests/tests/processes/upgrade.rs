@@ -134,10 +134,7 @@ async fn a_rolling_upgrade_under_load_fails_no_call() {
     for id in cluster.ids() {
         // A follower may be a moment behind.
         eventually("the level is in force on every node", LONG, || async {
-            cluster
-                .log(id)
-                .contains("a feature level comes into force")
-                .then_some(())
+            cluster.log(id).contains("feature level activated").then_some(())
         })
         .await;
     }
@@ -203,7 +200,7 @@ async fn an_older_program_stops_before_the_entry_that_it_does_not_understand() {
     .await;
     let log = cluster.log(3);
     assert_eq!(code, Some(4), "{log}");
-    let needed = format!("needs a program that understands feature level {LEVEL_MAX}");
+    let needed = format!("requires feature level {LEVEL_MAX}");
     assert!(log.contains(&needed), "{log}");
     cluster.set_arguments(3, &[]);
     cluster.start_node(3);

@@ -132,7 +132,7 @@ async fn a_workflow_goes_on_after_its_leader_and_from_where_it_failed() {
         assert!(shown.stdout.contains(told), "{told}: {}", shown.stdout);
     }
     let refused = cluster.muster(&format!("workflow retry {id}")).await;
-    refused.bad(&["nothing failed"]);
+    refused.bad(&["no failed jobs"]);
     worker.stop().await;
     cluster.start_node(leader);
     cluster.agree().await;
@@ -146,7 +146,7 @@ async fn what_is_no_workflow_is_refused_and_a_cancel_ends_all_jobs() {
     for (text, told) in [
         (
             "[job.a]\nkind = \"k\"\nafter = [\"b\"]",
-            &["\"b\"", "the name of a job of this workflow"][..],
+            &["\"b\"", "the name of a job in this workflow"][..],
         ),
         (
             "[job.a]\nkind = \"k\"\nafter = [\"b\"]\n[job.b]\nkind = \"k\"\nafter = [\"a\"]",
@@ -160,11 +160,14 @@ async fn what_is_no_workflow_is_refused_and_a_cancel_ends_all_jobs() {
     std::fs::write(&file, IMPORT).unwrap();
     let id = cluster.muster(&run).await.good().stdout.trim().to_owned();
     let other = format!("workflow get {}", JobId::new());
-    cluster.muster(&other).await.bad(&["does not exist, or ended long ago"]);
+    cluster
+        .muster(&other)
+        .await
+        .bad(&["does not exist, or is no longer retained"]);
     cluster
         .muster(&format!("workflow retry {id}"))
         .await
-        .bad(&["has not ended"]);
+        .bad(&["has not finished"]);
     let cancelled = cluster.muster(&format!("workflow cancel {id} -o json")).await.json();
     assert_eq!((&cancelled["cancelled"], &cancelled["running"]), (&4.into(), &0.into()));
     let listed = cluster.muster("workflow list -o json").await.json();

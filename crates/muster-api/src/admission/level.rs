@@ -16,7 +16,7 @@ impl Api {
             self.linearize(deadline).await?;
         }
         if self.raft().read(Core::level) < THIRD_RELEASE {
-            let allowed = "absent until `muster cluster upgrade` has been run";
+            let allowed = "no value until `muster cluster upgrade` has been run";
             return Err(Violation::new(Reason::OutOfRange, field, "given", allowed).into());
         }
         Ok(())

@@ -37,7 +37,7 @@ impl Owners {
         match self.by_name.get(owner(job, &self.caller)) {
             Some(Ok(owner)) => Ok(owner),
             Some(Err(error)) => Err(error.clone()),
-            None => Err(Error::Internal("a job without an owner".to_owned())),
+            None => Err(Error::Internal("the job has no tenant".to_owned())),
         }
     }
 
@@ -119,7 +119,7 @@ pub(crate) fn check_one_owner(jobs: &[v1::JobSpec], caller: &str) -> Result<(), 
             Reason::FieldsExclusive,
             format!("jobs[{at}].tenant"),
             validate::shown(owner(&jobs[at], caller)),
-            "that of the first job, since all or none are to be accepted",
+            "the tenant of the first job, because an atomic enqueue is limited to one tenant",
         )),
         None => Ok(()),
     }

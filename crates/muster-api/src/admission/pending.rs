@@ -95,7 +95,7 @@ pub(crate) fn check_size(field: &str, jobs: &[v1::JobSpec]) -> Result<(), Violat
         .map(|job| job.payload.as_ref().map_or(0, |payload| payload.data.len()))
         .sum();
     if bytes > JOBS_BYTES_MAX {
-        let given = format!("{bytes} bytes of payloads together");
+        let given = format!("{bytes} bytes of payloads in total");
         return Err(Violation::new(
             Reason::RequestTooLarge,
             field,

@@ -141,7 +141,7 @@ impl Access {
     /// That of a request. One that came past the door may do nothing.
     pub(crate) fn of<Q>(request: &Request<Q>) -> Result<Self, Error> {
         let access = request.extensions().get::<Self>().cloned();
-        access.ok_or_else(|| Error::Internal("a call that nobody let in".to_owned()))
+        access.ok_or_else(|| Error::Internal("the call did not pass through authentication".to_owned()))
     }
 
     /// True if the caller has shown who it is.

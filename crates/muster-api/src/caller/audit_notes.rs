@@ -200,7 +200,7 @@ impl Notes {
         let all = record(raft, self.take(Instant::now() + WAIT_DENIED));
         if tokio::time::timeout(LAST_TIMEOUT, all).await.is_err() {
             tracing::warn!(
-                "the last reads and denied calls may be missing in the audit log: no leader took them in time"
+                "recent reads and denied calls may be missing from the audit log: no leader accepted them in time"
             );
         }
     }

@@ -64,7 +64,10 @@ impl Failures {
         found.count = found.count.saturating_add(1);
         if found.count == FREE + 1 {
             metrics::counter!("muster_callers_slowed_total").increment(1);
-            tracing::warn!(address = %from, "calls without a good key; their answers wait from now on");
+            tracing::warn!(
+                address = %from,
+                "too many failed authentication attempts from this address; delaying its responses"
+            );
         }
         found.count > FREE
     }

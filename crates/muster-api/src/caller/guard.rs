@@ -120,7 +120,7 @@ impl Guard {
         let right = call.as_ref().map_or(Some(Right::Find), |call| call.right);
         let from = self.address_of(peer, headers);
         let origin = Origin { call, from, local };
-        let right = right.ok_or_else(|| Error::Unsupported("nobody may call it".to_owned()))?;
+        let right = right.ok_or_else(|| Error::Unsupported("no role is permitted to call this method".to_owned()))?;
         let wanted = tenant::of_headers(headers)?;
         let Some(text) = self.credential(headers) else {
             let certified = peer.and_then(|peer| self.vouched.by_certificate(peer.certificate.as_deref()?));
@@ -310,7 +310,7 @@ fn only_tenant(core: &Core, grants: &[Grant]) -> Result<Name, Error> {
         [only] => Ok(only.clone()),
         _ if role_in(grants, core.tenant_id(DEFAULT_TENANT)).is_some() => Ok(DEFAULT_TENANT.into()),
         [] => Err(Error::TokenRefused(
-            "the tenants in which you have a role do not exist yet".to_owned(),
+            "none of the tenants in which you have a role exists yet".to_owned(),
         )),
         _ => {
             let names: Vec<&str> = names.into_iter().map(|name| &**name).collect();

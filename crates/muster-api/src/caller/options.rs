@@ -189,18 +189,23 @@ impl RoleOf {
         let value = &self.value;
         match self.tenants.as_deref() {
             None if is_told => {}
-            None => return Err(format!("({value:?}) has no tenants: name them, or \"*\" for all")),
+            None => {
+                return Err(format!(
+                    "({value:?}) does not specify tenants; list them, or use \"*\" for all tenants"
+                ));
+            }
             Some([]) => return Err(format!("({value:?}) has an empty list of tenants")),
             Some(names) => {
                 if let Some(name) = names.iter().find(|name| !is_name(name) && ***name != *ALL) {
-                    let allowed = "allowed is a name of 1 to 128 of A-Z a-z 0-9 . _ -, or \"*\" for all";
+                    let allowed =
+                        "expected a name of 1 to 128 characters from A-Z a-z 0-9 . _ -, or \"*\" for all tenants";
                     return Err(format!("({value:?}) names the tenant {name:?}; {allowed}"));
                 }
             }
         }
         if self.role == Role::ClusterAdmin && !self.is_for_all() {
             return Err(format!(
-                "({value:?}) gives cluster-admin, which needs tenants = [\"*\"]"
+                "({value:?}) grants cluster-admin, which requires tenants = [\"*\"]"
             ));
         }
         Ok(())

@@ -149,10 +149,10 @@ fn of_token(token: &Token, options: &ProviderOptions) -> Result<GrantedRoles, Er
         let claim = &options.role_claim;
         let text = match values[..] {
             [] => format!("the token has no {claim:?} claim, which determines your role"),
-            _ => format!("no value of {claim:?} in the token gives you a role in a tenant"),
+            _ => format!("no value of the token's {claim:?} claim grants you a role in any tenant"),
         };
         return Err(Error::TokenRefused(
-            text + ": ask an administrator of this cluster, or of the identity provider",
+            text + "; contact an administrator of this cluster or of the identity provider",
         ));
     }
     Ok(GrantedRoles {

@@ -18,7 +18,7 @@ pub(crate) fn of_call(metadata: &MetadataMap) -> Result<RequestId, Error> {
     let id = value.to_str().ok().and_then(|text| uuid::Uuid::try_parse(text).ok());
     let id = id.ok_or_else(|| {
         let shown = crate::validate::shown(&String::from_utf8_lossy(value.as_bytes()));
-        Violation::new(Reason::IdInvalid, KEY, shown, "a UUID as text")
+        Violation::new(Reason::IdInvalid, KEY, shown, "a UUID")
     })?;
     Ok(RequestId(id.as_u128()))
 }

@@ -366,9 +366,6 @@ mod tests {
         let fields = &details.bad_request().expect("has a bad request").field_violations;
         assert_eq!(fields.len(), 1);
         assert_eq!(fields[0].field, "jobs[3].note");
-        assert_eq!(
-            fields[0].description,
-            "is 2000 bytes long, allowed is at most 1024 bytes"
-        );
+        assert_eq!(fields[0].description, "is 2000 bytes long; expected at most 1024 bytes");
     }
 }

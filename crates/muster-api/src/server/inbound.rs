@@ -99,7 +99,7 @@ impl HttpBody for Arriving {
                 let end = begun.end.get_or_insert_with(|| Box::pin(tokio::time::sleep(patience)));
                 if end.as_mut().poll(context).is_ready() {
                     this.begun = None;
-                    let late = Error::DeadlinePassed("a message did not arrive as a whole");
+                    let late = Error::DeadlinePassed("timed out receiving a message");
                     return Poll::Ready(Some(Err(late.into())));
                 }
             }

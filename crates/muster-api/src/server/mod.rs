@@ -107,7 +107,10 @@ pub fn serve(
             )
         }
         Some(Err(error)) => {
-            tracing::warn!(socket = %socket.unwrap_or_default().display(), %error, "no socket for `muster admin`");
+            tracing::warn!(
+                socket = %socket.unwrap_or_default().display(), %error,
+                "could not open the socket for `muster admin`"
+            );
             None
         }
     };

@@ -129,7 +129,7 @@ mod tests {
         let invalid = Code::InvalidArgument;
         let length = (MESSAGE_BYTES_MAX as u32 + 1).to_be_bytes();
         let large = [&[0], &length[..]].concat();
-        let said = "request is 20971521 bytes long, allowed is at most 20971520 bytes";
+        let said = "request is 20971521 bytes long; expected at most 20971520 bytes";
         check("ListKinds", &large, invalid, "REQUEST_TOO_LARGE", said).await;
         check(
             "ListKinds",

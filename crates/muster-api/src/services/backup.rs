@@ -103,7 +103,7 @@ async fn next(making: Option<RunningBackup>) -> Option<(Answer, Option<RunningBa
             answer: Some(Answer::Backup(backup(&created))),
         }),
         Some(Ok(Err(error))) => Err(Error::from(error).into()),
-        Some(Err(error)) => Err(Error::Internal(format!("the backup did not end: {error}")).into()),
+        Some(Err(error)) => Err(Error::Internal(format!("the backup task failed: {error}")).into()),
     };
     Some((answer, None))
 }

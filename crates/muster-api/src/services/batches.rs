@@ -45,7 +45,7 @@ impl Api {
             let within = |violation: Violation| violation.within(on.as_str());
             validate::absent(
                 &[("unique", job.unique.is_some())],
-                "absent: nothing may refuse a callback",
+                "no value, because a callback must never be rejected",
             )
             .map_err(within)?;
             batch
@@ -90,14 +90,20 @@ impl Api {
             .batch()
             .map(|place| place.batch)
         else {
-            return Err(Violation::new(Reason::OutOfRange, "job_id", job.to_string(), "a job of a batch").into());
+            return Err(Violation::new(
+                Reason::OutOfRange,
+                "job_id",
+                job.to_string(),
+                "a job that belongs to a batch",
+            )
+            .into());
         };
         for (at, job) in request.jobs.iter().enumerate() {
             let others = [
                 ("tenant", !job.tenant.is_empty() && *job.tenant != *caller.tenant),
                 ("batch", !job.batch.is_empty() && job.batch.parse() != Ok(batch)),
             ];
-            validate::absent(&others, "absent: that of the running job counts")
+            validate::absent(&others, "no value, because it is inherited from the running job")
                 .map_err(|violation| violation.within(&format!("jobs[{at}]")))?;
         }
         let adopt = |spec: &mut JobSpec| {

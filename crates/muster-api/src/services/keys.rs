@@ -159,7 +159,7 @@ impl Api {
                 // This node may not have applied an upgrade that has just been acknowledged.
                 self.linearize(caller.deadline).await?;
                 if self.raft().read(Core::level) < THIRD_RELEASE {
-                    let allowed = "another role; this one is available after `muster cluster upgrade`";
+                    let allowed = "a different role; this role becomes available after `muster cluster upgrade`";
                     return Err(Violation::new(Reason::OutOfRange, field, role.as_str(), allowed).into());
                 }
             }
@@ -231,8 +231,8 @@ fn role(path: &str, number: i32) -> Result<Role, Violation> {
 fn id_of(path: &str, text: &str) -> Result<KeyId, Violation> {
     key_id(text).ok_or_else(|| {
         // Whoever gives the whole key by mistake must not find it in a log.
-        let allowed = "the 11 letters and digits behind `mst_`, as `muster key list` shows them";
-        Violation::new(Reason::IdInvalid, path, "something else", allowed)
+        let allowed = "the 11 letters and digits after `mst_`, as shown by `muster key list`";
+        Violation::new(Reason::IdInvalid, path, "malformed", allowed)
     })
 }
 

@@ -113,7 +113,7 @@ impl Api {
             }
             from = next;
             if Instant::now() >= deadline {
-                return Err(Error::DeadlinePassed("jobs that no worker accepts were being counted"));
+                return Err(Error::DeadlinePassed("timed out counting unroutable jobs"));
             }
             // The looks of one call are as many as the cluster has lanes: other calls come in between.
             tokio::task::yield_now().await;

@@ -10,7 +10,7 @@ use crate::errors::Reason;
 use crate::errors::Violation;
 
 /// What names are made of, for people.
-const NAME_RULE: &str = "1 to 128 of A-Z a-z 0-9 . _ -";
+const NAME_RULE: &str = "1 to 128 characters from A-Z a-z 0-9 . _ -";
 
 /// Longest part of a value shown in an error.
 const SHOWN_CHARS: usize = 64;
@@ -35,11 +35,11 @@ pub(crate) fn name(field: &str, value: &str) -> Result<Name, Violation> {
 /// Identity of a job.
 pub(crate) fn job_id(field: &str, value: &str) -> Result<JobId, Violation> {
     if value.is_empty() {
-        return Err(required(field, "a UUID as text"));
+        return Err(required(field, "a UUID"));
     }
     value
         .parse()
-        .map_err(|_| Violation::new(Reason::IdInvalid, field, shown(value), "a UUID as text"))
+        .map_err(|_| Violation::new(Reason::IdInvalid, field, shown(value), "a UUID"))
 }
 
 /// The same, if one is given.
@@ -58,7 +58,7 @@ pub(crate) fn absent(fields: &[(&str, bool)], allowed: &str) -> Result<(), Viola
 /// Identity of a node.
 pub(crate) fn node(field: &str, value: u64) -> Result<NodeId, Violation> {
     if value == 0 {
-        return Err(required(field, "the id of a node, from 1"));
+        return Err(required(field, "a node id of 1 or greater"));
     }
     Ok(value)
 }
@@ -175,7 +175,12 @@ pub(crate) fn instant(field: &str, value: &prost_types::Timestamp) -> Result<Tim
     const SECONDS: std::ops::RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
     if !SECONDS.contains(&value.seconds) || !(0..1_000_000_000).contains(&value.nanos) {
         let given = format!("{} s {} ns", value.seconds, value.nanos);
-        return Err(Violation::new(Reason::OutOfRange, field, given, "years 1 to 9999"));
+        return Err(Violation::new(
+            Reason::OutOfRange,
+            field,
+            given,
+            "a time in the years 1 to 9999",
+        ));
     }
     let millis = value
         .seconds
@@ -233,7 +238,7 @@ mod tests {
         let error = name("job.kind", "a b").expect_err("has a space");
         assert_eq!(
             error.to_string(),
-            r#"job.kind is "a b", allowed is 1 to 128 of A-Z a-z 0-9 . _ -"#
+            r#"job.kind is "a b"; expected 1 to 128 characters from A-Z a-z 0-9 . _ -"#
         );
         let error = name("job.kind", &"é".repeat(100)).expect_err("too long");
         assert!(

@@ -50,7 +50,7 @@ pub(crate) fn group_id(field: &str, name: &str) -> Result<GroupId, Violation> {
         .ok()
         .filter(|id| group_name(*id) == name.to_ascii_lowercase());
     id.ok_or_else(|| {
-        let allowed = "the id of a group, as `muster dead groups` prints it";
+        let allowed = "a group id from `muster dead groups`";
         Violation::new(Reason::IdInvalid, field, validate::shown(name), allowed)
     })
 }

@@ -76,7 +76,7 @@ pub(crate) fn template(job: v1::JobSpec, context: &mut Context) -> Result<JobSpe
         ("id", !job.id.is_empty()),
         ("tenant", !job.tenant.is_empty() && *job.tenant != *context.tenant),
     ];
-    field::absent(&given, "absent: the job gets one when it is made")?;
+    field::absent(&given, "no value, because it is assigned when the job is created")?;
     let spec = job_spec(job, context)?;
     spec.check_template()?;
     Ok(JobSpec {
@@ -99,7 +99,7 @@ fn on_cancel_spec(job: v1::JobSpec, parent: &JobSpec, context: &mut Context) -> 
         ("wait_for", job.wait_for.is_some()),
         ("tenant", !job.tenant.is_empty() && *job.tenant != *parent.tenant),
     ];
-    field::absent(&given, "absent: the cancel enqueues the job")?;
+    field::absent(&given, "no value, because the job is enqueued by the cancellation")?;
     // It lies in the log with its parent.
     let large = std::mem::take(&mut context.large);
     let spec = plain_spec(job, context);
@@ -195,7 +195,7 @@ fn event_wait(wait: v1::EventWait) -> Result<EventWait, Violation> {
     if wait.run_on_timeout && wait.timeout.is_none() {
         return Err(field::required(
             "wait_for.timeout",
-            "a length of time, since run_on_timeout is given",
+            "a duration, because run_on_timeout is set",
         ));
     }
     Ok(EventWait {
@@ -246,7 +246,7 @@ fn payload(payload: Option<v1::Payload>, large: Large, context: &mut Context) ->
     let mut payload = payload.unwrap_or_default();
     if let Some(json) = payload.json.take() {
         if !payload.data.is_empty() {
-            let allowed = "absent when data is given";
+            let allowed = "no value when data is set";
             return Err(Violation::new(
                 Reason::FieldsExclusive,
                 "payload.json",
@@ -267,7 +267,7 @@ fn payload(payload: Option<v1::Payload>, large: Large, context: &mut Context) ->
             "payload.data",
             format!("{} bytes long", payload.data.len()),
             format!(
-                "at most {most} bytes for tenant {:?} (its setting payload_bytes_max){}",
+                "at most {most} bytes, the payload_bytes_max of tenant {:?}{}",
                 context.tenant,
                 large.advice()
             ),
@@ -290,7 +290,7 @@ fn payload(payload: Option<v1::Payload>, large: Large, context: &mut Context) ->
                 Reason::EnumInvalid,
                 "payload.encoding",
                 given,
-                "0 (as it is) or 1 (zstd)",
+                "0 (uncompressed) or 1 (zstd)",
             ));
         }
     };
@@ -329,8 +329,8 @@ fn start(run_at: Option<&prost_types::Timestamp>, delay: Option<&prost_types::Du
         (Some(_), Some(_)) => Err(Violation::new(
             Reason::FieldsExclusive,
             "delay",
-            "given together with run_at",
-            "one of the two",
+            "set together with run_at",
+            "only one of the two",
         )),
         (Some(run_at), None) => Ok(Start::At(field::instant("run_at", run_at)?)),
         (None, Some(_)) => Ok(Start::After(field::span("delay", delay, 0, FAR_MAX, 0)?)),
@@ -352,7 +352,7 @@ fn check_deadline(deadline: Millis, start: Start, now: Timestamp) -> Result<(), 
         Reason::OutOfRange,
         "deadline",
         format!("{deadline} ms"),
-        format!("more than the {wait} ms for which the job waits first"),
+        format!("more than the job's initial delay of {wait} ms"),
     ))
 }
 
@@ -383,7 +383,7 @@ fn limit_keys(given: &[v1::LimitKey]) -> Result<Vec<LimitKey>, Violation> {
             Reason::Duplicate,
             "limit_keys.key",
             given,
-            "each key once",
+            "no duplicate keys",
         ));
     }
     Ok(keys)
@@ -403,7 +403,10 @@ fn ordering(key: &str, policy: i32) -> Result<Option<Box<OrderingKey>>, Violatio
         }
     };
     match (key, policy) {
-        ("", OrderingPolicy::Strict) => Err(field::required("ordering_key", "a key, since a policy is given")),
+        ("", OrderingPolicy::Strict) => Err(field::required(
+            "ordering_key",
+            "a key, because an ordering policy is set",
+        )),
         ("", OrderingPolicy::SkipDead) => Ok(None),
         (key, policy) => Ok(Some(Box::new(OrderingKey {
             key: ordering_key("ordering_key", key)?,
@@ -497,7 +500,7 @@ fn metadata(
 fn add_tags(all: &mut String, tags: &[String]) -> Result<(), Violation> {
     for tag in tags.iter().map(|tag| tag.trim()) {
         if tag.is_empty() || tag.contains(',') {
-            let allowed = "texts without commas";
+            let allowed = "strings without commas";
             return Err(Violation::new(Reason::NameInvalid, "tags", field::shown(tag), allowed));
         }
         if all.split(',').any(|known| known.trim() == tag) {

@@ -20,13 +20,12 @@ impl Large {
         match self {
             Self::Refused => String::new(),
             Self::NoPlace => {
-                "; larger ones need an object store, which url in [payloads] of cluster.toml names".to_owned()
+                "; larger payloads require an object store, which you configure with url in [payloads] of cluster.toml"
+                    .to_owned()
             }
-            Self::Later => "; larger ones are taken after `muster cluster upgrade`".to_owned(),
+            Self::Later => "; larger payloads are accepted after `muster cluster upgrade`".to_owned(),
             Self::Stored(most) => {
-                format!(
-                    "; what is larger than {most} bytes belongs into a place of yours, and its address into the payload"
-                )
+                format!("; store data larger than {most} bytes elsewhere, and put a reference to it in the payload")
             }
         }
     }

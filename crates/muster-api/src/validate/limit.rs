@@ -12,15 +12,15 @@ use crate::errors::Violation;
 /// What limit keys are made of, for people.
 const KEY_RULE: &str = "1 to 128 visible ASCII characters other than *";
 /// What patterns are made of, for people.
-const NAME_PATTERN_RULE: &str = "a name of A-Z a-z 0-9 . _ -, or the beginning of names and a * at its end";
-const KEY_PATTERN_RULE: &str = "a key of visible ASCII characters, or the beginning of keys and a * at its end";
+const NAME_PATTERN_RULE: &str = "a name made of A-Z a-z 0-9 . _ -, or a prefix followed by *";
+const KEY_PATTERN_RULE: &str = "a key made of visible ASCII characters, or a prefix followed by *";
 
 /// A rule; `tenant` is that of the call.
 pub(crate) fn limit(limit: Option<v1::Limit>, tenant: &Name) -> Result<LimitRule, Violation> {
     let Some(limit) = limit else {
         return Err(field::required(
             "limit",
-            "a rule with level, patterns and a rate or concurrency",
+            "a rule with a level, patterns, and a rate or concurrency",
         ));
     };
     rule(&limit, tenant).map_err(|violation| violation.within("limit"))
@@ -34,8 +34,8 @@ fn rule(limit: &v1::Limit, tenant: &Name) -> Result<LimitRule, Violation> {
         return Err(Violation::new(
             Reason::FieldsExclusive,
             "unlimited",
-            "given together with rate or concurrency",
-            "one of them",
+            "set together with rate or concurrency",
+            "only one of them",
         ));
     }
     if !limit.unlimited && !limits {
@@ -60,7 +60,7 @@ pub(crate) fn selector(number: i32, tenants: &str, names: &str, tenant: &Name) -
             Reason::OutOfRange,
             path,
             field::shown(other),
-            format!("empty or * at the level of the {}", level.as_str()),
+            format!("an empty value or * for a limit at the {} level", level.as_str()),
         )),
     };
     let tenants = match (level, tenants) {
@@ -101,7 +101,7 @@ pub(crate) fn limiter_name(level: LimitLevel, path: &str, name: &str) -> Result<
             Reason::OutOfRange,
             path,
             field::shown(name),
-            format!("empty at the level of the {}", level.as_str()),
+            format!("an empty value for a limit at the {} level", level.as_str()),
         )),
         LimitLevel::Queue | LimitLevel::Kind => field::name(path, name),
         LimitLevel::Key => limit_key(path, name),

@@ -79,7 +79,7 @@ fn enqueue_rate(path: &str, rate: Option<&v1::RateLimit>) -> Result<Option<RateL
 fn own_name(path: &str, value: &str) -> Result<Name, Violation> {
     let name = field::name(path, value)?;
     if name.starts_with('_') {
-        let allowed = "a name that does not begin with _ (those are the cluster's own)";
+        let allowed = "a name that does not start with _, which is reserved for system tenants";
         return Err(Violation::new(Reason::NameReserved, path, field::shown(value), allowed));
     }
     Ok(name)
@@ -107,8 +107,8 @@ fn aging(path: &str, order: i32, aging: Option<&prost_types::Duration>) -> Resul
         return Err(Violation::new(
             Reason::FieldsExclusive,
             format!("{path}aging"),
-            "given together with an order that has none",
-            "one of them",
+            "set together with an order that does not use aging",
+            "only one of them",
         ));
     }
     Ok(without)

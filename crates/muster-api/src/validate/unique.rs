@@ -20,7 +20,7 @@ pub(super) fn unique(unique: Option<v1::Unique>) -> Result<Option<Unique>, Viola
         v1::OnConflict::Unspecified | v1::OnConflict::Debounce
     );
     let given = [("unique.max_wait", unique.max_wait.is_some() && !may_debounce)];
-    field::absent(&given, "absent unless on_conflict is debounce")?;
+    field::absent(&given, "no value unless on_conflict is debounce")?;
     Ok(Some(Unique {
         key: field::text("unique.key", &unique.key, *UNIQUE_KEY_BYTES.end())?,
         until: until(
@@ -79,7 +79,7 @@ pub(super) fn until(
         return Ok(named);
     }
     if named.is_some() {
-        let (given, allowed) = ("given together with until", "one of the two");
+        let (given, allowed) = ("set together with until", "only one of the two");
         return Err(Violation::new(Reason::FieldsExclusive, fields[1], given, allowed));
     }
     let (least, most) = (*UNIQUE_FOR.start(), *UNIQUE_FOR.end());

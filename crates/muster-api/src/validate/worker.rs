@@ -56,7 +56,7 @@ pub(crate) fn fetch(request: v1::FetchJobsRequest, tenant: &Name) -> Result<Sess
     if request.kinds.is_empty() {
         return Err(field::required(
             "kinds",
-            "the kinds of jobs to take, or one named \"*\" for all",
+            "the job kinds to accept, or a single kind \"*\" for all",
         ));
     }
     let slots = field::number("slots", request.slots, 1, FETCH_SLOTS_MAX, 1)?;
@@ -98,7 +98,7 @@ fn queues(given: &[String]) -> Result<Vec<Name>, Violation> {
     for pattern in given.iter().filter(|name| *name != "*") {
         let stem = pattern.strip_suffix('*').unwrap_or(pattern);
         if !is_name(stem) {
-            let allowed = "1 to 128 of A-Z a-z 0-9 . _ -, then perhaps a *";
+            let allowed = "1 to 128 characters from A-Z a-z 0-9 . _ -, optionally followed by *";
             return Err(Violation::new(
                 Reason::NameInvalid,
                 "hello.queues",
@@ -154,7 +154,7 @@ fn kinds(given: &[v1::WorkerKind]) -> Result<Vec<KindVersions>, Violation> {
             Reason::Duplicate,
             "hello.kinds.kind",
             given,
-            "each kind once",
+            "no duplicate kinds",
         ));
     }
     Ok(kinds)
@@ -203,7 +203,7 @@ pub(crate) fn ended_attempt(report: Option<v1::AttemptReport>) -> Result<Attempt
     if report.fence == 0 {
         return Err(field::required(
             "report.fence",
-            "the token of the lease, as it came with the job",
+            "the lease token that was delivered with the job",
         ));
     }
     Ok(AttemptReport {
@@ -217,7 +217,7 @@ fn invalid(violation: &Violation, retryable: bool) -> AttemptOutcome {
     AttemptOutcome::Failed {
         error: JobError {
             class: "ReportInvalid".into(),
-            message: format!("the worker's report was not valid: {violation}").into(),
+            message: format!("the worker sent an invalid report: {violation}").into(),
             details: "".into(),
         },
         retryable,
@@ -230,7 +230,7 @@ pub(crate) fn note(note: v1::JobNote) -> Result<Note, Violation> {
     if note.fence == 0 {
         return Err(field::required(
             "note.fence",
-            "the token of the lease, as it came with the job",
+            "the lease token that was delivered with the job",
         ));
     }
     let length = note.checkpoint.as_ref().map_or(0, Bytes::len);
@@ -253,7 +253,7 @@ pub(crate) fn note(note: v1::JobNote) -> Result<Note, Violation> {
 fn outcome(outcome: Option<v1::attempt_report::Outcome>) -> Result<AttemptOutcome, Violation> {
     use v1::attempt_report::Outcome;
     Ok(match outcome {
-        None => return Err(field::required("outcome", "how the attempt ended")),
+        None => return Err(field::required("outcome", "the outcome of the attempt")),
         Some(Outcome::Succeeded(succeeded)) => {
             field::within_bytes("succeeded.result", succeeded.result.len(), RESULT_BYTES_MAX)?;
             // Copied, so that a small result does not keep its whole frame in memory.

@@ -171,7 +171,7 @@ fn what_is_wrong_with_a_report_is_how_its_attempt_ended() {
         }))
     };
     check(succeeded(64 << 10), None);
-    let too_long = "succeeded.result is 65537 bytes long, allowed is at most 65536 bytes";
+    let too_long = "succeeded.result is 65537 bytes long; expected at most 65536 bytes";
     check(succeeded((64 << 10) + 1), Some((too_long, false)));
     check(None, Some(("outcome is empty", true)));
     let snoozed = |delay| Some(Outcome::Snoozed(v1::Snoozed { delay, error: None }));

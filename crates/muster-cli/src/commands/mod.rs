@@ -654,7 +654,7 @@ mod tests {
             ),
             ("tenant set docs --jobs-max -1", "--jobs-max", "a positive number"),
             ("tenant set docs --bytes-max -1", "--bytes-max", "a size like"),
-            ("tenant set docs --payload-max -1", "--payload-max", "like 512KiB"),
+            ("tenant set docs --payload-max -1", "--payload-max", "such as 512KiB"),
             ("queue weight mail -1", "WEIGHT", "1..=10000"),
             ("limit set key k --rate -5/s", "--rate", "1 to 1000000000"),
             (

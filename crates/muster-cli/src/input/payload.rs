@@ -157,7 +157,7 @@ mod tests {
             );
         };
         check(b"{\"a\": 1,\n}", "trailing comma at line 2 column 1");
-        check(b"{\n\"to\": \"Zo\xeb\"}", "line 2 has the byte 0xeb");
+        check(b"{\n\"to\": \"Zo\xeb\"}", "line 2 contains the byte 0xeb");
         check(b"", "line 1 column 0");
         check(&[0xff, 0xfe, b'1'], "UTF-16");
         // The number 49 in two bytes, or the digit 1 in UTF-16.

@@ -28,13 +28,19 @@ impl Core {
         for row in self.batches.rows.iter() {
             let (id, counted) = (row.id, pending.remove(&(row.tenant, row.id)).unwrap_or_default());
             same(
-                "what a batch waits for",
+                "pending jobs of a batch",
                 (row.counts.pending, row.pending_batches),
                 counted,
             )?;
-            same("the end of a batch", row.ended_at != 0, row.sealed && counted == (0, 0))?;
-            holds(row.due_callback().is_none(), || format!("batch {id} did not call back"))?;
+            same(
+                "completion of a batch",
+                row.ended_at != 0,
+                row.sealed && counted == (0, 0),
+            )?;
+            holds(row.due_callback().is_none(), || {
+                format!("batch {id} did not enqueue its callback")
+            })?;
         }
-        same("what lives in batches that are gone", pending, BTreeMap::new())
+        same("live jobs in removed batches", pending, BTreeMap::new())
     }
 }

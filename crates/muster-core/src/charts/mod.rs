@@ -211,11 +211,11 @@ impl Core {
         for (at, counted) in charts.open.tenants.iter().enumerate() {
             let tenant = self.tenant_by_id(counted.tenant);
             let place = tenant.map(|tenant| (tenant.chart.round, tenant.chart.at as usize));
-            crate::check::same("a tenant's place in the minute", place, Some((charts.round, at)))?;
+            crate::check::same("a tenant's position in the minute", place, Some((charts.round, at)))?;
         }
         for row in charts.rows.iter().chain([&charts.open]) {
             crate::check::holds(row.is_sound(), || {
-                format!("the counts from {} on do not add up", row.from)
+                format!("the counts starting at {} are inconsistent", row.from)
             })?;
         }
         Ok(())

@@ -17,7 +17,7 @@ pub(crate) fn same<T: PartialEq + Debug>(what: &str, kept: T, counted: T) -> Res
     if kept == counted {
         Ok(())
     } else {
-        Err(format!("{what}: kept {kept:?}, counted {counted:?}"))
+        Err(format!("{what}: stored {kept:?}, but counted {counted:?}"))
     }
 }
 
@@ -86,7 +86,7 @@ impl Core {
             same(&format!("attempts of job {id}"), job.attempts, counted)?;
             if job.state == JobState::Available {
                 holds(job.available_at <= self.meta.now, || {
-                    format!("job {id} is available before its time")
+                    format!("job {id} is available before its scheduled time")
                 })?;
             }
             if let Some(rare) = &job.rare {
@@ -97,14 +97,14 @@ impl Core {
                 })?;
             }
             holds(job.cancel_until().is_none() || (running && job.cancel_asked), || {
-                format!("job {id} has a grace without a cancel")
+                format!("job {id} has a grace period but no cancel request")
             })?;
             let last = job.rare.as_ref().and_then(|rare| rare.past.last());
             holds(
                 job.run
                     .as_ref()
                     .is_none_or(|run| last.is_none_or(|last| last.lease < run.lease)),
-                || format!("the attempt in progress of job {id} has ended"),
+                || format!("the current attempt of job {id} has already finished"),
             )?;
             let route = &self.dispatch.routes().get(lane.route).key;
             let spec = &job.spec;
@@ -118,7 +118,7 @@ impl Core {
                 && lane.line == self.line_of(lane.queue)
                 && lane.limits == spec.options.limits
                 && tenant.row.name == spec.tenant;
-            holds(alike, || format!("job {id} is in another's lane"))?;
+            holds(alike, || format!("job {id} is in the wrong lane"))?;
         }
         let listed: usize = self.tenants.iter().map(|tenant| tenant.jobs.len()).sum();
         same("jobs in the tenants' lists", listed, self.jobs.len())
@@ -130,7 +130,7 @@ impl Core {
         for (number, ended) in self.ended.numbered() {
             let id = ended.job;
             same(
-                &format!("number of ended job {id}"),
+                &format!("number of finished job {id}"),
                 self.known_number(id),
                 Some(number | ENDED),
             )?;
@@ -150,7 +150,7 @@ impl Core {
         }
         // A key may be freed before the last ended job that had it, when a redriven one took it over.
         holds(self.keys.keys().all(|key| keys.contains(key)), || {
-            "a key is held by no job".to_owned()
+            "a key has no holder".to_owned()
         })
     }
 
@@ -186,7 +186,7 @@ impl Core {
             let totals = &tenant.row.totals;
             let ended = totals.succeeded + totals.dead + totals.cancelled + totals.expired;
             same(
-                &format!("jobs of {name:?}: accepted less ended"),
+                &format!("jobs of {name:?}: accepted minus finished"),
                 totals.enqueued - ended,
                 tenant.live.total(),
             )?;
@@ -209,7 +209,7 @@ impl Core {
                 queues.remove(&number).unwrap_or_default(),
             )?;
             holds(queue.kept() || !queue.lanes.is_empty(), || {
-                format!("queue {name:?} has nothing")
+                format!("queue {name:?} is empty but still stored")
             })?;
         }
         Ok(())

@@ -14,20 +14,20 @@ impl Core {
         for (number, job) in self.jobs.iter().filter(|(_, job)| job.order != NO_ORDER) {
             let line = lines.entry(job.order).or_default();
             holds(line.insert(job.sequence, number).is_none(), || {
-                format!("two jobs have the place {} in an order", job.sequence)
+                format!("two jobs have position {} in an ordering key", job.sequence)
             })?;
         }
         for (_, job) in self.jobs.iter().filter(|(_, job)| job.order == NO_ORDER) {
             holds(
                 job.state != JobState::Blocked || job.awaits_key() || job.awaits_parents() || job.awaits_event(),
-                || format!("job {} is blocked by nothing", job.spec.id),
+                || format!("job {} is blocked without a cause", job.spec.id),
             )?;
         }
-        same("orders by key", self.order_of.len(), self.orders.len())?;
+        same("ordering key index", self.order_of.len(), self.orders.len())?;
         let mut held: BTreeMap<u32, BTreeSet<Name>> = BTreeMap::new();
         for (number, order) in self.orders.iter() {
             let key = (order.queue, order.key.clone());
-            same("an order by key", self.order_of.get(&key), Some(&number))?;
+            same("ordering key index entry", self.order_of.get(&key), Some(&number))?;
             let line = lines.remove(&number).unwrap_or_default();
             let counted: Vec<u32> = line.values().copied().collect();
             let kept: Vec<u32> = order.line.iter().map(|(_, _, job)| job).collect();
@@ -35,14 +35,14 @@ impl Core {
             sorted.sort_unstable_by_key(|job| self.jobs[*job].sequence);
             same("jobs of an ordering key", sorted, counted)?;
             holds(!line.is_empty() || order.held.is_some(), || {
-                format!("ordering key {:?} has nothing", order.key)
+                format!("ordering key {:?} is empty but still stored", order.key)
             })?;
             for (place, job) in line.values().enumerate() {
                 let job = &self.jobs[*job];
                 let (id, state) = (job.spec.id, job.state);
                 let alike = job.spec.queue == self.queues[order.queue].name
                     && job.spec.ordering.as_ref().is_some_and(|own| own.key == order.key);
-                holds(alike, || format!("job {id} is in another's order"))?;
+                holds(alike, || format!("job {id} is under the wrong ordering key"))?;
                 let may_go = place == 0 && order.held.is_none();
                 let fine = match state {
                     JobState::Blocked => !may_go || job.awaits_key() || job.awaits_parents() || job.awaits_event(),
@@ -50,7 +50,7 @@ impl Core {
                     _ => true,
                 };
                 holds(fine, || {
-                    format!("job {id} is {state:?} at place {place} of its ordering key")
+                    format!("job {id} is {state:?} at position {place} of its ordering key")
                 })?;
             }
             if let Some((_, sequence)) = order.held {
@@ -58,17 +58,17 @@ impl Core {
                 let may_stand =
                     |(own, job): (&u64, &u32)| *own > sequence || self.jobs[*job].spec.first_sequence() == *own;
                 holds(line.iter().all(may_stand), || {
-                    "a job stands before the dead one that holds its ordering key".to_owned()
+                    "a job is ahead of the dead job that holds its ordering key".to_owned()
                 })?;
             }
         }
         holds(lines.is_empty(), || {
-            "a job has an ordering key that is not there".to_owned()
+            "a job refers to an ordering key that does not exist".to_owned()
         })?;
         for (number, queue) in self.queues.iter() {
             let counted = held.remove(&number).unwrap_or_default();
             same(
-                &format!("held orders of queue {:?}", queue.name),
+                &format!("held ordering keys of queue {:?}", queue.name),
                 &queue.held_orders,
                 &counted,
             )?;

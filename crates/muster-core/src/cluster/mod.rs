@@ -189,12 +189,12 @@ impl Core {
     pub(crate) fn check_cluster(&self) -> Result<(), String> {
         for JoinTokenRow { node, .. } in self.cluster.tokens.iter() {
             if self.cluster.nodes.contains(node) {
-                return Err(format!("node {node} has a join token and is known already"));
+                return Err(format!("node {node} has a join token but is already known"));
             }
         }
         for node in self.cluster.nodes.iter() {
             if node.voter && node.state != NodeState::Member {
-                return Err(format!("node {} votes and is no member", node.node));
+                return Err(format!("node {} is a voter but not a member", node.node));
             }
         }
         Ok(())

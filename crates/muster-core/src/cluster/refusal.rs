@@ -8,7 +8,7 @@ use crate::ids::{LogIndex, Name, NodeId, Timestamp};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum ClusterRefusal {
     /// The id belongs or belonged to a node.
-    #[error("the id {node} was used before and is never used again; the next free one is {next}")]
+    #[error("node id {node} was already used, and ids cannot be reused; the next free id is {next}")]
     NodeIdUsed {
         /// The id.
         node: NodeId,
@@ -16,7 +16,7 @@ pub enum ClusterRefusal {
         next: NodeId,
     },
     /// No member has this id.
-    #[error("there is no node {node} in the cluster")]
+    #[error("node {node} is not a member of the cluster")]
     UnknownNode {
         /// The id.
         node: NodeId,
@@ -30,7 +30,7 @@ pub enum ClusterRefusal {
         index: LogIndex,
     },
     /// No such token, or it is revoked.
-    #[error("this token does not let node {node} join: it is unknown, revoked, or made for another cluster")]
+    #[error("the join token is not valid for node {node}: it is unknown, revoked, or belongs to another cluster")]
     TokenUnknown {
         /// The node that showed it.
         node: NodeId,
@@ -46,19 +46,19 @@ pub enum ClusterRefusal {
         now: Timestamp,
     },
     /// The token was used from another data directory.
-    #[error("the token for node {node} was used before, from another data directory")]
+    #[error("the token for node {node} was already used with a different data directory")]
     TokenUsed {
         /// The node that showed it.
         node: NodeId,
     },
     /// More tokens are outstanding than are kept.
-    #[error("{limit} join tokens are outstanding; revoke some")]
+    #[error("{limit} join tokens are outstanding; revoke one first")]
     TooManyTokens {
         /// The bound.
         limit: usize,
     },
     /// The token was made for a node at another address.
-    #[error("node {node} says its {field} is {given}, its token was made for {expected}")]
+    #[error("node {node} reports {field} {given}, but its token was issued for {expected}")]
     AddressUnexpected {
         /// The node.
         node: NodeId,
@@ -70,7 +70,7 @@ pub enum ClusterRefusal {
         expected: Name,
     },
     /// Another member is there.
-    #[error("{address} is the address of node {node}")]
+    #[error("{address} is already the address of node {node}")]
     AddressTaken {
         /// The address.
         address: Name,
@@ -78,7 +78,7 @@ pub enum ClusterRefusal {
         node: NodeId,
     },
     /// One change at a time.
-    #[error("another change is under way: {change}; wait for it, or give it up with `muster cluster abort`")]
+    #[error("another membership change is in progress: {change}; wait for it to finish, or run `muster cluster abort`")]
     ChangeUnderWay {
         /// Its id.
         id: LogIndex,
@@ -86,13 +86,13 @@ pub enum ClusterRefusal {
         change: Name,
     },
     /// That change is not under way.
-    #[error("no change{} is under way", if *id == 0 { String::new() } else { format!(" with id {id}") })]
+    #[error("no membership change{} is in progress", if *id == 0 { String::new() } else { format!(" with id {id}") })]
     NoSuchChange {
         /// The id asked for.
         id: LogIndex,
     },
     /// Nobody could vote any more.
-    #[error("node {node} is the last voter; a cluster has at least one")]
+    #[error("node {node} is the last voter, and a cluster needs at least one")]
     LastVoter {
         /// The node.
         node: NodeId,
@@ -104,13 +104,13 @@ pub enum ClusterRefusal {
         node: NodeId,
     },
     /// It votes already.
-    #[error("node {node} is a voter already")]
+    #[error("node {node} is already a voter")]
     AlreadyVoter {
         /// The node.
         node: NodeId,
     },
     /// Nobody could lead or take workers any more.
-    #[error("all other voters are drained; node {node} is the last that can lead")]
+    #[error("node {node} is the only node that can be leader, because all other voters are drained")]
     LastUndrained {
         /// The node.
         node: NodeId,

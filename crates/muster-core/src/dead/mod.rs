@@ -86,10 +86,10 @@ impl Core {
         for row in self.dead.groups.iter() {
             let of = row.tenant.0;
             holds(self.tenant_name(row.tenant).is_some(), || {
-                format!("groups of tenant {of}, which is not there")
+                format!("dead-job groups belong to tenant {of}, which does not exist")
             })?;
             holds(row.groups.is_sorted_by(|a, b| a < b), || {
-                format!("groups of tenant {of} out of order")
+                format!("the dead-job groups of tenant {of} are out of order")
             })?;
             holds(
                 (1..=GROUPS_MAX).contains(&row.groups.len()) && !row.groups.contains(&OTHER_GROUP),
@@ -99,10 +99,10 @@ impl Core {
         for row in self.redrives() {
             let id = row.what.id;
             holds(self.tenant_name(row.tenant) == Some(&row.what.tenant), || {
-                format!("redrive {id:016x} is of another tenant")
+                format!("redrive {id:016x} belongs to another tenant")
             })?;
             holds(row.ended_at != 0 || !row.stopped, || {
-                format!("redrive {id:016x} goes on after its end")
+                format!("redrive {id:016x} is still active after finishing")
             })?;
         }
         Ok(())

@@ -46,9 +46,9 @@ impl Core {
         let mut lanes_of_kinds: BTreeMap<(u32, Name), u32> = BTreeMap::new();
         for (number, lane) in self.dispatch.lanes.iter() {
             same("jobs of a lane", Some(&lane.jobs), jobs.get(&number))?;
-            same("a lane by what is alike", self.lane_like(number), Some(number))?;
+            same("lane index entry", self.lane_like(number), Some(number))?;
             same(
-                "a lane's place",
+                "a lane's position",
                 self.queues[lane.queue].lanes.get(lane.held as usize),
                 Some(&number),
             )?;
@@ -77,7 +77,7 @@ impl Core {
                 })?;
             }
         }
-        same("kinds that are not known", lanes_of_kinds.len(), 0)?;
+        same("unknown kinds", lanes_of_kinds.len(), 0)?;
         same("jobs waiting in lanes", waiting, available)
     }
 
@@ -89,7 +89,7 @@ impl Core {
             same("a session by id", self.session_of.get(&id), Some(&number))?;
             let row = &session.row;
             holds(row.granted_total <= row.credit_total, || {
-                format!("session {:032x} has too much", id.0)
+                format!("session {:032x} is over capacity", id.0)
             })?;
             for (held, job) in session.leases.iter().enumerate() {
                 let run = self.jobs.get(*job).and_then(|job| job.run.as_ref());
@@ -100,7 +100,7 @@ impl Core {
                 .leases
                 .iter()
                 .map(|job| u64::from(self.jobs[*job].spec.options.slots));
-            same("slots that a session's jobs take", session.held, slots.sum())?;
+            same("slots used by a session's jobs", session.held, slots.sum())?;
             holds(session.held <= row.granted_total, || {
                 format!("session {:032x} runs more than it was granted", id.0)
             })?;
@@ -144,7 +144,7 @@ impl Core {
             for shelf in &class.shelves {
                 let heads = heads.remove(&shelf.slots).unwrap_or_default();
                 holds(shelf.slots == 1 || !heads.is_empty(), || {
-                    "nothing stands on a shelf".to_owned()
+                    "a bucket is empty but still stored".to_owned()
                 })?;
                 let runnable: BTreeSet<TenantRank> = heads
                     .keys()
@@ -153,16 +153,16 @@ impl Core {
                     .map(|tenant| self.standing(*tenant, class.fleet))
                     .collect();
                 same("runnable tenants", &shelf.runnable, &runnable)?;
-                same("places on a shelf", shelf.places as usize, heads.len())?;
+                same("positions in a bucket", shelf.places as usize, heads.len())?;
                 for ((tenant, line), lanes) in heads {
                     let place = (number, shelf.slots, line);
                     let places = &self.tenants[tenant as usize].places;
                     let shown = places.iter().find(|shown| shown.place == place);
                     let kept = shown.map(|shown| shown.lanes.keys().copied().collect());
-                    same("lanes shown at a place", kept, Some(lanes))?;
+                    same("lanes listed at a position", kept, Some(lanes))?;
                 }
             }
-            holds(heads.is_empty(), || "a shelf is missing".to_owned())?;
+            holds(heads.is_empty(), || "a bucket is missing".to_owned())?;
             let gathers = |(at, session): (u32, &crate::session::Session)| {
                 let row = session.row.gathers?;
                 Some(Gather {
@@ -173,21 +173,21 @@ impl Core {
             };
             let gather: Vec<_> = sessions().filter_map(gathers).collect();
             let kept: Vec<_> = class.gather.into_iter().collect();
-            same("the session that gathers slots", kept, gather)?;
+            same("the session that reserves slots", kept, gather)?;
             same(
-                "classes that gather slots",
+                "classes that reserve slots",
                 self.dispatch.gathering.contains(&number),
                 class.gather.is_some(),
             )?;
             let hot = self.dispatch.hot.contains(&number);
             same("a class's mark", class.hot, hot)?;
             holds(!self.is_assignable(number) || hot || self.is_closed(CLUSTER), || {
-                "a class with work and room is not on the list".to_owned()
+                "a class with work and capacity is not listed".to_owned()
             })?;
         }
         let known: usize = self.tenants.iter().map(|tenant| tenant.places.len()).sum();
         same(
-            "places of tenants",
+            "positions of tenants",
             known,
             self.dispatch
                 .classes
@@ -231,20 +231,20 @@ impl Core {
                     counted,
                 )?;
                 let summed = running.remove(&(number as u32, share.row.fleet)).unwrap_or_default();
-                same(&format!("what {name:?} runs in a fleet"), share.running, summed)?;
+                same(&format!("running jobs of {name:?} in a fleet"), share.running, summed)?;
                 holds(share.running.slots > 0 || share.row.paid == 0, || {
-                    format!("{name:?} has paid for attempts where none runs")
+                    format!("{name:?} was charged for attempts in a fleet where none is running")
                 })?;
                 holds(share.active > 0 || share.row.owed == 0, || {
-                    format!("{name:?} is owed something where it does not compete")
+                    format!("{name:?} has credit in a fleet where it does not compete")
                 })?;
                 let guaranteed = tenant.row.settings.guaranteed_slots > 0;
                 let tags = (share.row.guarantee_tag, share.row.guarantee_owed);
                 holds(share.active > 0 || tags.1 == 0, || {
-                    format!("{name:?} is owed something below its guarantee where it does not compete")
+                    format!("{name:?} has guarantee credit in a fleet where it does not compete")
                 })?;
                 holds(guaranteed || tags == (0, 0), || {
-                    format!("{name:?} has a tag for a guarantee and none is given")
+                    format!("{name:?} has a guarantee tag but no guarantee")
                 })?;
                 let known = |line: &LineRow| line.queue.is_empty() || tenant.weighted.contains_key(&line.queue);
                 let lines = share.row.lines.is_sorted_by(|a, b| a.queue < b.queue)

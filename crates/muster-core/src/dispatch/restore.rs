@@ -19,7 +19,7 @@ impl Core {
     pub(crate) fn restore_fleet(&mut self, row: FleetRow) -> Result<(), RestoreError> {
         let id = row.id;
         if id >= self.meta.next_fleet || !self.dispatch.fleets.restore(row, &mut self.timers) {
-            return wrong(format!("fleet {id} is there twice, or not born yet"));
+            return wrong(format!("fleet {id} is stored twice, or its id was not allocated"));
         }
         Ok(())
     }

@@ -296,6 +296,6 @@ impl Core {
         }
         self.waits.kept.iter().for_each(|row| again.index.add(row));
         same("jobs that wait for events", &self.waits.jobs, &again.jobs)?;
-        same("the index of kept events", &self.waits.index, &again.index)
+        same("the index of retained events", &self.waits.index, &again.index)
     }
 }

@@ -105,7 +105,10 @@ impl Core {
         for row in self.keys() {
             again.count(row);
             if let Some(tenant) = tenants(row).find(|tenant| self.tenant_name(*tenant).is_none()) {
-                return Err(format!("key {} is for tenant {}, which is not there", row.id, tenant.0));
+                return Err(format!(
+                    "key {} belongs to tenant {}, which does not exist",
+                    row.id, tenant.0
+                ));
             }
         }
         if (again.ids, &again.of_tenant) != (self.identity.ids, &self.identity.of_tenant) {

@@ -95,7 +95,7 @@ impl Core {
             let number = self.live_number(row.job);
             match number.filter(|number| self.jobs[*number].run.is_some()) {
                 Some(number) => self.set_lease_end(number, row.until),
-                None => return wrong(format!("job {} has a lease, and does not run", row.job)),
+                None => return wrong(format!("job {} has a lease but is not running", row.job)),
             }
         }
         Ok(())
@@ -111,14 +111,14 @@ impl Core {
             let row = self.long.leases.get(&job.spec.id);
             rows += usize::from(row.is_some());
             let until = row.map_or(0, |row| row.until);
-            same(&format!("end of the lease of job {}", job.spec.id), run.until, until)?;
+            same(&format!("lease expiry of job {}", job.spec.id), run.until, until)?;
         }
-        same("leases with an end of their own", self.long.leases.len(), rows)?;
+        same("leases with their own expiry", self.long.leases.len(), rows)?;
         let mut pollers = Pollers::default();
         for (_, session) in self.sessions.iter().filter(|(_, session)| session.row.detached) {
             pollers.add(&session.row);
             same(
-                "a detached session has leases and takes no more",
+                "a detached session must have leases and accept no more",
                 session.row.quiet && session.leases.is_empty() == session.row.poller,
                 true,
             )?;

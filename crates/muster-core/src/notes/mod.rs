@@ -128,7 +128,7 @@ impl Core {
                 Some(number) => {
                     self.jobs[number].rare();
                 }
-                None => return wrong(format!("job {job} said something, and is not there")),
+                None => return wrong(format!("job {job} has progress or logs but does not exist")),
             }
         }
         Ok(())
@@ -143,14 +143,14 @@ impl Core {
         for (job, own) in said.chain(kept).chain(logged) {
             let live = self.live_number(job).map(|number| &self.jobs[number]);
             holds(live.is_some_and(|job| job.rare.is_some()), || {
-                format!("job {job} said something, and does not know it")
+                format!("job {job} has progress or logs but is not marked as having them")
             })?;
             bytes += own;
         }
-        same("bytes of what jobs said", notes.bytes, bytes)?;
+        same("bytes of job progress and logs", notes.bytes, bytes)?;
         for row in notes.said.iter() {
             holds(row.is_sound(), || {
-                format!("job {} is back from where it was: {row:?}", row.job)
+                format!("the progress or logs of job {} moved backwards: {row:?}", row.job)
             })?;
         }
         for row in notes.logs.iter() {

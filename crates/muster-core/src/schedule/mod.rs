@@ -288,21 +288,23 @@ impl Core {
             })?;
             let ahead = ticks.next == 0 || ticks.next > ticks.done;
             holds(ahead, || {
-                format!("schedule {id} goes back: {} after {}", ticks.next, ticks.done)
+                format!("schedule {id} moved backwards: {} after {}", ticks.next, ticks.done)
             })?;
             for run in &ticks.live {
                 let lives = self.live_number(run.job).is_some();
-                holds(lives, || format!("job {} of schedule {id} has ended", run.job))?;
+                holds(lives, || {
+                    format!("job {} of schedule {id} has already finished", run.job)
+                })?;
             }
             let stuck = !ticks.waiting.is_empty() && ticks.live.is_empty() && ticks.due == NEVER;
-            holds(!stuck, || format!("runs of schedule {id} wait for nothing"))?;
+            holds(!stuck, || format!("runs of schedule {id} are waiting without a cause"))?;
             holds(ticks.records.len() <= tick::RECORDS_MAX, || {
-                format!("schedule {id} keeps too much")
+                format!("schedule {id} retains too many ticks")
             })?;
             for name in &row.spec.except {
                 let there = schedules.calendars.contains(&(row.tenant, name.clone()));
                 holds(there, || {
-                    format!("schedule {id} names calendar {name:?}, which is not there")
+                    format!("schedule {id} refers to calendar {name:?}, which does not exist")
                 })?;
             }
         }

@@ -48,16 +48,16 @@ fn check_steps(steps: &[Step], new: &Step) -> Result<(), Refusal> {
     if steps.len() >= STEPS_MAX {
         return Err(out_of_range(
             "step.name",
-            "one more",
-            &format!("at most {STEPS_MAX} steps of a job"),
+            "over the limit",
+            &format!("at most {STEPS_MAX} steps per job"),
         ));
     }
     let bytes = steps.iter().map(Step::bytes).sum::<usize>() + new.bytes();
     if bytes > STEPS_BYTES_MAX {
-        let allowed = format!("at most {STEPS_BYTES_MAX} bytes of all steps of a job");
+        let allowed = format!("at most {STEPS_BYTES_MAX} bytes for all steps of a job");
         return Err(out_of_range(
             "step.result",
-            format!("{bytes} bytes with the others"),
+            format!("{bytes} bytes including the other steps"),
             &allowed,
         ));
     }

@@ -36,7 +36,7 @@ impl Step {
             ));
         }
         if self.bytes() > STEPS_BYTES_MAX {
-            let allowed = format!("at most {STEPS_BYTES_MAX} bytes of all steps of a job");
+            let allowed = format!("at most {STEPS_BYTES_MAX} bytes for all steps of a job");
             return Err(OutOfRange::new(
                 "step.result",
                 format!("{} bytes long", self.result.len()),

@@ -243,7 +243,7 @@ impl Core {
         for (number, tenant) in (0..).zip(&self.tenants) {
             let row = &tenant.row;
             if self.tenant_of.get(&row.name) != Some(&number) {
-                return Err(format!("tenant {:?} is not found by its name", row.name));
+                return Err(format!("tenant {:?} is missing from the name index", row.name));
             }
             let is_gone = row.purged_at != 0;
             if is_gone != row.name.contains(GONE) {
@@ -262,7 +262,7 @@ impl Core {
                         .any(|key| key.grants.iter().any(|grant| grant.tenant == Some(row.id)))
             };
             if is_gone && has_something() {
-                return Err(format!("tenant {:?} was purged and has something", row.name));
+                return Err(format!("tenant {:?} was purged but still has data", row.name));
             }
         }
         Ok(())

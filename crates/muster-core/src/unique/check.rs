@@ -39,7 +39,7 @@ impl Core {
             let taken = key_of(tenant, &job.spec).and_then(|key| counted.get_mut(&key));
             let Some(taken @ Taken { next: None, .. }) = taken else {
                 return Err(format!(
-                    "job {} waits for a unique key, and {taken:?} has it",
+                    "job {} is waiting for a unique key that {taken:?} holds",
                     job.spec.id
                 ));
             };
@@ -47,9 +47,9 @@ impl Core {
         }
         same("unique keys", self.unique.taken.len(), counted.len())?;
         for (key, taken) in &counted {
-            same("who has a unique key", self.unique.taken.get(key), Some(taken))?;
+            same("holders of unique keys", self.unique.taken.get(key), Some(taken))?;
         }
         let ends = self.unique.timed.iter().map(|row| (row.until, Stored::key(row)));
-        same("ends of unique keys", &self.unique.ends, &ends.collect())
+        same("expiry times of unique keys", &self.unique.ends, &ends.collect())
     }
 }

@@ -164,7 +164,7 @@ impl Core {
             let before = self.unique.taken.get(&key).copied();
             let Some(Taken { holder, next: None }) = before else {
                 return wrong(format!(
-                    "a job waits for the unique key {:?}, and {before:?} has it",
+                    "a job is waiting for the unique key {:?}, which {before:?} holds",
                     key.2
                 ));
             };

@@ -18,22 +18,22 @@ impl Core {
             ..
         } = &self.workflows;
         let going: BTreeSet<JobId> = rows.iter().filter(|row| row.ended_at == 0).map(|row| row.id).collect();
-        same("workflows that go on", &graphs.keys().copied().collect(), &going)?;
+        same("unfinished workflows", &graphs.keys().copied().collect(), &going)?;
         let mut counted: BTreeMap<EndedList, BTreeSet<(Timestamp, JobId)>> = BTreeMap::new();
         for row in rows.iter().filter(|row| row.ended_at != 0) {
             counted.entry(row.list()).or_default().insert((row.ended_at, row.id));
-            same("ended jobs of an ended workflow", row.ended.total(), row.jobs)?;
+            same("finished jobs of a finished workflow", row.ended.total(), row.jobs)?;
         }
-        same("workflows that ended", ended, &counted)?;
+        same("finished workflows", ended, &counted)?;
         let few = ended.iter().all(|(list, ended)| ended.len() <= capacity(*list));
-        holds(few, || "too many ended workflows are kept".to_owned())?;
+        holds(few, || "too many finished workflows are retained".to_owned())?;
         let mut live: BTreeMap<JobId, Vec<(u32, u32)>> = BTreeMap::new();
         let mut children: BTreeMap<(JobId, u32), u32> = BTreeMap::new();
         for (number, job) in self.jobs.iter() {
             let Some(member) = job.spec.member() else { continue };
             let id = job.spec.id;
             let Some(graph) = graphs.get(&member.workflow) else {
-                return Err(format!("job {id} is of a workflow that has ended"));
+                return Err(format!("job {id} belongs to a finished workflow"));
             };
             let node = &graph.nodes[member.position as usize];
             same("number in a workflow", node.number, number)?;
@@ -56,13 +56,17 @@ impl Core {
             same("live jobs of a workflow", &kept, &counted)?;
             let row = rows.get(&(graph.tenant, *id));
             let left = row.map(|row| row.jobs - row.ended.total());
-            same("jobs of a workflow that have not ended", left, Some(kept.len() as u32))?;
+            same("unfinished jobs of a workflow", left, Some(kept.len() as u32))?;
             for (position, node) in nodes {
                 let counted = children.get(&(*id, position)).copied().unwrap_or_default();
-                same("children that have not ended", node.children, counted)?;
+                same("unfinished children", node.children, counted)?;
             }
             let of = parents.iter().filter(|row| row.workflow == *id);
-            same("bytes of kept results", graph.kept, of.map(|row| row.end.bytes()).sum())?;
+            same(
+                "bytes of retained results",
+                graph.kept,
+                of.map(|row| row.end.bytes()).sum(),
+            )?;
         }
         for row in parents.iter() {
             let needed = children.contains_key(&(row.workflow, row.position));
@@ -70,7 +74,7 @@ impl Core {
                 .get(&row.workflow)
                 .is_some_and(|graph| !graph.lives(row.position));
             holds(needed && ended, || {
-                format!("the end of {} is kept for nothing", row.end.job)
+                format!("the outcome of {} is retained but not needed", row.end.job)
             })?;
         }
         Ok(())

@@ -295,20 +295,23 @@ impl Core {
             let graph = flows.graphs.get_mut(&member.workflow);
             match graph.and_then(|graph| graph.nodes.get_mut(member.position as usize)) {
                 Some(node) if node.number == NONE => node.number = number,
-                other => return wrong(format!("{member:?} has the place {other:?}")),
+                other => return wrong(format!("{member:?} has position {other:?}")),
             }
         }
         for (_, member) in members() {
             if let Some(graph) = flows.graphs.get_mut(&member.workflow) {
                 if member.parents.iter().any(|parent| parent.position >= member.position) {
-                    return wrong(format!("{member:?} stands before a parent"));
+                    return wrong(format!("{member:?} precedes one of its parents"));
                 }
                 graph.link(member);
             }
         }
         for row in flows.parents.iter() {
             let Some(graph) = flows.graphs.get_mut(&row.workflow) else {
-                return wrong(format!("a result of workflow {}, which does not go on", row.workflow));
+                return wrong(format!(
+                    "a result belongs to workflow {}, which is not running",
+                    row.workflow
+                ));
             };
             graph.kept += row.end.bytes();
             flows.memory.add(graph.tenant, parent_memory(row));

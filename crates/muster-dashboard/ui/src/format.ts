@@ -79,7 +79,7 @@ export const priority = (name: string | undefined): string => plain(name) || 'no
 
 /** An HTTP worker has the status in the class and again in the message: once will do. */
 export const failure = (error: JobError | undefined): string =>
-  [error?.class, error?.message].filter(Boolean).join(': ').replace(/^(http_(\d+): )answered \2 [\w -]*: /, '$1');
+  [error?.class, error?.message].filter(Boolean).join(': ').replace(/^(http_(\d+): )(?:endpoint returned|answered) \2 [\w -]*: /, '$1');
 
 export const perTime = (limit: Rate): string => {
   const burst = limit.burst && limit.burst !== limit.count ? `, burst of ${count(limit.burst)}` : '';

@@ -96,7 +96,7 @@ async fn detach(context: &Context, session: SessionId, jobs: &[Assignment], leas
         Answer::Reply(Reply::Refused(refusal)) => Err(Error::Refused(refusal)),
         Answer::Reply(_) => Ok(()),
         Answer::None => Err(Error::Propose(ProposeError::NotDone {
-            reason: "the log did not hear in time who has the jobs; they wait again".to_owned(),
+            reason: "the job assignment was not committed in time; the jobs are returned to the queue".to_owned(),
         })),
     }
 }

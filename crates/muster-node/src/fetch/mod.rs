@@ -146,7 +146,7 @@ pub(crate) async fn report(
     // What an attempt said last counts only as long as its lease is in force.
     let settled = tokio::time::timeout_at(deadline, settle(context, &results)).await;
     if settled.is_err() {
-        let reason = "the log did not hear in time what the job said last".to_owned();
+        let reason = "the job's latest progress and logs were not committed in time".to_owned();
         return Err(ProposeError::NotDone { reason });
     }
     let command = Command::Report {
@@ -158,7 +158,7 @@ pub(crate) async fn report(
     let reply = match context.consensus.propose(command, deadline).await? {
         Reply::Reported(replies) => replies.first().copied(),
         other => {
-            tracing::error!(?other, "a report got an answer that is none");
+            tracing::error!(?other, "unexpected reply to a report");
             None
         }
     };

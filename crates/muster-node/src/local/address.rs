@@ -9,7 +9,7 @@ use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 
 /// An address that is not of the public internet.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{host} is at {address}, a private address, which is not allowed")]
+#[error("{host} resolves to the private address {address}, which is not allowed")]
 pub(crate) struct PrivateAddress {
     host: String,
     address: IpAddr,

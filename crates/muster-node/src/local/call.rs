@@ -45,13 +45,13 @@ impl Limit {
     fn describe(&self, job: &JobContext) -> String {
         let attempt = Duration::from_millis(job.job.options.attempt_timeout);
         if self.of_attempt {
-            return format!("the attempt's timeout of {}", duration::show(attempt));
+            return format!("the attempt timeout of {}", duration::show(attempt));
         }
-        let worker = format!("{}, the timeout of the http worker", duration::show(self.time));
+        let worker = format!("{}, the timeout of the HTTP worker", duration::show(self.time));
         if attempt.is_zero() {
             return worker;
         }
-        format!("{worker}; the attempt had {}", duration::show(attempt))
+        format!("{worker}; the attempt timeout was {}", duration::show(attempt))
     }
 }
 
@@ -73,7 +73,10 @@ pub(super) async fn call(
         Err(error) => return failed(&error, job, limit),
     };
     if body.is_none() && status.is_success() {
-        tracing::warn!(url = %response.url(), "the answer is larger than {RESULT_MAX} bytes and not kept as result");
+        tracing::warn!(
+            url = %response.url(),
+            "the response exceeds {RESULT_MAX} bytes and was not stored as the result"
+        );
     }
     let answer = Answer { status, headers, body };
     judge(answer, &job.job, job.attempt, SystemTime::now())
@@ -114,9 +117,9 @@ fn failed(error: &reqwest::Error, job: &JobContext, limit: &Limit) -> AttemptOut
     if error.is_timeout() {
         let url = error.url().map_or("the url", reqwest::Url::as_str);
         let text = if error.is_connect() && limit.time > CONNECT_TIMEOUT {
-            format!("no connection to {url} within {}", duration::show(CONNECT_TIMEOUT))
+            format!("could not connect to {url} within {}", duration::show(CONNECT_TIMEOUT))
         } else {
-            format!("no complete answer from {url} within {}", limit.describe(job))
+            format!("no complete response from {url} within {}", limit.describe(job))
         };
         return HandlerError::retry("timeout", text).into();
     }

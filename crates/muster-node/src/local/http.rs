@@ -97,7 +97,7 @@ impl HttpWorkerOptions {
             })
         };
         if self.kinds.is_empty() {
-            return refuse("http_worker.kinds", "[]", "needs at least one kind".to_owned());
+            return refuse("http_worker.kinds", "[]", "must contain at least one kind".to_owned());
         }
         let pattern = |name: &&Name| !is_name(name.strip_suffix('*').unwrap_or(name)) && &***name != "*";
         let kind = |name: &&Name| !is_name(name) && &***name != ANY_KIND;
@@ -111,8 +111,8 @@ impl HttpWorkerOptions {
         ];
         for (field, name) in wrong {
             if let Some(name) = name {
-                let reason =
-                    "must be 1 to 128 of A-Z a-z 0-9 . _ -; of queues a * may follow, and the kind * is every one";
+                let reason = "must be 1 to 128 characters from A-Z a-z 0-9 . _ -; a queue may end with *, and the kind * \
+                     matches all kinds";
                 return refuse(field, name, reason.to_owned());
             }
         }
@@ -126,7 +126,7 @@ impl HttpWorkerOptions {
         above_zero("http_worker.timeout", self.timeout)?;
         let url = match self.url.parse::<Url>() {
             Ok(url) if matches!(url.scheme(), "http" | "https") && url.has_host() => url,
-            Ok(_) => return refuse("http_worker.url", &self.url, "must be an http or https url".to_owned()),
+            Ok(_) => return refuse("http_worker.url", &self.url, "must be an http or https URL".to_owned()),
             Err(error) => return refuse("http_worker.url", &self.url, error.to_string()),
         };
         if let (false, Err(private)) = (self.allow_private, check_host(&url)) {

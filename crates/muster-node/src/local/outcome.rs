@@ -90,9 +90,9 @@ fn is_retryable(status: StatusCode) -> bool {
 
 fn describe(status: StatusCode, body: Option<&[u8]>) -> String {
     let what = if status.is_redirection() {
-        format!("answered {status}: redirects are not followed")
+        format!("endpoint returned {status}: redirects are not followed")
     } else {
-        format!("answered {status}")
+        format!("endpoint returned {status}")
     };
     let start = body.unwrap_or_default();
     let start = String::from_utf8_lossy(&start[..start.len().min(512)]);
@@ -170,16 +170,20 @@ mod tests {
         check(404, Some("7"), "http_404 retryable false after 0");
         check(408, None, "http_408 retryable true after 0");
         check(429, None, "http_429 retryable true after 0");
-        check(429, Some("7"), "snoozed 7000: answered 429 Too Many Requests: why");
+        check(
+            429,
+            Some("7"),
+            "snoozed 7000: endpoint returned 429 Too Many Requests: why",
+        );
         check(
             429,
             Some("Wed, 21 Oct 2026 07:28:30 GMT"),
-            "snoozed 30000: answered 429 Too Many Requests: why",
+            "snoozed 30000: endpoint returned 429 Too Many Requests: why",
         );
         check(
             429,
             Some("99999999999"),
-            "snoozed 86400000: answered 429 Too Many Requests: why",
+            "snoozed 86400000: endpoint returned 429 Too Many Requests: why",
         );
         check(500, None, "http_500 retryable true after 0");
         check(503, None, "http_503 retryable true after 0");
@@ -228,7 +232,7 @@ mod tests {
             let outcome = outcome(429, &headers, &job);
             let why = JobError {
                 class: "http_429".into(),
-                message: "answered 429 Too Many Requests: why".into(),
+                message: "endpoint returned 429 Too Many Requests: why".into(),
                 details: "".into(),
             };
             let wanted = match expected {

@@ -299,7 +299,10 @@ impl WorkerState {
             AttemptOutcome::Failed { .. } if running.cancel.is_cancelled() => AttemptOutcome::Cancelled,
             other => other,
         };
-        tracing::debug!(worker = %self.definition.name, job = %running.job, actor = ?myself.get_id(), "attempt ended");
+        tracing::debug!(
+            worker = %self.definition.name, job = %running.job, actor = ?myself.get_id(),
+            "attempt finished"
+        );
         let report = AttemptReport {
             job: running.job,
             lease,
@@ -426,7 +429,7 @@ async fn run(handler: &dyn Handler, context: JobContext) -> AttemptOutcome {
         outcome = attempt => bounded(outcome.unwrap_or_else(|panic| panicked(&*panic))),
         () = grace => AttemptOutcome::Cancelled,
         () = out_of_time => {
-            let text = format!("no result within the attempt's timeout of {}", duration::show(timeout));
+            let text = format!("no result within the attempt timeout of {}", duration::show(timeout));
             HandlerError::retry("timeout", text).into()
         }
     }
@@ -443,7 +446,10 @@ fn panicked(panic: &(dyn std::any::Any + Send)) -> AttemptOutcome {
 fn bounded(outcome: AttemptOutcome) -> AttemptOutcome {
     match outcome {
         AttemptOutcome::Succeeded { result } if result.len() > RESULT_MAX => {
-            let text = format!("the result has {} bytes, at most {RESULT_MAX} are kept", result.len());
+            let text = format!(
+                "the result is {} bytes long; the limit is {RESULT_MAX} bytes",
+                result.len()
+            );
             HandlerError::fatal("result_too_large", text).into()
         }
         other => other,

@@ -152,7 +152,7 @@ fn landed(flight: &Flight, reply: Reply, link: &SharedSession) -> SessionMsg {
             Vec::new()
         }
         other => {
-            tracing::error!(session = %uuid::Uuid::from_u128(link.id.0), ?other, "a report got an answer that is none");
+            tracing::error!(session = %uuid::Uuid::from_u128(link.id.0), ?other, "unexpected reply to a report");
             Vec::new()
         }
     };

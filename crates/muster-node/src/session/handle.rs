@@ -12,7 +12,7 @@ use crate::notes::{NoteRecipient, say};
 
 /// The session is closing or over; the frame was not heard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the worker session is over")]
+#[error("the worker session has ended")]
 pub struct SessionOver;
 
 /// An open session. Dropping it without a bye means that the worker vanished.

@@ -71,7 +71,7 @@ pub(super) async fn load(source: Option<&PayloadSource>, job: &Assignment) -> Re
     let loaded = match source {
         Some(source) => source.fetch(job).await,
         None => Err(PayloadFault::Unreachable(
-            "this node has no url in [payloads]".to_owned(),
+            "no url is configured in [payloads] on this node".to_owned(),
         )),
     };
     loaded.inspect_err(|fault| tracing::warn!(job = %job.spec.id, ?fault, "the payload of a job cannot be loaded"))
@@ -92,7 +92,7 @@ pub(super) fn not_here(job: &Assignment, fault: PayloadFault) -> AttemptReport {
         },
         PayloadFault::Unreachable(why) => AttemptOutcome::Snoozed {
             delay: PAUSE,
-            why: error(format!("the payload cannot be fetched: {why}")),
+            why: error(format!("could not fetch the payload: {why}")),
         },
     };
     AttemptReport {

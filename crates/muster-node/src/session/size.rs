@@ -45,8 +45,8 @@ fn parent_bytes(end: &ParentEnd) -> usize {
 /// How an attempt ends whose job is larger than the messages of its worker may be.
 pub(super) fn too_large(job: &Assignment, bytes_max: usize) -> AttemptReport {
     let message = format!(
-        "the job takes {} bytes in a message, and its worker takes at most {bytes_max}: raise the limit of the worker's gRPC library, \
-         and its message_bytes_max",
+        "the job needs a message of {} bytes, but its worker accepts at most {bytes_max}; raise the worker's \
+         message_bytes_max and the message size limit of its gRPC library",
         message_bytes(job)
     );
     AttemptReport {

@@ -258,7 +258,7 @@ async fn throttling_without_a_time_to_come_ends_by_the_attempts() {
     let server = Server::start(|_, _| Some(answer("429 Too Many Requests", "retry-after: 0\r\n", "busy"))).await;
     let row = call(worker(format!("http://{}/", server.address)), 1).await;
     assert_eq!((row.state, row.attempts), (JobState::Dead, 1));
-    assert_eq!(error_message(&row), "answered 429 Too Many Requests: busy");
+    assert_eq!(error_message(&row), "endpoint returned 429 Too Many Requests: busy");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -348,7 +348,7 @@ async fn an_endpoint_that_does_not_answer_or_is_not_there_fails_the_attempt() {
     );
     let message = error_message(&row);
     assert!(
-        message.ends_with("within 200ms, the timeout of the http worker; the attempt had 10m"),
+        message.ends_with("within 200ms, the timeout of the HTTP worker; the attempt timeout was 10m"),
         "{message}"
     );
     let nobody = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
@@ -413,7 +413,7 @@ fn options_are_read_and_checked() {
     check("kinds", |worker| worker.kinds.clear());
     check("secret", |worker| worker.secret = Secret(String::new()));
     check("concurrency", |worker| worker.concurrency = 0);
-    check("timeout is 0s: must be above 0s", |worker| {
+    check("timeout is 0s: must be greater than 0s", |worker| {
         worker.timeout = Duration::ZERO;
     });
     assert!(toml::from_str::<crate::NodeOptions>("nonsense = 1").is_err());

@@ -71,6 +71,6 @@ fn a_file_without_certificates_is_refused_by_name() {
         let error = options.check_files().unwrap_err().to_string();
         assert!(error.contains(file) && error.contains(expected), "{error}");
     };
-    check("endpoint.key", "has no certificate");
+    check("endpoint.key", "contains no certificate");
     check("none.pem", "cannot be read");
 }

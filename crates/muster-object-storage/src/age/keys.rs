@@ -42,13 +42,16 @@ impl FromStr for EncryptKey {
     fn from_str(text: &str) -> std::result::Result<Self, String> {
         if text.to_ascii_lowercase().starts_with(SECRET) {
             return Err(
-                "this is a private key, which must stay away from the nodes; the public one begins with age1"
+                "this is a private key, which must not be stored on the nodes; use the public key, which starts with \
+                 age1"
                     .to_owned(),
             );
         }
         let key = bech32::decode(PUBLIC, text).map(Self);
         key.ok_or_else(|| {
-            format!("{text:?} is no public key like age1…, as `muster backup keygen --encryption` prints it")
+            format!(
+                "{text:?} is not a valid public key; expected age1…, as printed by `muster backup keygen --encryption`"
+            )
         })
     }
 }
@@ -95,7 +98,7 @@ impl DecryptKey {
     pub(super) fn random() -> Result<Self> {
         let mut bytes = [0; 32];
         let random = SystemRandom::new().fill(&mut bytes);
-        random.map_err(|_| Error::Invalid("there are no random numbers".to_owned()))?;
+        random.map_err(|_| Error::Invalid("the system random number generator failed".to_owned()))?;
         Ok(Self(bytes.into()))
     }
 
@@ -114,7 +117,8 @@ impl DecryptKey {
         let keys: Option<Vec<_>> = lines.map(read).collect();
         keys.filter(|keys| !keys.is_empty()).ok_or_else(|| {
             wrong(
-                "it has no private key like AGE-SECRET-KEY-1…, as `muster backup keygen --encryption` writes it"
+                "the file contains no private key; expected AGE-SECRET-KEY-1…, as written by `muster backup keygen \
+                 --encryption`"
                     .to_owned(),
             )
         })

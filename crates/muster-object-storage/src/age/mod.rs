@@ -33,8 +33,8 @@ impl Secrecy {
         }
         let known: Vec<_> = known.iter().map(ToString::to_string).collect();
         let given = match known[..] {
-            [] => "no key was given".to_owned(),
-            _ => format!("the key that was given is that of {}", known.join(", ")),
+            [] => "no key was provided".to_owned(),
+            _ => format!("the provided key belongs to {}", known.join(", ")),
         };
         let object = object.to_string();
         Err(Error::Encrypted { object, to, given })

@@ -80,11 +80,11 @@ impl Sealer {
 }
 
 fn failed() -> Error {
-    Error::Invalid("this machine's cryptography failed".to_owned())
+    Error::Invalid("a cryptographic operation failed".to_owned())
 }
 
 /// Why something cannot be decrypted.
-const CHANGED: &str = "it was changed, or it is encrypted to another key";
+const CHANGED: &str = "it was modified, or is encrypted to a different key";
 
 /// Decrypts what is pushed.
 pub(crate) struct Opener<'a> {
@@ -117,7 +117,7 @@ impl<'a> Opener<'a> {
                     self.rest.drain(..end);
                 }
                 None if self.rest.len() > head::BYTES_MAX => {
-                    return Err(self.wrong("it is not encrypted as backups are"));
+                    return Err(self.wrong("it is not in the encrypted backup format"));
                 }
                 None => return Ok(()),
             }
@@ -141,7 +141,7 @@ impl<'a> Opener<'a> {
     fn piece(&mut self, piece: &mut [u8], is_last: bool, out: &mut Vec<u8>) -> Result<()> {
         let nonce = self.counter.next(is_last);
         let Some(cipher) = &self.cipher else {
-            return Err(self.wrong("it is cut off"));
+            return Err(self.wrong("it is truncated"));
         };
         let opened = cipher.open_in_place(nonce, Aad::empty(), piece);
         out.extend_from_slice(opened.map_err(|_| self.wrong(CHANGED))?);

@@ -36,7 +36,7 @@ impl PayloadOptions {
     /// Whether the place can be used, as far as that is known without sending anything.
     pub fn validate(&self) -> std::result::Result<(), String> {
         if let (None, Some(ca)) = (&self.url, &self.ca) {
-            return Err(format!("ca is {}, but there is no url", ca.display()));
+            return Err(format!("ca is {}, but url is not set", ca.display()));
         }
         // `ca` is read when the store is opened: its path is not resolved yet.
         match self.url.as_deref().map(|url| Location::check(url, None)) {
@@ -103,7 +103,7 @@ impl Payloads {
         } else {
             Err(Error::Tampered {
                 object: path.to_string(),
-                reason: "it came back with other content".to_owned(),
+                reason: "the test object was read back with different content".to_owned(),
             })
         }
     }
@@ -143,7 +143,7 @@ impl Payloads {
         }
         Err(Error::Tampered {
             object: path.to_string(),
-            reason: "its content is not what was stored".to_owned(),
+            reason: "its content does not match what was stored".to_owned(),
         })
     }
 

@@ -47,7 +47,8 @@ impl Payloads {
             }
             // From here on this node knows all jobs that were accepted. By the time that it knows, no others can come for what is so old.
             let asked = raft.linearize(Instant::now() + TIMEOUT).await;
-            asked.map_err(|error| Error::Invalid(format!("not done: {error}")))?;
+            asked
+                .map_err(|error| Error::Invalid(format!("could not confirm that this node is up to date: {error}")))?;
             // Live ones first, since a job goes from there to the history.
             raft.read(|core| {
                 let now = core.meta().now;
@@ -65,7 +66,7 @@ impl Payloads {
                 }
                 Ok::<_, muster_store::Error>(unknown)
             });
-            let doing = || "looking for the jobs of payloads".to_owned();
+            let doing = || "looking up the jobs that own payloads".to_owned();
             let found = search
                 .await
                 .map_err(|error| Error::Invalid(format!("{}: {error}", doing())))?;

@@ -24,7 +24,7 @@ pub(crate) async fn fetch_state(
     let secrecy = &repository.secrecy;
     secrecy.check(format!("backup {}", backup.id), backup.encrypted_to)?;
     let into = offline::state_dir(dir);
-    std::fs::create_dir_all(&into).map_err(Error::io(format!("making {}", into.display())))?;
+    std::fs::create_dir_all(&into).map_err(Error::io(format!("creating {}", into.display())))?;
     let mut meter = Meter::new(progress, BackupPhase::Download, backup.bytes);
     for file in &backup.files {
         let object = repository.file(&file.blake3, backup.encrypted_to);
@@ -34,7 +34,7 @@ pub(crate) async fn fetch_state(
     }
     let (dir, backup) = (dir.to_owned(), backup.clone());
     blocking(move || {
-        offline::adopt_state(&dir).map_err(Error::store(format!("laying out {}", dir.display())))?;
+        offline::adopt_state(&dir).map_err(Error::store(format!("unpacking {}", dir.display())))?;
         let state = open_state(&dir)?;
         let facts = state.facts();
         let facts = facts.ok_or_else(|| Error::tampered(&backup.id, "its state is empty"))?;
@@ -86,7 +86,7 @@ async fn fetch(
         return Err(Error::tampered(
             object,
             format!(
-                "its {bytes} bytes are not the {} that were sent as {}",
+                "its content ({bytes} bytes) does not match the {} bytes that were uploaded as {}",
                 file.bytes, file.name
             ),
         ));

@@ -170,7 +170,7 @@ async fn make(
     let progress = progress.clone();
     blocking(move || {
         let mut meter = Meter::new(&progress, BackupPhase::Write, nodes.len() as u64);
-        let doing = |node: NodeId| format!("making the directory of node {node}");
+        let doing = |node: NodeId| format!("creating the data directory of node {node}");
         if nodes.len() == 1 {
             let beginning = Beginning {
                 node: nodes[0].node,
@@ -185,7 +185,7 @@ async fn make(
         drop(state);
         store.close().map_err(Error::store("writing the state"))?;
         for dir in &working[1..] {
-            offline::copy(&working[0], dir).map_err(Error::store(format!("making {}", dir.display())))?;
+            offline::copy(&working[0], dir).map_err(Error::store(format!("creating {}", dir.display())))?;
         }
         for (node, dir) in nodes.iter().zip(&working) {
             let beginning = Beginning {
@@ -213,7 +213,7 @@ fn begin_index(catalog: &Catalog, request: &RestoreRequest, restored: LogIndex) 
         None => Ok(known + INDEX_GAP),
         Some(index) if index > known => Ok(index),
         Some(index) => Err(Error::Invalid(format!(
-            "the new cluster cannot begin at log index {index}: the old one has reached {known}"
+            "the new cluster cannot start at log index {index}, because the old cluster reached index {known}"
         ))),
     }
 }
@@ -221,11 +221,11 @@ fn begin_index(catalog: &Catalog, request: &RestoreRequest, restored: LogIndex) 
 fn check(request: &RestoreRequest) -> Result<()> {
     let invalid = |reason: String| Err(Error::Invalid(reason));
     if request.nodes.is_empty() {
-        return invalid("no node is named whose directory is to be made".to_owned());
+        return invalid("no node was specified to restore".to_owned());
     }
     for node in &request.nodes {
         if !request.members.iter().any(|member| member.id == node.node) {
-            return invalid(format!("node {} is not one of the new cluster", node.node));
+            return invalid(format!("node {} is not a member of the new cluster", node.node));
         }
         offline::require_empty(&node.data).map_err(|error| Error::NotEmpty {
             node: node.node,
@@ -249,7 +249,7 @@ fn remove(dir: &Path) {
     if let Err(error) = std::fs::remove_dir_all(dir)
         && error.kind() != std::io::ErrorKind::NotFound
     {
-        tracing::warn!(%error, dir = %dir.display(), "cannot remove");
+        tracing::warn!(%error, dir = %dir.display(), "could not remove a temporary directory");
     }
 }
 
@@ -263,7 +263,7 @@ pub(crate) fn open_state(dir: &Path) -> Result<OfflineState> {
 pub(crate) async fn blocking<R: Send + 'static>(work: impl FnOnce() -> Result<R> + Send + 'static) -> Result<R> {
     tokio::task::spawn_blocking(work)
         .await
-        .map_err(|error| Error::Invalid(format!("the work did not end: {error}")))?
+        .map_err(|error| Error::Invalid(format!("the background task failed: {error}")))?
 }
 
 impl Restored {
@@ -272,10 +272,13 @@ impl Restored {
         let at = time(self.time_of_day);
         match self.archive_end {
             Some(end) if end > self.position.index => format!(
-                "what the old cluster acknowledged after {at} (entries {} to {end} are in the archive and were left out on request)",
+                "changes that the old cluster acknowledged after {at} (entries {} to {end} are archived, but were \
+                 excluded as requested)",
                 self.position.index + 1
             ),
-            _ => format!("what the old cluster acknowledged after {at}, the last that was backed up or archived"),
+            _ => format!(
+                "changes that the old cluster acknowledged after {at}, the last point that was backed up or archived"
+            ),
         }
     }
 }

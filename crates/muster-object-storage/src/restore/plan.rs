@@ -156,7 +156,7 @@ async fn head(repository: &Repository, request: &RestoreRequest, segment: Segmen
 async fn out_of_range(repository: &Repository, catalog: &Catalog, request: &RestoreRequest, at: At) -> Error {
     let Some((oldest, newest)) = catalog.good().next().zip(catalog.good().next_back()) else {
         return Error::NoSuchBackup {
-            wanted: "at all".to_owned(),
+            wanted: "in this location".to_owned(),
         };
     };
     let last = catalog.segments.iter().max_by_key(|segment| segment.last).copied();

@@ -95,7 +95,7 @@ impl Replay<'_> {
             async move {
                 fetching
                     .await
-                    .map_err(|error| Error::Invalid(format!("fetching did not end: {error}")))?
+                    .map_err(|error| Error::Invalid(format!("the download task failed: {error}")))?
             }
         };
         let mut stretches = futures::stream::iter(segments).map(fetch).buffered(ahead(segments));
@@ -166,7 +166,7 @@ fn check_same(applied: LogPosition, entry: &LogEntry) -> Result<()> {
     if applied.index == entry.position.index && applied != entry.position {
         return Err(Error::tampered(
             format!("archived log entry {}", entry.position.index),
-            format!("it is {:?}, the backup contains {applied:?}", entry.position),
+            format!("it is {:?}, but the backup contains {applied:?}", entry.position),
         ));
     }
     Ok(())
@@ -188,7 +188,7 @@ fn check_chain(
     if found != expected {
         return Err(Error::tampered(
             format!("archived log from entry {}", head.first.index),
-            "it does not follow what was archived before it",
+            "it does not continue the previous archive segment",
         ));
     }
     Ok(after)
@@ -225,7 +225,7 @@ pub(crate) async fn fetch_packed(
     if (head.first.index, head.last.index) != (segment.first, segment.last) {
         return Err(Error::tampered(
             repository.segment(segment.first, segment.last),
-            format!("it holds entries {} to {}", head.first.index, head.last.index),
+            format!("it contains entries {} to {}", head.first.index, head.last.index),
         ));
     }
     Ok((head, packed))

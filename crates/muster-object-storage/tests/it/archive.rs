@@ -118,7 +118,7 @@ async fn another_history_of_the_same_cluster_is_not_mixed_in() {
         } else {
             eventually("the other history is noticed", || {
                 let error = backups.status().archive.unwrap().error;
-                error.is_some_and(|error| error.contains("another history"))
+                error.is_some_and(|error| error.contains("a different history"))
             })
             .await;
         }

@@ -35,7 +35,7 @@ async fn only_the_private_key_reads_jobs_and_log() {
     let mut request = bed.request("restored", None);
     request.backup = Some(first.manifest.id.clone());
     request.at = Some(muster_object_storage::At::Index(bed.node.point().index));
-    for (keys, words) in [(&[][..], "no key was given"), (&[&other][..], "that of age1")] {
+    for (keys, words) in [(&[][..], "no key was provided"), (&[&other][..], "belongs to age1")] {
         request.location = with(keys);
         let refused = restore(&request, &silent()).await.unwrap_err();
         assert!(matches!(refused, Error::Encrypted { .. }), "{refused}");

@@ -56,7 +56,7 @@ async fn whatever_is_wrong_is_refused() {
             &bed,
             &manifest,
             |bytes| Some(flipped(bytes, at)),
-            "not what was written",
+            "is corrupt or was modified",
         )
         .await;
     }
@@ -64,7 +64,7 @@ async fn whatever_is_wrong_is_refused() {
         &bed,
         &manifest,
         |bytes| Some(bytes[..size / 2].to_vec()),
-        "ends too early",
+        "it is truncated",
     )
     .await;
     for file in &files {
@@ -74,14 +74,14 @@ async fn whatever_is_wrong_is_refused() {
                 &bed,
                 file,
                 |bytes| Some(flipped(bytes, size / 2)),
-                "not what was written",
+                "is corrupt or was modified",
             )
             .await;
             with_changed(
                 &bed,
                 file,
                 |bytes| Some(bytes[..size - 1].to_vec()),
-                "not what was written",
+                "is corrupt or was modified",
             )
             .await;
         }
@@ -89,7 +89,7 @@ async fn whatever_is_wrong_is_refused() {
             &bed,
             file,
             |bytes| Some([&bytes[..], b"x"].concat()),
-            "not what was written",
+            "is corrupt or was modified",
         )
         .await;
         with_changed(&bed, file, |_| None, "is missing").await;
@@ -97,27 +97,33 @@ async fn whatever_is_wrong_is_refused() {
     let stretch = log.last().unwrap();
     let size = std::fs::metadata(stretch).unwrap().len() as usize;
     for at in [5, size / 2, size - 1] {
-        with_changed(&bed, stretch, |bytes| Some(flipped(bytes, at)), "not what was written").await;
+        with_changed(
+            &bed,
+            stretch,
+            |bytes| Some(flipped(bytes, at)),
+            "is corrupt or was modified",
+        )
+        .await;
     }
     with_changed(
         &bed,
         stretch,
         |bytes| Some(bytes[..size - 1].to_vec()),
-        "not what was written",
+        "is corrupt or was modified",
     )
     .await;
     // A stretch in the place of another.
     let other = std::fs::read(&log[log.len() - 2]).unwrap();
-    with_changed(&bed, stretch, |_| Some(other), "not what was written").await;
+    with_changed(&bed, stretch, |_| Some(other), "is corrupt or was modified").await;
     let middle = &log[log.len() - 2];
     let good = std::fs::read(middle).unwrap();
     std::fs::remove_file(middle).unwrap();
-    refused(&bed, "gap", None, |_| (), "lacks entries").await;
-    refused(&bed, "gap", Some(At::Index(end.index)), |_| (), "lacks entries").await;
+    refused(&bed, "gap", None, |_| (), "is missing entries").await;
+    refused(&bed, "gap", Some(At::Index(end.index)), |_| (), "is missing entries").await;
     std::fs::write(middle, good).unwrap();
 
     // Points that are not there.
-    let range = "what is here reaches from";
+    let range = "the available range is";
     refused(&bed, "past", Some(At::Index(backup.index - 1)), |_| (), range).await;
     refused(&bed, "future", Some(At::Index(end.index + 1)), |_| (), range).await;
     let hour = |hours: i64| Some(At::Instant(Timestamp::now() + hours.hours()));
@@ -133,7 +139,7 @@ async fn whatever_is_wrong_is_refused() {
         "other-key",
         None,
         |request| request.trust = strange,
-        "not the one to be trusted",
+        "not the trusted key",
     )
     .await;
     refused(
@@ -157,7 +163,7 @@ async fn whatever_is_wrong_is_refused() {
         "stranger",
         None,
         |request| request.nodes[0].node = 9,
-        "not one of the new cluster",
+        "not a member of the new cluster",
     )
     .await;
     refused(
@@ -165,7 +171,7 @@ async fn whatever_is_wrong_is_refused() {
         "nobody",
         None,
         |request| request.nodes.clear(),
-        "no node is named",
+        "no node was specified",
     )
     .await;
     std::fs::create_dir(bed.data("full")).unwrap();
@@ -201,7 +207,7 @@ async fn whatever_is_wrong_is_refused() {
         "newer",
         None,
         |request| request.trust = Trust::Unsigned,
-        "use a newer program",
+        "use a newer version",
     )
     .await;
     refused(

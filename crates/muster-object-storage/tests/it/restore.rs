@@ -218,5 +218,5 @@ async fn machines_that_are_told_the_same_make_the_same_cluster() {
     let mut early = bed.request("early", Some(At::Index(made.position.index)));
     (early.cluster, early.begin_index) = (Some(made.cluster), Some(made.position.index));
     let refused = restore(&early, &silent()).await.unwrap_err().to_string();
-    assert!(refused.contains("the old one has reached"), "{refused}");
+    assert!(refused.contains("the old cluster reached"), "{refused}");
 }

@@ -73,9 +73,9 @@ impl LeaderState {
                 }
                 step => {
                     let taken = tokio::time::timeout(STEP, self.take(&view, membership, step)).await;
-                    let failed = taken.unwrap_or_else(|_| Err("it took too long".to_owned()));
+                    let failed = taken.unwrap_or_else(|_| Err("the step timed out".to_owned()));
                     if let Err(reason) = failed {
-                        tracing::info!(reason, "a step of the membership change is tried again");
+                        tracing::info!(reason, "a membership change step failed; retrying");
                         tokio::time::sleep(PAUSE).await;
                     }
                 }
@@ -164,11 +164,11 @@ impl LeaderState {
             MembershipAction::Idle => None,
             MembershipAction::Wait(what) => Some(format!("waiting {what}")),
             MembershipAction::Change { change, .. } => Some(in_words(change)),
-            MembershipAction::HandOver(to) => Some(format!("node {to} takes the lead")),
+            MembershipAction::HandOver(to) => Some(format!("transferring leadership to node {to}")),
             MembershipAction::Drain(node) => Some(format!("draining node {node}")),
-            MembershipAction::Abort(reason) => Some(format!("giving up: {reason}")),
+            MembershipAction::Abort(reason) => Some(format!("aborting: {reason}")),
             MembershipAction::End(ChangeOutcome::Done) => Some("done".to_owned()),
-            MembershipAction::End(ChangeOutcome::Undone { reason }) => Some(format!("undone: {reason}")),
+            MembershipAction::End(ChangeOutcome::Undone { reason }) => Some(format!("rolled back: {reason}")),
         };
         let new = self.parts.stage.send_if_modified(|known| {
             // A number that shrinks is worth showing, not logging.
@@ -198,7 +198,7 @@ impl LeaderState {
             }
             MembershipAction::HandOver(to) => match hand_over(&self.parts, to).await {
                 HandOver::Done => Ok(()),
-                other => Err(format!("node {to} did not take the lead: {other:?}")),
+                other => Err(format!("could not transfer leadership to node {to}: {other:?}")),
             },
             MembershipAction::Drain(node) => {
                 let replaced = view
@@ -240,7 +240,7 @@ impl LeaderState {
 
 fn id(view: &View) -> Result<LogIndex, String> {
     let id = view.change.as_ref().map(|row| row.id);
-    id.ok_or_else(|| "no change is under way".to_owned())
+    id.ok_or_else(|| "no membership change is in progress".to_owned())
 }
 
 type Changes = ChangeMembers<NodeId, Address>;
@@ -248,11 +248,11 @@ type Changes = ChangeMembers<NodeId, Address>;
 fn in_words(change: &Changes) -> String {
     match change {
         Changes::AddNodes(nodes) => format!("adding {} as a learner", ids(nodes.keys())),
-        Changes::AddVoterIds(nodes) if nodes.is_empty() => "completing the membership".to_owned(),
-        Changes::AddVoterIds(nodes) => format!("giving {} a vote", ids(nodes)),
-        Changes::RemoveVoters(nodes) => format!("taking the vote from {}", ids(nodes)),
-        Changes::RemoveNodes(nodes) => format!("taking out {}", ids(nodes)),
-        Changes::SetNodes(nodes) => format!("moving {}", ids(nodes.keys())),
+        Changes::AddVoterIds(nodes) if nodes.is_empty() => "finalizing the membership".to_owned(),
+        Changes::AddVoterIds(nodes) => format!("promoting {} to voter", ids(nodes)),
+        Changes::RemoveVoters(nodes) => format!("demoting {} to learner", ids(nodes)),
+        Changes::RemoveNodes(nodes) => format!("removing {}", ids(nodes)),
+        Changes::SetNodes(nodes) => format!("updating the address of {}", ids(nodes.keys())),
         other => other.to_string(),
     }
 }

@@ -60,7 +60,7 @@ pub(crate) async fn hand_over(parts: &Parts, to: NodeId) -> HandOver {
     if answers.get(&to) != Some(&true) {
         return HandOver::Unreachable;
     }
-    tracing::info!(node = me, to, "handing over the lead");
+    tracing::info!(node = me, to, "transferring leadership");
     let mut lead = parts.lead.clone();
     // The other one catches up, is asked, and stands for election; if it does not, the rest elect.
     let deadline = Instant::now() + parts.options.election_max * 3;

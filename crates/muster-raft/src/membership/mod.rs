@@ -136,8 +136,8 @@ async fn note(store: &Store, members: BTreeMap<NodeId, String>) {
     if let Ok(Err(error)) = noted {
         tracing::warn!(
             %error,
-            "where the members are could not be noted; should this node's data be damaged, it asks those that its \
-             configuration lists"
+            "could not save the member addresses; if this node's data becomes corrupt, it will contact the nodes in \
+             its configuration instead"
         );
     }
 }

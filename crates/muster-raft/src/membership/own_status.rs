@@ -63,7 +63,7 @@ pub(super) async fn run(parts: Parts, stop: CancellationToken) {
                 peer: own.peer.as_str().into(),
                 api: own.api.as_str().into(),
             };
-            tracing::error!(%error, "the process must end");
+            tracing::error!(%error, "fatal error; the process must exit");
             parts.fatal.send_replace(Some(error));
             return;
         }
@@ -71,7 +71,7 @@ pub(super) async fn run(parts: Parts, stop: CancellationToken) {
         let may = !drained || (silent && !leads);
         if may != may_lead {
             may_lead = may;
-            tracing::info!(node = me, may_lead, drained, "standing for election");
+            tracing::info!(node = me, may_lead, drained, "starting an election");
             parts.raft.runtime_config().elect(may);
         }
     }

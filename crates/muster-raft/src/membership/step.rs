@@ -107,23 +107,23 @@ pub(super) fn next(view: &View) -> MembershipAction {
         MembershipChange::Add { node, voter } => view.add(row, *node, *voter),
         MembershipChange::Replace { old, new } => view.replace(row, *old, *new),
         MembershipChange::Promote { node } => match () {
-            () if !view.nodes.contains_key(node) => undone(row, "it is no member any more"),
+            () if !view.nodes.contains_key(node) => undone(row, "the node is no longer a member"),
             () if view.votes(*node) => MembershipAction::End(ChangeOutcome::Done),
-            () if row.aborted => undone(row, "given up"),
+            () if row.aborted => undone(row, "aborted"),
             () => view
                 .caught_up(*node)
                 .unwrap_or_else(|| change(ChangeMembers::AddVoterIds(only(*node)), true)),
         },
         MembershipChange::Demote { node } => match () {
             () if !view.votes(*node) => MembershipAction::End(ChangeOutcome::Done),
-            () if row.aborted => undone(row, "given up"),
+            () if row.aborted => undone(row, "aborted"),
             () => view
                 .hand_over_from(*node)
                 .unwrap_or_else(|| change(ChangeMembers::RemoveVoters(only(*node)), true)),
         },
         MembershipChange::Remove { node } => match () {
             () if !view.nodes.contains_key(node) => MembershipAction::End(ChangeOutcome::Done),
-            () if row.aborted => undone(row, "given up"),
+            () if row.aborted => undone(row, "aborted"),
             () => view
                 .hand_over_from(*node)
                 .or_else(|| view.sessions_left(*node))
@@ -136,11 +136,11 @@ pub(super) fn next(view: &View) -> MembershipAction {
                 }),
         },
         MembershipChange::SetAddress { node, peer, api } => match view.nodes.get(node) {
-            None => undone(row, "it is no member any more"),
+            None => undone(row, "the node is no longer a member"),
             Some(address) if address.peer == **peer && address.api == **api => {
                 MembershipAction::End(ChangeOutcome::Done)
             }
-            Some(_) if row.aborted => undone(row, "given up"),
+            Some(_) if row.aborted => undone(row, "aborted"),
             Some(_) => {
                 let address = Address {
                     peer: peer.to_string(),
@@ -159,7 +159,7 @@ fn idle(view: &View) -> MembershipAction {
     }
     match view.successor(None) {
         Some(to) if !view.drained.contains(&to) => MembershipAction::HandOver(to),
-        _ => wait("for a voter that is not drained and can lead"),
+        _ => wait("for a voter that is not drained and can become leader"),
     }
 }
 
@@ -220,14 +220,14 @@ impl View {
     /// Makes a new node a learner, or takes it out again when it is given up.
     fn enter(&self, row: &ChangeRow, node: NodeId) -> Option<MembershipAction> {
         match (self.nodes.contains_key(&node), row.aborted) {
-            (false, true) => Some(undone(row, "given up")),
+            (false, true) => Some(undone(row, "aborted")),
             (true, true) => Some(change(ChangeMembers::RemoveNodes(only(node)), false)),
             (false, false) => Some(match &self.joining {
                 Some(address) => change(ChangeMembers::AddNodes(BTreeMap::from([(node, address.clone())])), true),
-                None => undone(row, "its address is not known"),
+                None => undone(row, "the node's address is unknown"),
             }),
             (true, false) if self.silence >= SILENCE_MAX => Some(MembershipAction::Abort(format!(
-                "node {node} did not answer for {SILENCE_MAX:?}"
+                "node {node} did not respond for {SILENCE_MAX:?}"
             ))),
             (true, false) => None,
         }
@@ -236,7 +236,7 @@ impl View {
     /// `None`: the node has caught up.
     fn caught_up(&self, node: NodeId) -> Option<MembershipAction> {
         if !self.answering.contains(&node) {
-            return Some(wait(format!("for node {node} to answer")));
+            return Some(wait(format!("for node {node} to respond")));
         }
         let lag = self.lag(node);
         if lag <= LAG_MAX {
@@ -244,9 +244,9 @@ impl View {
         }
         // Indexes do not count what is missing: a cluster that was recovered begins far above 0.
         let what = if self.last_log - lag < self.purged {
-            "a copy of the state is sent first".to_owned()
+            "sending a snapshot first".to_owned()
         } else {
-            format!("{lag} entries are missing")
+            format!("{lag} entries behind")
         };
         Some(wait(format!("for node {node} to catch up, {what}")))
     }
@@ -258,7 +258,7 @@ impl View {
         }
         Some(match self.successor(Some(node)) {
             Some(to) => MembershipAction::HandOver(to),
-            None => wait(format!("for another voter that can lead in place of node {node}")),
+            None => wait(format!("for another voter that can replace node {node} as leader")),
         })
     }
 

@@ -92,11 +92,11 @@ fn a_new_node_comes_in_step_by_step() {
     assert_eq!(next(&view), change(enters, true));
     learner(&mut view, 0);
     view.answering.remove(&4);
-    waits_for(&view, "node 4 to answer");
+    waits_for(&view, "node 4 to respond");
     learner(&mut view, 500);
     waits_for(&view, "500 entries");
     view.purged = 600;
-    waits_for(&view, "a copy of the state");
+    waits_for(&view, "sending a snapshot first");
     learner(&mut view, 100);
     assert_eq!(next(&view), vote(&[4]));
     view.voters = vec![ids(&[1, 2, 3]), ids(&[1, 2, 3, 4])];

@@ -193,7 +193,7 @@ impl Channels {
         };
         let address = address
             .as_ref()
-            .ok_or_else(|| bad("it is neither a member nor configured".to_owned()))?;
+            .ok_or_else(|| bad("it is not a member and is not in the configuration".to_owned()))?;
         let mut open = self.0.open.lock();
         let key = (node, address.clone(), lane);
         let channel = if let Some(channel) = open.get(&key) {

@@ -110,7 +110,7 @@ impl Peer {
         // If the stream has ended, so have the replies, which tell why.
         let _ended = beats.requests.try_send(beat);
         let reply = beats.replies.message().await.transpose();
-        let result = answered(reply.unwrap_or_else(|| Err(Status::unavailable("the stream of heartbeats ended"))))?;
+        let result = answered(reply.unwrap_or_else(|| Err(Status::unavailable("the heartbeat stream closed"))))?;
         // With any other answer the member ends the stream.
         if result.is_ok() {
             self.beats = Some(beats);
@@ -121,13 +121,13 @@ impl Peer {
     /// A receiver found this node's snapshot damaged: on its way, or here. Damage that is found here ends this node, so that
     /// its next start refills it.
     async fn suspect(&self, status: &Status) {
-        tracing::warn!(to = self.target, %status, "a snapshot of this node was refused; its data is read again");
+        tracing::warn!(to = self.target, %status, "a peer rejected this node's snapshot; verifying the local data");
         let store = self.store.clone();
         let verified = blocking(move || store.state().verify()).await;
         match verified {
-            Ok(Ok(counts)) => tracing::info!(?counts, "the data of this node is whole"),
-            Ok(Err(error)) => tracing::error!(%error, "the data of this node is damaged"),
-            Err(error) => tracing::error!(%error, "the data of this node could not be read"),
+            Ok(Ok(counts)) => tracing::info!(?counts, "the data of this node is intact"),
+            Ok(Err(error)) => tracing::error!(%error, "the data of this node is corrupt"),
+            Err(error) => tracing::error!(%error, "could not read the data of this node"),
         }
     }
 
@@ -204,7 +204,7 @@ fn append_result(reply: wire::AppendReply) -> Result<AppendResult, RpcError> {
             let vote = convert::vote_in(Some(vote)).map_err(|err| unreachable(&err))?;
             Ok(Err(StreamAppendError::HigherVote(vote)))
         }
-        None => Err(unreachable(&Status::internal("an append reply without a result"))),
+        None => Err(unreachable(&Status::internal("the append response has no result"))),
     }
 }
 
@@ -262,7 +262,11 @@ impl NetTransferLeader<TypeConfig> for Peer {
         if reply.refused.is_empty() {
             return Ok(Ok(()));
         }
-        tracing::info!(to = self.target, refused = reply.refused, "leader transfer refused");
+        tracing::info!(
+            to = self.target,
+            refused = reply.refused,
+            "leadership transfer rejected"
+        );
         Ok(Err(TransferLeaderError::LogNotFlushed {
             expected: req.last_log_id().copied(),
             actual: None,

@@ -123,7 +123,7 @@ fn reply(id: u64, result: CallResult) -> wire::ProposeReply {
     let (outcome, replies) = match encoded {
         Ok(Ok(replies)) => (Outcome::Done, replies),
         Ok(Err(error)) => {
-            tracing::error!(%error, "replies cannot be encoded");
+            tracing::error!(%error, "could not encode the replies");
             (Outcome::Unknown, Default::default())
         }
         Err(ProposeError::NotDone { .. }) => (Outcome::NotLeader, Default::default()),

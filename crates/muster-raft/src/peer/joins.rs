@@ -48,7 +48,7 @@ pub(super) async fn join(
         Ok(Some(Reply::ChangeBegun { .. })) => Outcome::Accepted(Accepted {}),
         Ok(Some(Reply::Refused(refusal))) => {
             let waits = matches!(refusal, Refusal::Cluster(ClusterRefusal::ChangeUnderWay { .. }));
-            tracing::info!(joining = node, %refusal, "a join was refused");
+            tracing::info!(joining = node, %refusal, "rejected a join request");
             if waits {
                 Outcome::Wait(refusal.to_string())
             } else {

@@ -133,7 +133,7 @@ impl PeerServer {
         let begun = Instant::now();
         let checked = blocking(move || store.state().prepare_snapshot(&path)).await;
         let checked = checked.map_err(|err| Status::internal(err.to_string()))?;
-        tracing::info!(node = self.node, took = ?begun.elapsed(), "received snapshot read");
+        tracing::info!(node = self.node, took = ?begun.elapsed(), "finished checking the received snapshot");
         checked.map(drop).map_err(|error| {
             tracing::warn!(node = self.node, %error, "the received snapshot cannot be used");
             if error.is_damage() {
@@ -149,7 +149,7 @@ impl PeerServer {
             return Ok(());
         }
         Err(Status::failed_precondition(format!(
-            "the message is for node {to}, this is node {}",
+            "the message is for node {to}, but this is node {}",
             self.node
         )))
     }
@@ -160,13 +160,13 @@ fn check_header(node: NodeId, cluster: u128, header: Option<wire::Header>) -> Re
     let theirs = header.cluster.map(convert::cluster_in).unwrap_or_default();
     if theirs != cluster {
         return Err(Status::failed_precondition(format!(
-            "the message is from node {} of cluster {theirs:032x}, this is node {node} of cluster {cluster:032x}",
+            "the message is from node {} of cluster {theirs:032x}, but this is node {node} of cluster {cluster:032x}",
             header.from
         )));
     }
     if header.to != node || header.group != GROUP {
         return Err(Status::failed_precondition(format!(
-            "the message is for node {} group {}, this is node {node} group {GROUP}",
+            "the message is for node {} group {}, but this is node {node} group {GROUP}",
             header.to, header.group
         )));
     }
@@ -178,7 +178,7 @@ fn invalid(error: Malformed) -> Status {
 }
 
 fn stopped(error: impl std::fmt::Display) -> Status {
-    Status::unavailable(format!("raft refused or stopped: {error}"))
+    Status::unavailable(format!("raft rejected the request or has stopped: {error}"))
 }
 
 fn vote_request(request: wire::VoteRequest) -> Result<VoteRequest<TypeConfig>, Status> {
@@ -407,7 +407,7 @@ impl Peer for PeerServer {
         let head = first
             .head
             .clone()
-            .ok_or_else(|| Status::invalid_argument("the snapshot has no head"))?;
+            .ok_or_else(|| Status::invalid_argument("the snapshot has no header"))?;
         let (running, from) = self.admit(head.header)?;
         let failed = |err: muster_store::Error| Status::internal(err.to_string());
         // What has arrived already takes its room.
@@ -420,7 +420,7 @@ impl Peer for PeerServer {
         let bytes = transfer::receive(parts, &path, head.offset, first).await?;
         if bytes != head.bytes {
             return Err(Status::data_loss(format!(
-                "the snapshot has {bytes} bytes, {} were announced",
+                "the snapshot has {bytes} bytes; expected {}",
                 head.bytes
             )));
         }
@@ -512,13 +512,13 @@ impl Peer for PeerServer {
         let request = request.into_inner();
         let (running, node) = (self.running()?, request.node);
         let refused = |reason: String| {
-            tracing::info!(asking = node, reason, "no certificate was signed for a node");
+            tracing::info!(asking = node, reason, "did not sign a certificate for a node");
             Ok(Response::new(wire::EnrolReply {
                 outcome: Some(Outcome::Refused(reason)),
             }))
         };
         let Some(tls) = self.tls.clone() else {
-            return refused("it does not speak TLS".to_owned());
+            return refused("this member does not use TLS".to_owned());
         };
         let terms = match enrol::terms(running, &tls, caller.as_ref(), &request) {
             Ok(terms) => terms,
@@ -527,9 +527,9 @@ impl Peer for PeerServer {
         let signed = blocking(move || tls.sign(&terms.holder, terms.days, &request.public_key)).await;
         let signed = match signed.map_err(|err| Status::internal(err.to_string()))? {
             Ok(signed) => signed,
-            Err(error) => return refused(format!("it cannot sign: {error}")),
+            Err(error) => return refused(format!("this member cannot sign certificates: {error}")),
         };
-        tracing::info!(asking = node, "signed the certificate of a node");
+        tracing::info!(asking = node, "signed a certificate for a node");
         let signed = wire::SignedCertificate {
             certificate: signed.certificate,
             authority: signed.authority,

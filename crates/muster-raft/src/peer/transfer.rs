@@ -39,7 +39,7 @@ pub(crate) fn parts(
             .map_err(io::Error::other)
             .and_then(|()| writer.send(true));
         if let Err(error) = sent {
-            tracing::warn!(%error, "sending a snapshot ended early");
+            tracing::warn!(%error, "the snapshot transfer was interrupted");
         }
     });
     ReceiverStream::new(receiver)
@@ -67,7 +67,7 @@ impl PartWriter {
         };
         self.sender
             .blocking_send(part)
-            .map_err(|_| io::Error::new(io::ErrorKind::BrokenPipe, "the connection is gone"))
+            .map_err(|_| io::Error::new(io::ErrorKind::BrokenPipe, "the connection was closed"))
     }
 }
 
@@ -104,7 +104,7 @@ where
     let found = received_bytes(path).await;
     if found != offset {
         return Err(Status::failed_precondition(format!(
-            "the transfer goes on at byte {offset}, {found} are there"
+            "the transfer resumes at byte {offset}, but {found} bytes have been received"
         )));
     }
     let mut file = OpenOptions::new()
@@ -116,7 +116,7 @@ where
     let (mut part, mut bytes) = (first, offset);
     loop {
         if crc32fast::hash(&part.data) != part.crc {
-            return Err(Status::data_loss("a part of the snapshot was damaged on its way"));
+            return Err(Status::data_loss("a snapshot chunk was corrupted in transit"));
         }
         failpoint!("peer.snapshot.before_write", |injected| failed(io::Error::from(
             injected
@@ -129,7 +129,7 @@ where
         part = parts
             .next()
             .await
-            .ok_or_else(|| Status::data_loss("the snapshot ended before its last part"))??;
+            .ok_or_else(|| Status::data_loss("the snapshot stream ended before the last chunk"))??;
     }
 }
 

@@ -212,7 +212,7 @@ impl Group {
     pub(crate) fn answer(self, replies: Vec<Reply>) -> bool {
         if replies.len() != self.calls.iter().map(|call| call.count).sum::<usize>() {
             for call in self.calls {
-                call.fail("the leader answered with another number of replies");
+                call.fail("the leader returned an unexpected number of replies");
             }
             return false;
         }

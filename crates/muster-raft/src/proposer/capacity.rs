@@ -196,10 +196,10 @@ mod tests {
     #[tokio::test]
     async fn a_refused_caller_hears_why() {
         for (full, expected) in [
-            (MEMORY, "take 76 of the 77 bytes"),
+            (MEMORY, "use 76 of the 77 bytes"),
             (Full::Disk, "disks"),
-            (WAITING, "5 commands wait already, at most 6 may"),
-            (LATE, "wait 4s for their turn on the leader, longer than lag_max of 3s"),
+            (WAITING, "5 commands are already waiting, and the limit is 6"),
+            (LATE, "queued for 4s on the leader, which exceeds lag_max (3s)"),
         ] {
             let (call, answer) = call(true, 1);
             call.refuse(full);

@@ -46,7 +46,7 @@ impl InFlight {
                 calls: taken_back(group),
             },
             Err(error) => {
-                tracing::info!(%error, "a proposed entry was lost on a change of leader");
+                tracing::info!(%error, "a proposed entry was lost in a leadership change");
                 Signal::EntryReturned { calls: doubted(group) }
             }
         };
@@ -76,7 +76,7 @@ pub(super) fn doubted(group: Group) -> Vec<Call> {
         // They went into the state, and the node failed over it: nobody has them any more.
         for call in group.calls {
             call.fate.doubt();
-            call.fail("the node failed while it applied them");
+            call.fail("the node failed while applying the commands");
         }
         return Vec::new();
     }
@@ -110,7 +110,7 @@ pub(super) async fn propose(
             group.commands = batch.commands;
             let calls = taken_back(group);
             for call in calls {
-                call.fail(&format!("the command cannot be encoded: {error}"));
+                call.fail(&format!("could not encode the command: {error}"));
             }
             let _ended = signals.send(Signal::EntryReturned { calls: Vec::new() });
             return true;

@@ -46,7 +46,7 @@ impl LeaderLink {
                     reason = running => reason,
                     () = end.cancelled() => return,
                 };
-                tracing::debug!(leader, reason, "a stream of commands to the leader ended");
+                tracing::debug!(leader, reason, "a command stream to the leader closed");
                 let _ended = signals.send(Signal::LinkEnded { generation });
             });
             requests
@@ -131,7 +131,7 @@ async fn run(
         match replies.message().await {
             Ok(Some(reply)) => {
                 if signals.send(Signal::LinkReplied { generation, reply }).is_err() {
-                    return "the proposer has ended".to_owned();
+                    return "the proposer has stopped".to_owned();
                 }
             }
             Ok(None) => return "closed by the leader".to_owned(),

@@ -360,7 +360,7 @@ impl Proposer {
                     group.answer(replies);
                 }
                 Err(error) => {
-                    tracing::error!(%error, "the leader's replies cannot be decoded");
+                    tracing::error!(%error, "could not decode the leader's replies");
                     self.put_back(entry::doubted(group));
                     self.pause();
                 }

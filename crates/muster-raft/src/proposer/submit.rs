@@ -127,7 +127,7 @@ impl Submitter {
         if bytes > self.command_bytes_max {
             return Err(ProposeError::NotDone {
                 reason: format!(
-                    "the command has {bytes} bytes, at most {} are allowed",
+                    "the command is {bytes} bytes long; the limit is {} bytes",
                     self.command_bytes_max
                 ),
             });
@@ -157,11 +157,11 @@ impl Pending {
         match tokio::time::timeout_at(deadline, &mut self.answer).await {
             Ok(answer) => answer.unwrap_or(Err(ProposeError::Stopped)),
             Err(_) if self.fate.withdraw() => Err(ProposeError::NotDone {
-                reason: "no leader took it before the deadline".to_owned(),
+                reason: "no leader accepted the command before the deadline".to_owned(),
             }),
             // The reply may have come in the same moment.
             Err(_) => self.answer.try_recv().unwrap_or(Err(ProposeError::Unknown {
-                reason: "the deadline passed before the cluster confirmed it".to_owned(),
+                reason: "the deadline passed before the cluster confirmed the command".to_owned(),
             })),
         }
     }
@@ -186,7 +186,7 @@ fn combine(results: Vec<CallResult>) -> Result<Vec<Reply>, ProposeError> {
             Err(error) if none_done || error == ProposeError::Stopped => return Err(error),
             Err(error) => {
                 return Err(ProposeError::Unknown {
-                    reason: format!("some of the commands may be done, some not: {error}"),
+                    reason: format!("only some of the commands may have been applied: {error}"),
                 });
             }
         }

@@ -102,7 +102,7 @@ impl RaftLogReader<TypeConfig> for LogAdapter {
                 return if last < Some(from) {
                     Ok(None)
                 } else {
-                    Err(io::Error::other(format!("log entry {from} cannot be read")))
+                    Err(io::Error::other(format!("could not read log entry {from}")))
                 };
             }
             let next = from + entries.len() as u64;

@@ -142,7 +142,7 @@ impl Machine {
 
     /// An entry that this program does not understand ends it before anything of it is applied.
     fn refuse(&self, error: Error) -> io::Error {
-        tracing::error!(node = self.node, %error, "the process must end");
+        tracing::error!(node = self.node, %error, "fatal error; the process must exit");
         let reason = error.to_string();
         self.fatal.send_if_modified(|fatal| {
             let first = fatal.is_none();
@@ -165,7 +165,7 @@ impl Machine {
         let store = self.store.clone();
         let raised = blocking(move || store.raise_level(level)).await;
         raised.map_err(io::Error::other)?.map_err(io::Error::other)?;
-        tracing::info!(node = self.node, index, level, "a feature level comes into force");
+        tracing::info!(node = self.node, index, level, "feature level activated");
         Ok(())
     }
 

@@ -103,7 +103,7 @@ pub(crate) struct AppliedState {
 impl AppliedState {
     /// The state as it was saved.
     pub(crate) fn restore(loaded: Restored) -> Result<Self, Error> {
-        let damaged = |text: String| Error::Storage(format!("the saved state cannot be restored: {text}"));
+        let damaged = |text: String| Error::Storage(format!("could not restore the saved state: {text}"));
         let mut core = loaded.core.map_err(|err| damaged(err.to_string()))?;
         let membership =
             convert::stored_membership_from_bytes(loaded.membership).map_err(|err| damaged(err.to_string()))?;

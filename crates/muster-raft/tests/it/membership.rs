@@ -99,7 +99,7 @@ async fn a_node_joins_with_its_token_and_votes() {
     std::fs::remove_dir_all(cluster.data_dir(4)).unwrap();
     let refused = cluster.start_with(4, token).await;
     assert!(
-        matches!(&refused, Err(Error::JoinRefused { node: 4, reason }) if reason.contains("another data directory")),
+        matches!(&refused, Err(Error::JoinRefused { node: 4, reason }) if reason.contains("a different data directory")),
         "{refused:?}"
     );
     std::fs::remove_dir_all(cluster.data_dir(4)).unwrap();

@@ -103,7 +103,7 @@ async fn a_new_node_gets_its_certificate_with_its_token() {
         .unwrap_err()
         .to_string();
     assert!(
-        refused.contains("does not know the token") && refused.contains("muster tls issue 3"),
+        refused.contains("the token is unknown") && refused.contains("muster tls issue 3"),
         "{refused}"
     );
     new.members.retain(|member| member.id != 1);
@@ -111,7 +111,7 @@ async fn a_new_node_gets_its_certificate_with_its_token() {
         .await
         .unwrap_err()
         .to_string();
-    assert!(refused.contains("node 2: it cannot sign"), "{refused}");
+    assert!(refused.contains("node 2: this member cannot sign"), "{refused}");
 
     cluster.start_with(3, token).await.unwrap();
     eventually("the new node has the job", || cluster.raft(3).read(|core| has(core, 1))).await;
@@ -153,7 +153,7 @@ async fn strangers_are_not_spoken_to() {
         .hello(wire::HelloRequest { from: 2, to: 1 })
         .await;
     let plain = plain.unwrap_err();
-    assert!(format!("{plain:?}").contains("This port speaks TLS"), "{plain:?}");
+    assert!(format!("{plain:?}").contains("This port requires TLS"), "{plain:?}");
 
     // Somebody of the same authority without a certificate.
     let config = first_contact(cluster.raft(1).authority().unwrap()).unwrap();
@@ -165,7 +165,7 @@ async fn strangers_are_not_spoken_to() {
         .await;
     let nobody = nobody.unwrap_err();
     assert_eq!(nobody.code(), Code::PermissionDenied, "{nobody:?}");
-    assert!(nobody.message().contains("no certificate"), "{nobody:?}");
+    assert!(nobody.message().contains("did not present a certificate"), "{nobody:?}");
 
     // A node of another cluster, with an authority of its own.
     let other = tempfile::tempdir().unwrap();
@@ -249,7 +249,7 @@ async fn plain_text_is_answered_in_words() {
     tokio::select! {
         _ = connections.next() => panic!("it was not encrypted"),
         heard = ask => assert!(
-            heard.starts_with("HTTP/1.1 400 ") && heard.ends_with("This port speaks TLS: use https://\n"),
+            heard.starts_with("HTTP/1.1 400 ") && heard.ends_with("This port requires TLS: use https://\n"),
             "{heard}"
         ),
     }

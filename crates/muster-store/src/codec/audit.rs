@@ -5,7 +5,7 @@ use muster_core::AuditRecord;
 use super::value::{decode, encode};
 use crate::Result;
 
-const WHAT: &str = "record of the audit log";
+const WHAT: &str = "audit log record";
 
 pub(crate) fn encode_audit(record: &AuditRecord) -> Result<Vec<u8>> {
     encode(WHAT, record)

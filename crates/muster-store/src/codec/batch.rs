@@ -14,7 +14,7 @@ use crate::{Error, Result};
 /// Largest batch, before and after packing: 32 MiB. A batch is built far smaller than this.
 pub const BATCH_BYTES_MAX: usize = 32 << 20;
 
-const WHAT: &str = "batch of commands";
+const WHAT: &str = "command batch";
 const PLAIN: u8 = 0;
 const LZ4: u8 = 1;
 /// Below this size packing costs more than it saves.
@@ -32,7 +32,7 @@ pub fn encode_batch(batch: &CommandBatch) -> Result<Bytes> {
     if body.len() > PACK_ABOVE {
         let mut packed = vec![0; PACKED_HEADER + lz4_flex::block::get_maximum_output_size(body.len())];
         let size = lz4_flex::block::compress_into(body, &mut packed[PACKED_HEADER..])
-            .map_err(|err| Error::damaged(WHAT, format!("it cannot be packed: {err}")))?;
+            .map_err(|err| Error::damaged(WHAT, format!("it cannot be compressed: {err}")))?;
         if PACKED_HEADER + size < out.len() {
             packed[..HEADER].copy_from_slice(&[VERSION, LZ4]);
             packed[HEADER..PACKED_HEADER].copy_from_slice(&(body.len() as u32).to_le_bytes());
@@ -69,23 +69,23 @@ fn body(packed: &[u8]) -> Result<Cow<'_, [u8]>> {
     match packed.split_first() {
         Some((&PLAIN, body)) => Ok(Cow::Borrowed(body)),
         Some((&LZ4, packed)) => unpack(packed).map(Cow::Owned),
-        Some((packing, _)) => Err(Error::damaged(WHAT, format!("packing {packing} is not known"))),
-        None => Err(Error::damaged(WHAT, "it ends after its version")),
+        Some((packing, _)) => Err(Error::damaged(WHAT, format!("unknown compression method {packing}"))),
+        None => Err(Error::damaged(WHAT, "it is truncated after the version")),
     }
 }
 
 fn unpack(packed: &[u8]) -> Result<Vec<u8>> {
     let (size, block) = packed
         .split_first_chunk::<4>()
-        .ok_or_else(|| Error::damaged(WHAT, "it ends before its size"))?;
+        .ok_or_else(|| Error::damaged(WHAT, "it is truncated before the size"))?;
     let size = u32::from_le_bytes(*size) as usize;
     check_size(WHAT, size, BATCH_BYTES_MAX)?;
     let body = lz4_flex::block::decompress(block, size)
-        .map_err(|err| Error::damaged(WHAT, format!("it cannot be unpacked: {err}")))?;
+        .map_err(|err| Error::damaged(WHAT, format!("it cannot be decompressed: {err}")))?;
     if body.len() != size {
         return Err(Error::damaged(
             WHAT,
-            format!("it unpacks to {} bytes, not {size}", body.len()),
+            format!("it decompresses to {} bytes; expected {size}", body.len()),
         ));
     }
     Ok(body)

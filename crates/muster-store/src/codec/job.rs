@@ -7,10 +7,10 @@ use crate::Result;
 use crate::state::{DeadGroup, KnownJob, Posting};
 
 const WHAT: &str = "job row";
-const KNOWN: &str = "entry of the history by id";
-const REMOVAL: &str = "removal from the history";
-const POSTING: &str = "index of the history";
-const GROUP: &str = "count of dead jobs";
+const KNOWN: &str = "history id index entry";
+const REMOVAL: &str = "history removal record";
+const POSTING: &str = "history index";
+const GROUP: &str = "dead job count";
 
 /// Encodes an ended job.
 pub fn encode_job(row: &JobRow) -> Result<Vec<u8>> {

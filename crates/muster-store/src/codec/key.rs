@@ -11,5 +11,5 @@ pub fn encode_key(key: &RowKey) -> Vec<u8> {
 
 /// Decodes the key of a row.
 pub fn decode_key(bytes: &[u8]) -> Result<RowKey> {
-    RowKey::decode(bytes).map_err(|err| Error::damaged("key of a state row", err.to_string()))
+    RowKey::decode(bytes).map_err(|err| Error::damaged("state row key", err.to_string()))
 }

@@ -149,7 +149,7 @@ fn current(iterator: &DBRawIterator<'_>) -> Result<Option<Record>> {
             .map(|()| None)
             .map_err(Error::database("reading the log"));
     };
-    let index = entry_index(key).ok_or_else(|| Error::damaged("key of a log entry", format!("{key:02x?}")))?;
+    let index = entry_index(key).ok_or_else(|| Error::damaged("log entry key", format!("{key:02x?}")))?;
     Record::decode(index, value).map(Some)
 }
 

@@ -151,7 +151,7 @@ impl HighWaterMark {
                 vote: (number > 0).then_some(Vote { number, data }),
             })
         };
-        parts().ok_or_else(|| Error::damaged(WHAT, format!("it has {} bytes of no known meaning", bytes.len())))
+        parts().ok_or_else(|| Error::damaged(WHAT, format!("it has {} bytes in an unknown format", bytes.len())))
     }
 
     /// Checks a vote read from the log's database against the mark.
@@ -272,7 +272,7 @@ fn open(path: &Path) -> Result<(File, Vec<u8>)> {
             Ok(read) => filled += read,
             // A copy on a bad sector is a damaged copy.
             Err(error) => {
-                tracing::warn!(%error, path = %path.display(), "a copy of the high-water mark cannot be read");
+                tracing::warn!(%error, path = %path.display(), "could not read one copy of the high-water mark");
                 return Ok((file, vec![0; SIZE]));
             }
         }

@@ -142,7 +142,7 @@ fn walk(
         } else if !damaged && index != 0 {
             report(Error::LogDamaged {
                 index: 0,
-                detail: format!("it is missing; entry {index} comes first"),
+                detail: format!("it is missing; the first entry is {index}"),
             })?;
         }
         damaged = false;

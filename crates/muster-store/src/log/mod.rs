@@ -263,7 +263,7 @@ impl LogStore {
         if purged.position != position {
             return shared.alarm.read(Err(Error::LogDamaged {
                 index: position.index,
-                detail: format!("it is {}, not {position} as the snapshot has it", purged.position),
+                detail: format!("it is {}, but the snapshot has {position}", purged.position),
             }));
         }
         failpoint!("log.purge.before_queue", Error::injected);
@@ -292,7 +292,7 @@ impl LogStore {
         let removed = shared.db.delete_file_in_range(entry_key(0), entry_key(purged));
         shared
             .alarm
-            .write(removed.map_err(Error::database("removing purged files of the log")))?;
+            .write(removed.map_err(Error::database("removing purged log files")))?;
         failpoint!("log.reclaim.after", Error::injected);
         shared.reclaimed.fetch_max(purged, Ordering::AcqRel);
         Ok(())
@@ -430,7 +430,7 @@ impl Shared {
         if !joins && unchanged {
             return Err(Error::LogDamaged {
                 index: next,
-                detail: "it does not follow the entry before it".into(),
+                detail: "it does not follow the previous entry".into(),
             });
         }
         entries.extend(records.into_iter().map(|record| record.entry));
@@ -506,7 +506,7 @@ fn check_mark(
     let Some(mark) = mark else {
         if recovered.end.is_some() || recovered.vote.is_some() {
             return Err(Error::MarkLost {
-                detail: "they are missing beside a log that is not empty".into(),
+                detail: "they are missing, although the log is not empty".into(),
             });
         }
         let mark = HighWaterMark {

@@ -88,10 +88,10 @@ impl Record {
             Some((kind, LogPosition { term, node, index }, previous, hash))
         };
         let (kind, position, previous, stored) =
-            header().ok_or_else(|| damaged(format!("it has {} bytes, fewer than a header", bytes.len())))?;
-        let kind = EntryKind::from_byte(kind).ok_or_else(|| damaged(format!("kind {kind} is not known")))?;
+            header().ok_or_else(|| damaged(format!("it has {} bytes, which is shorter than a header", bytes.len())))?;
+        let kind = EntryKind::from_byte(kind).ok_or_else(|| damaged(format!("unknown record type {kind}")))?;
         if hash(&position, kind, previous, rest) != stored {
-            return Err(damaged("its hash does not fit its bytes".into()));
+            return Err(damaged("its hash does not match its content".into()));
         }
         let data = Bytes::copy_from_slice(rest);
         Ok(Self {
@@ -107,13 +107,13 @@ impl Record {
         if index != before.position.index + 1 {
             return Err(Error::LogDamaged {
                 index: before.position.index + 1,
-                detail: format!("it is missing; entry {index} comes next"),
+                detail: format!("it is missing; the next entry is {index}"),
             });
         }
         if self.previous != before.hash {
             return Err(Error::LogDamaged {
                 index,
-                detail: "it does not follow the entry before it".into(),
+                detail: "it does not follow the previous entry".into(),
             });
         }
         Ok(())
@@ -163,7 +163,7 @@ pub(super) fn encode_link(link: &ChainEnd) -> Vec<u8> {
 }
 
 pub(super) fn decode_link(bytes: &[u8]) -> Result<ChainEnd> {
-    const WHAT: &str = "purge position of the log";
+    const WHAT: &str = "log purge position";
     let mut rest = unseal(WHAT, bytes)?;
     let mut parts = || {
         let term = u64::from_le_bytes(take(&mut rest)?);
@@ -219,7 +219,7 @@ pub(super) fn unseal<'a>(what: &'static str, bytes: &'a [u8]) -> Result<&'a [u8]
         .split_last_chunk::<4>()
         .ok_or_else(|| Error::damaged(what, format!("it has {} bytes", bytes.len())))?;
     if crc32fast::hash(body) != u32::from_le_bytes(*crc) {
-        return Err(Error::damaged(what, "its checksum does not fit its bytes"));
+        return Err(Error::damaged(what, "its checksum does not match its content"));
     }
     match body.split_first() {
         Some((&VERSION, rest)) => Ok(rest),

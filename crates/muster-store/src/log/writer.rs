@@ -56,7 +56,7 @@ impl Writer {
                 Taken::Closed => break,
             };
             if let Err(error) = result {
-                tracing::error!(%error, "the log cannot be written any more");
+                tracing::error!(%error, "the log is no longer writable");
                 self.shared.fail(&error);
                 return;
             }
@@ -64,7 +64,7 @@ impl Writer {
         if self.mark_due
             && let Err(error) = self.sync_mark()
         {
-            tracing::error!(%error, "the mark cannot be written on close");
+            tracing::error!(%error, "could not write the high-water mark on close");
             self.shared.fail(&error);
         }
     }
@@ -176,7 +176,7 @@ impl Writer {
         }
         if self.shared.fail_next_sync.swap(false, Ordering::Relaxed) {
             return Err(Error::io("syncing the log")(std::io::Error::other(
-                "a failure asked for by a test",
+                "failure injected by a test",
             )));
         }
         failpoint!("log.group.before_sync", Error::injected);

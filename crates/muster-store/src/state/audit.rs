@@ -85,7 +85,7 @@ pub(super) fn check(state: &Generation, report: Report<'_>) -> Result<()> {
             if (record.number, record.hash) != (next, hash) {
                 let _told = report(Error::damaged(
                     WHAT,
-                    format!("record {next} does not follow on the one before"),
+                    format!("record {next} does not continue the hash chain of the previous record"),
                 ));
                 return Ok(());
             }
@@ -97,7 +97,10 @@ pub(super) fn check(state: &Generation, report: Report<'_>) -> Result<()> {
         }
     }
     if hash != row.hash {
-        let _told = report(Error::damaged(WHAT, "its last record is not the end of the chain"));
+        let _told = report(Error::damaged(
+            WHAT,
+            "its last record does not match the end of the hash chain",
+        ));
     }
     Ok(())
 }
@@ -196,9 +199,12 @@ mod tests {
             (vec![chain[0].clone(), chain[1].clone()], "record 3 is missing"),
             (
                 [&chain[..2], &[Arc::new(changed)], &chain[3..]].concat(),
-                "record 3 does not follow",
+                "record 3 does not continue the hash chain",
             ),
-            ([&chain[..2], &chain[3..]].concat(), "record 3 does not follow"),
+            (
+                [&chain[..2], &chain[3..]].concat(),
+                "record 3 does not continue the hash chain",
+            ),
         ] {
             let dir = tempfile::tempdir().unwrap();
             let store = open(dir.path());

@@ -52,7 +52,7 @@ pub(super) fn records(state: &Generation, report: Report<'_>, read: &mut dyn FnM
             counts.level = meta.level;
         }
         if *encode_key(&row.key()) != *key {
-            return Err(Error::damaged("state row", "it lies under the key of another row"));
+            return Err(Error::damaged("state row", "it is stored under the key of another row"));
         }
         Ok(())
     };
@@ -147,8 +147,8 @@ pub(super) fn indexes(state: &Generation, report: Report<'_>) -> Result<()> {
                 return Ok(());
             }
             Err(Error::damaged(
-                "index of the history by idempotency key",
-                format!("it leads to job {}, which is not there", holder.job),
+                "history idempotency key index",
+                format!("it refers to job {}, which does not exist", holder.job),
             ))
         });
     }

@@ -68,7 +68,7 @@ impl Drop for Cleanup {
             && let Err(error) = std::fs::remove_dir_all(&self.path)
         {
             // The next open removes it.
-            tracing::warn!(%error, path = %self.path.display(), "cannot remove a replaced state");
+            tracing::warn!(%error, path = %self.path.display(), "could not remove a replaced state database");
         }
     }
 }
@@ -323,13 +323,13 @@ pub(crate) fn encode_pointer(number: u64) -> Vec<u8> {
 }
 
 pub(crate) fn decode_pointer(bytes: &[u8]) -> Result<u64> {
-    const WHAT: &str = "pointer to the state in force";
+    const WHAT: &str = "pointer to the current state";
     let number = std::str::from_utf8(bytes)
         .ok()
         .and_then(|text| text.split_whitespace().next()?.parse().ok())
         .ok_or_else(|| Error::damaged(WHAT, "it is not a number"))?;
     if encode_pointer(number) != bytes {
-        return Err(Error::damaged(WHAT, "its checksum does not fit its number"));
+        return Err(Error::damaged(WHAT, "its checksum does not match its number"));
     }
     Ok(number)
 }

@@ -98,7 +98,7 @@ fn send(state: &Generation, chunks: SyncSender<Raw>) -> Result<()> {
 fn decode(key: &[u8], value: &[u8]) -> Result<Row> {
     let row = decode_row(value)?;
     if *encode_key(&row.key()) != *key {
-        return Err(Error::damaged("state row", "it lies under the key of another row"));
+        return Err(Error::damaged("state row", "it is stored under the key of another row"));
     }
     Ok(row)
 }

@@ -163,7 +163,7 @@ impl StateStore {
             }
             None => {
                 return Err(Error::damaged(
-                    "pointer to the state in force",
+                    "pointer to the current state",
                     format!("{} is missing", generation::POINTER),
                 ));
             }
@@ -632,7 +632,7 @@ impl StateStore {
             failpoint!("snapshot.prepare.before_check", Error::injected);
             let state = Generation::open(&dir, options.cache_bytes, options.state_files_max(), false)?;
             if state.meta()? != meta {
-                return Err(Error::damaged("snapshot", "its position is not that of its state"));
+                return Err(Error::damaged("snapshot", "its position does not match its state"));
             }
             // Decodes every row without retaining any.
             let level = load::rows(&state, |rows| {
@@ -672,7 +672,7 @@ impl StateStore {
     pub fn restore_prepared(&self, path: &Path) -> Result<Restored> {
         let prepared = self.shared.prepared.lock();
         let Some(ready) = prepared.as_ref().filter(|prepared| prepared.from == path) else {
-            return Err(Error::damaged("snapshot", "another one took its place"));
+            return Err(Error::damaged("snapshot", "it was replaced by another snapshot"));
         };
         load::restore(&ready.state, Some(&self.shared.pager))
     }
@@ -691,7 +691,7 @@ impl StateStore {
             number, state, meta, ..
         }) = prepared
         else {
-            return Err(Error::damaged("snapshot", "another one took its place"));
+            return Err(Error::damaged("snapshot", "it was replaced by another snapshot"));
         };
         let mut writing = self.shared.writing.lock();
         writing.usable()?;

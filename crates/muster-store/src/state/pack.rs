@@ -106,16 +106,18 @@ pub(crate) fn unpack(from: &Path, dir: &Path) -> Result<Meta> {
         let total = parts.total.clone().finalize();
         let (tag, body) = parts.next()?;
         if tag == b'd' {
-            let (file, left) = open.as_mut().ok_or_else(|| damaged("data comes before a file"))?;
+            let (file, left) = open
+                .as_mut()
+                .ok_or_else(|| damaged("data appears before a file header"))?;
             *left = left
                 .checked_sub(body.len() as u64)
-                .ok_or_else(|| damaged("a file is longer than its size"))?;
+                .ok_or_else(|| damaged("a file is longer than its declared size"))?;
             file.write_all(&body).map_err(io())?;
             continue;
         }
         if let Some((file, left)) = open.take() {
             if left != 0 {
-                return Err(damaged("a file is shorter than its size"));
+                return Err(damaged("a file is shorter than its declared size"));
             }
             failpoint!("snapshot.unpack.before_sync", Error::injected);
             file.sync_all().map_err(io())?;
@@ -127,7 +129,7 @@ pub(crate) fn unpack(from: &Path, dir: &Path) -> Result<Meta> {
                 open = Some((file, size));
             }
             b'e' if body == total.to_le_bytes() => break,
-            b'e' => return Err(damaged("its checksum does not fit its parts")),
+            b'e' => return Err(damaged("its checksum does not match its parts")),
             _ => return Err(damaged(format!("a part has the unknown tag {tag}"))),
         }
     }
@@ -147,7 +149,7 @@ fn file_head(body: &[u8]) -> Result<(u64, &str)> {
         .ok()
         .filter(|name| !name.is_empty() && !name.starts_with('.') && name.len() < 200)
         .filter(|name| name.as_bytes().iter().all(plain))
-        .ok_or_else(|| damaged("a file has an unusable name"))?;
+        .ok_or_else(|| damaged("a file has an invalid name"))?;
     Ok((u64::from_le_bytes(*size), name))
 }
 
@@ -166,7 +168,7 @@ impl PartReader {
         let mut magic = [0; 8];
         parts.fill(&mut magic)?;
         if magic != *MAGIC {
-            return Err(damaged("it does not begin as a snapshot does"));
+            return Err(damaged("it does not start with a snapshot header"));
         }
         Ok(parts)
     }
@@ -174,7 +176,7 @@ impl PartReader {
     fn meta(&mut self) -> Result<Meta> {
         match self.next()? {
             (b'h', body) => decode_meta(&body),
-            _ => Err(damaged("it does not begin with its position")),
+            _ => Err(damaged("it does not start with its log position")),
         }
     }
 
@@ -184,7 +186,7 @@ impl PartReader {
         let [l0, l1, l2, l3, c0, c1, c2, c3, tag] = head;
         let size = u32::from_le_bytes([l0, l1, l2, l3]) as usize;
         if size == 0 || size > PART_MAX + 1 {
-            return Err(damaged(format!("a part of {size} bytes")));
+            return Err(damaged(format!("a part has an invalid size of {size} bytes")));
         }
         let mut body = vec![0; size - 1];
         self.fill(&mut body)?;
@@ -192,7 +194,7 @@ impl PartReader {
         crc.update(&[tag]);
         crc.update(&body);
         if crc.finalize() != u32::from_le_bytes([c0, c1, c2, c3]) {
-            return Err(damaged("a part's checksum does not fit its bytes"));
+            return Err(damaged("a part's checksum does not match its content"));
         }
         self.total.update(&[c0, c1, c2, c3]);
         Ok((tag, body))
@@ -201,14 +203,14 @@ impl PartReader {
     fn fill(&mut self, buffer: &mut [u8]) -> Result<()> {
         self.input
             .read_exact(buffer)
-            .map_err(|err| damaged(format!("it cannot be read on: {err}")))
+            .map_err(|err| damaged(format!("the next part cannot be read: {err}")))
     }
 
     fn expect_end(&mut self) -> Result<()> {
         match self.input.read(&mut [0]) {
             Ok(0) => Ok(()),
-            Ok(_) => Err(damaged("bytes follow its end")),
-            Err(err) => Err(damaged(format!("it cannot be read on: {err}"))),
+            Ok(_) => Err(damaged("it has unexpected trailing bytes")),
+            Err(err) => Err(damaged(format!("the next part cannot be read: {err}"))),
         }
     }
 }

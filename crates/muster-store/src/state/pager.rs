@@ -77,7 +77,7 @@ impl Pager {
         match self.pages.write(&payloads) {
             Ok(paged) => jobs.iter().map(|job| Arc::clone(&job.spec)).zip(paged).collect(),
             Err(error) => {
-                tracing::warn!(%error, "payloads cannot be moved out of memory; they stay there");
+                tracing::warn!(%error, "could not move payloads to disk; keeping them in memory");
                 Vec::new()
             }
         }
@@ -156,7 +156,7 @@ impl Loader<'_> {
                     Arc::make_mut(&mut Arc::make_mut(job).spec).payload.data = payload;
                 }
             }
-            Err(error) => tracing::warn!(%error, "payloads cannot be kept out of memory; they stay there"),
+            Err(error) => tracing::warn!(%error, "could not store payloads on disk; keeping them in memory"),
         }
     }
 }

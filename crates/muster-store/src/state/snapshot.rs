@@ -195,6 +195,6 @@ pub(super) fn remove(path: &Path) {
     if let Err(error) = result
         && error.kind() != std::io::ErrorKind::NotFound
     {
-        tracing::warn!(%error, path = %path.display(), "cannot remove");
+        tracing::warn!(%error, path = %path.display(), "could not remove a snapshot file");
     }
 }

@@ -270,7 +270,7 @@ async fn whole_again(injector: &Injector, id: u64, after: &str) -> bool {
 
 /// How often a node found its data damaged, by its log lines.
 fn found_damage(log: &str) -> usize {
-    log.matches("data is damaged").count()
+    log.matches("data is corrupt").count()
 }
 
 /// Moves the clock of a node by so many seconds for a while. It took effect if the node looked at it meanwhile.

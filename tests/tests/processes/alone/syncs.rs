@@ -134,8 +134,7 @@ async fn every_kind_of_sync_fails_once_under_load() {
             "top:mark-a",
             "top:mark-b",
         ];
-        (all.iter().all(|kind| kinds.contains(*kind)) && bench.cluster.log(1).contains("the log is purged"))
-            .then_some(())
+        (all.iter().all(|kind| kinds.contains(*kind)) && bench.cluster.log(1).contains("purged the log")).then_some(())
     })
     .await;
     loading.abort();
@@ -229,7 +228,7 @@ async fn a_refill_goes_on_after_any_failed_sync() {
     // What the victim needs is not in the others' logs any more.
     let others: Vec<_> = cluster.ids().into_iter().filter(|id| *id != victim).collect();
     eventually("purges", LONG, || async {
-        let purged = |id: &u64| cluster.log(*id).contains("the log is purged");
+        let purged = |id: &u64| cluster.log(*id).contains("purged the log");
         others.iter().all(purged).then_some(())
     })
     .await;
@@ -248,11 +247,11 @@ async fn a_refill_goes_on_after_any_failed_sync() {
         let _old = std::fs::remove_file(&log);
         std::fs::write(&armed, "").unwrap();
         cluster.set_environment(victim, "SYNC_FAIL", &format!("#{number}"));
-        let completed = cluster.log(victim).matches("the data is complete again").count();
+        let completed = cluster.log(victim).matches("refill complete").count();
         cluster.start_node(victim);
         let outcome = eventually("the node ends or is whole", LONG, || {
             let ended = cluster.ended(victim);
-            let whole = cluster.log(victim).matches("the data is complete again").count() > completed;
+            let whole = cluster.log(victim).matches("refill complete").count() > completed;
             async move {
                 match ended {
                     Some(status) => Some(Some(status)),

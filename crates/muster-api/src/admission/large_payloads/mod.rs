@@ -80,8 +80,8 @@ impl Api {
                 Ok(true)
             }
             Ok(Err(muster_object_storage::Error::Missing { .. })) => Ok(false),
-            Ok(Err(error)) => Err(Error::NotDone(format!("the payload cannot be copied: {error}"))),
-            Err(_) => Err(Error::DeadlinePassed("the payload was being copied")),
+            Ok(Err(error)) => Err(Error::NotDone(format!("could not copy the payload: {error}"))),
+            Err(_) => Err(Error::DeadlinePassed("timed out copying the payload")),
         }
     }
 
@@ -92,8 +92,8 @@ impl Api {
         };
         match timeout_at(deadline, payloads.get(blob)).await {
             Ok(Ok(data)) => payload.data = data,
-            Ok(Err(error)) => tracing::warn!(job = %spec.id, %error, "a payload cannot be shown"),
-            Err(_) => tracing::warn!(job = %spec.id, "a payload cannot be shown in time"),
+            Ok(Err(error)) => tracing::warn!(job = %spec.id, %error, "could not read a payload from the object store"),
+            Err(_) => tracing::warn!(job = %spec.id, "timed out reading a payload from the object store"),
         }
     }
 }
@@ -108,11 +108,11 @@ async fn store(payloads: Option<Payloads>, (blob, data): (Blob, Bytes), deadline
     let payloads = payloads.ok_or_else(no_place)?;
     match timeout_at(deadline, payloads.put(&blob, data)).await {
         Ok(Ok(())) => Ok(()),
-        Ok(Err(error)) => Err(Error::NotDone(format!("the payload cannot be stored: {error}"))),
-        Err(_) => Err(Error::DeadlinePassed("the payload was being stored")),
+        Ok(Err(error)) => Err(Error::NotDone(format!("could not store the payload: {error}"))),
+        Err(_) => Err(Error::DeadlinePassed("timed out storing the payload")),
     }
 }
 
 fn no_place() -> Error {
-    Error::NotDone("this node has no url in [payloads]".to_owned())
+    Error::NotDone("no url is configured in [payloads] on this node".to_owned())
 }

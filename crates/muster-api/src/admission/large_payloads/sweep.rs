@@ -22,9 +22,9 @@ pub(crate) async fn sweep(api: WeakApi) {
         let backups = api.backups().map(Backups::repository);
         match payloads.sweep(api.raft(), Payloads::AGE_MIN, backups).await {
             Ok(0) => {}
-            Ok(removed) => tracing::info!(removed, "payloads of forgotten jobs are removed"),
+            Ok(removed) => tracing::info!(removed, "removed the payloads of deleted jobs"),
             Err(error) => {
-                tracing::warn!(%error, "payloads of forgotten jobs stay; they are looked at again in an hour");
+                tracing::warn!(%error, "could not remove the payloads of deleted jobs; retrying in an hour");
             }
         }
     }

@@ -61,13 +61,14 @@ fn secret(answer: &Value) -> Response {
 }
 
 async fn take(guard: &Guard, steps: &Semaphore, body: Body) -> Result<Value, Error> {
-    let none = || Error::Unsupported("this cluster has no identity provider".to_owned());
+    let none = || Error::Unsupported("no identity provider is configured for this cluster".to_owned());
     let (provider, client) = guard.vouched.provider().ok_or_else(none)?;
     let bytes = tokio::time::timeout(PATIENCE, to_bytes(body, BYTES_MAX)).await;
-    let bytes = bytes.map_err(|_| Error::DeadlinePassed("the request did not arrive as a whole"))?;
-    let bytes = bytes.map_err(|_| Error::Unreadable(format!("it broke off, or has more than {BYTES_MAX} bytes")))?;
+    let bytes = bytes.map_err(|_| Error::DeadlinePassed("timed out receiving the request body"))?;
+    let bytes =
+        bytes.map_err(|_| Error::Unreadable(format!("the body is incomplete or larger than {BYTES_MAX} bytes")))?;
     let step = serde_json::from_slice(&bytes).map_err(|error| Error::Unreadable(error.to_string()))?;
-    let busy = |_| LoginError::Unusable(format!("{STEPS_MAX} logins wait for it already"));
+    let busy = |_| LoginError::Unusable(format!("{STEPS_MAX} logins are already waiting for it"));
     let _turn = steps.try_acquire().map_err(busy)?;
     Ok(match step {
         LoginAction::Begin(departure) => json!({ "page": provider.login_page(&client, &departure).await?.as_str() }),

@@ -18,7 +18,7 @@ fn table() -> String {
     }
     calls.insert(
         Right::ReadPayloads,
-        vec!["without it, answers have no payloads and results".to_owned()],
+        vec!["Without this right, responses omit payloads and results".to_owned()],
     );
     let mut text = "| Right | Calls |".to_owned();
     for role in Role::ALL {

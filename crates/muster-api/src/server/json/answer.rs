@@ -21,7 +21,7 @@ pub(super) async fn one(calls: &Calls, call: &Call, answer: Answer) -> Result<An
     let bytes = whole.to_bytes();
     let message = bytes
         .get(HEADER..)
-        .ok_or_else(|| Status::unknown("the call ended without an answer"))?;
+        .ok_or_else(|| Status::unknown("the call finished without a response"))?;
     let text = calls.write(&call.output, message)?;
     forget_grpc(&mut parts.headers);
     parts

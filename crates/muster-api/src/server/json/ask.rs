@@ -53,14 +53,10 @@ impl Form {
         let connect = kind == "application/connect+json";
         if method == Method::GET {
             if !call.reads {
-                return Err(refused("method", "GET", "POST, since the call changes something"));
+                return Err(refused("method", "GET", "POST, because this call modifies data"));
             }
         } else if method != Method::POST {
-            return Err(refused(
-                "method",
-                method.as_str(),
-                "POST, or GET for calls that change nothing",
-            ));
+            return Err(refused("method", method.as_str(), "POST, or GET for read-only calls"));
         } else if connect != (connect && call.streams)
             || !(connect || kind == "application/json" || typed_by_hand(&kind, headers))
         {
@@ -87,7 +83,7 @@ pub(super) fn refuse_browsers(headers: &HeaderMap) -> Result<(), Error> {
     if !headers.contains_key(header::ORIGIN) {
         return Ok(());
     }
-    let allowed = "a program or the command line, since this node has dashboard_read_only = true";
+    let allowed = "a client library or the CLI, because this node has dashboard_read_only = true";
     Err(Violation::new(Reason::NotPermitted, "origin", "a browser", allowed).into())
 }
 
@@ -133,7 +129,7 @@ impl JsonGateway {
         }
         let room = self.arriving.enter_with_jobs(&tenant, COPIES * longest)?;
         let bytes = tokio::time::timeout(self.patience, axum::body::to_bytes(body, longest)).await;
-        let bytes = bytes.map_err(|_| Error::DeadlinePassed("the request did not arrive as a whole"))?;
+        let bytes = bytes.map_err(|_| Error::DeadlinePassed("timed out receiving the request body"))?;
         let mut bytes = bytes.map_err(|_| too_large(longest + 1, longest))?;
         if form == Form::Connect {
             bytes = bytes.slice(HEADER.min(bytes.len())..);
@@ -144,7 +140,7 @@ impl JsonGateway {
 }
 
 fn too_large(length: usize, allowed: usize) -> Error {
-    let value = format!("{length} bytes long or more");
+    let value = format!("at least {length} bytes long");
     Violation::new(
         Reason::RequestTooLarge,
         "request",
@@ -177,7 +173,7 @@ fn query(kind: &MessageDescriptor, query: &str) -> Result<String, Error> {
             Some(_) => drop(fields.insert(name.into_owned(), value.into())),
             // Parts of the Connect protocol.
             None if ["connect", "encoding"].contains(&&*name) => {}
-            None => return Err(refused("query", &name, "a field of the request")),
+            None => return Err(refused("query", &name, "the name of a request field")),
         }
     }
     Ok(Value::Object(fields).to_string())

@@ -87,7 +87,7 @@ impl Calls {
     /// The JSON of a message of gRPC.
     pub(super) fn write(&self, kind: &MessageDescriptor, message: &[u8]) -> Result<String, Error> {
         let failed =
-            |error: &dyn std::error::Error| Error::Internal(format!("the answer cannot be written as JSON: {error}"));
+            |error: &dyn std::error::Error| Error::Internal(format!("could not encode the response as JSON: {error}"));
         let message = DynamicMessage::decode(kind.clone(), message).map_err(|error| failed(&error))?;
         let text = serde_json::value::to_raw_value(&message).map_err(|error| failed(&error))?;
         payload::walk(&self.holders, Direction::Out, kind, &text)

@@ -13,9 +13,9 @@ use super::Answer;
 use super::calls::{Call, Calls, path};
 use crate::caller::tenant::TENANT_KEY;
 
-const ABOUT: &str = "Every call is a POST of its request as JSON to its path; calls that change nothing can be a GET with the fields of \
-                     the request in the address. The tenant is in the header `muster-tenant`. Calls with many answers send a line for each, or \
-                     server-sent events to those who accept them.";
+const ABOUT: &str = "To make a call, POST the request as JSON to the method's path. Read-only calls also accept GET, \
+     with the request fields in the query string. The `muster-tenant` header selects the tenant. Streaming calls \
+     return one JSON object per line, or server-sent events if the client accepts them.";
 
 impl Calls {
     pub(super) fn openapi(&self) -> Answer {
@@ -52,7 +52,7 @@ pub(super) fn document(calls: &Calls) -> Value {
         "security": [{ "key": [] }, {}],
         "components": {
             "schemas": made,
-            "securitySchemes": { "key": { "type": "http", "scheme": "bearer", "description": "An API key, or a token of the identity provider." } },
+            "securitySchemes": { "key": { "type": "http", "scheme": "bearer", "description": "An API key, or a token issued by the identity provider." } },
         },
     })
 }
@@ -71,7 +71,8 @@ fn operation(call: &Call, text: &str, schemas: &mut Schemas) -> Value {
         "responses": {
             "200": { "description": "Done.", "content": { kind: { "schema": schemas.message(&call.output) } } },
             "default": {
-                "description": "Not done, or unknown if the code is `deadline_exceeded` or there is no `ErrorInfo`.",
+                "description": "An error. The call had no effect, unless the code is `deadline_exceeded` or \
+                     `ErrorInfo` is absent; in those cases the outcome is unknown.",
                 "content": { "application/json": { "schema": { "$ref": "#/components/schemas/Error" } } },
             },
         },
@@ -82,7 +83,7 @@ fn error() -> Value {
     json!({
         "type": "object",
         "properties": {
-            "code": { "type": "string", "description": "The code of gRPC, e.g. `invalid_argument`." },
+            "code": { "type": "string", "description": "The gRPC status code, such as `invalid_argument`." },
             "message": { "type": "string" },
             "details": {
                 "type": "array",
@@ -91,7 +92,7 @@ fn error() -> Value {
                     "properties": {
                         "type": { "type": "string" },
                         "value": { "type": "string", "contentEncoding": "base64" },
-                        "debug": { "type": "object", "description": "The detail, readable: of `google.rpc.ErrorInfo` the `reason`." },
+                        "debug": { "type": "object", "description": "A readable form of the detail. For `google.rpc.ErrorInfo`, it contains the `reason`." },
                     },
                 },
             },

@@ -124,7 +124,7 @@ struct Walk<'a> {
 }
 
 fn too_large(value: String) -> Error {
-    let allowed = format!("at most {REQUEST_BYTES_MAX} bytes besides payloads; use gRPC for larger requests");
+    let allowed = format!("at most {REQUEST_BYTES_MAX} bytes excluding payloads; use gRPC for larger requests");
     Violation::new(Reason::RequestTooLarge, "request", value, allowed).into()
 }
 
@@ -137,7 +137,7 @@ impl Walk<'_> {
     fn check_length(&self, more: usize) -> Result<(), Error> {
         let length = (self.text.len() + more).saturating_sub(self.payload_bytes);
         if self.way == Direction::In && length > REQUEST_BYTES_MAX {
-            return Err(too_large(format!("at least {length} bytes long without its payloads")));
+            return Err(too_large(format!("at least {length} bytes long excluding payloads")));
         }
         Ok(())
     }
@@ -252,8 +252,10 @@ impl Walk<'_> {
         match self.way {
             Direction::In if field.name() == shown.json && value.get() != "null" => {
                 if given(shown.bytes).is_some() {
-                    let both = format!("given beside {}", shown.bytes);
-                    return Err(Violation::new(Reason::FieldsExclusive, shown.json, both, "one of the two").into());
+                    let both = format!("set together with {}", shown.bytes);
+                    return Err(
+                        Violation::new(Reason::FieldsExclusive, shown.json, both, "only one of the two").into(),
+                    );
                 }
                 self.name(shown.bytes);
                 let data = BASE64_STANDARD.encode(value.get());

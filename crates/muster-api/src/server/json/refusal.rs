@@ -61,7 +61,11 @@ pub(super) fn answer(calls: &Calls, status: &Status) -> Answer {
 
 /// For an address at which there is nothing. gRPC says so with the status 200, which `curl` would take for success.
 pub(super) fn nowhere(calls: &Calls, path: &str) -> Answer {
-    let why = format!("{} is no call over HTTP; {} lists them", shown(path), super::OPENAPI);
+    let why = format!(
+        "{} is not a method of the HTTP API; see {} for the available methods",
+        shown(path),
+        super::OPENAPI
+    );
     let mut answer = answer(calls, &Error::Unsupported(why).into());
     *answer.status_mut() = StatusCode::NOT_FOUND;
     answer

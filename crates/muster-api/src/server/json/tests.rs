@@ -245,16 +245,16 @@ async fn refusals_say_why() {
         ("{", "EOF"),
         (
             r#"{"jobs": [{}, {"delay": "5m"}]}"#,
-            r#"jobs[1].delay is "5m", allowed is a number of seconds"#,
+            r#"jobs[1].delay is "5m"; expected a number of seconds"#,
         ),
         (
             r#"{"jobs": [{"priority": "high"}]}"#,
-            r#"jobs[0].priority is "high", allowed is one of PRIORITY_CRITICAL, "#,
+            r#"jobs[0].priority is "high"; expected one of PRIORITY_CRITICAL, "#,
         ),
         (r#"{"jobs": [{"slots": true}]}"#, "jobs[0].slots"),
         (
             r#"{"jobs": [{"payload": {"json": 1, "data": "aGk="}}]}"#,
-            "json is given beside data",
+            "json is set together with data",
         ),
     ] {
         let (status, code, _, message) = refused(post("EnqueueMany", body)).await;
@@ -402,7 +402,7 @@ async fn oversized_requests_are_rejected_before_they_are_walked_to_the_end() {
     let jobs = format!(r#"{{"jobs":[{}1]}}"#, "1,".repeat(700_000));
     for (call, body, found) in [
         ("Enqueue", keys, "more than 256 keys"),
-        ("EnqueueMany", jobs, "at least 1048577 bytes long without"),
+        ("EnqueueMany", jobs, "at least 1048577 bytes long excluding payloads"),
     ] {
         let mut request = post(call, &body);
         request.headers_mut().insert("content-length", body.len().into());

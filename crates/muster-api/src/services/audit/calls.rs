@@ -109,7 +109,7 @@ impl Api {
         self.done(AuditCommand::Set(set).into(), caller).await?;
         // It is set, whatever becomes of the look at it.
         let seen = self.linearize(deadline).await;
-        seen.map_err(|error| Error::Unknown(format!("reading it back: {error}")))?;
+        seen.map_err(|error| Error::Unknown(format!("reading the stored value: {error}")))?;
         Ok(v1::SetAuditResponse {
             audit: Some(self.audit_log()),
         })
@@ -145,7 +145,7 @@ impl Api {
         match tokio::time::timeout_at(deadline, blocking(move || look(&store))).await {
             Ok(Ok(found)) => Ok(found?),
             Ok(Err(error)) => Err(Error::Internal(format!("reading the audit log: {error}"))),
-            Err(_) => Err(Error::DeadlinePassed("the audit log was being read")),
+            Err(_) => Err(Error::DeadlinePassed("timed out reading the audit log")),
         }
     }
 }
@@ -161,7 +161,10 @@ fn follow(
     for record in records {
         let follows = record.hash_after(&hash);
         if record.number != number + 1 || record.hash != follows {
-            fault = format!("record {} does not follow on the one before", number + 1);
+            fault = format!(
+                "record {} does not continue the hash chain of the previous record",
+                number + 1
+            );
             break;
         }
         (number, hash) = (record.number, follows);
@@ -170,7 +173,7 @@ fn follow(
     if more && records.len() < PART {
         fault = format!("record {} is missing", number + 1);
     } else if fault.is_empty() && !more && hash != row.hash {
-        fault = format!("record {number} is not the one that the cluster knows as the last");
+        fault = format!("record {number} does not match the last record known to the cluster");
     }
     v1::VerifyAuditResponse {
         number,

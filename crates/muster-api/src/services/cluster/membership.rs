@@ -171,15 +171,15 @@ impl Api {
         match self.raft().hand_over(node, caller.deadline).await? {
             HandOver::Done => Ok(v1::TransferLeaderResponse {}),
             HandOver::UnknownNode => Err(Refusal::from(ClusterRefusal::UnknownNode { node }).into()),
-            HandOver::Learner => cannot("it is a learner and has no vote"),
-            HandOver::LeadsAlready => cannot("it leads already"),
+            HandOver::Learner => cannot("it is a learner, not a voter"),
+            HandOver::LeadsAlready => cannot("it is already the leader"),
             HandOver::Drained => cannot("it is drained"),
-            HandOver::Unreachable => cannot("it does not answer"),
+            HandOver::Unreachable => cannot("it is not responding"),
             HandOver::NotTaken { leader } => Err(Error::LeadNotTaken {
                 node,
                 now: leader.map_or_else(
-                    || "no leader is known at the moment".to_owned(),
-                    |leader| format!("node {leader} leads"),
+                    || "no leader is currently known".to_owned(),
+                    |leader| format!("node {leader} is the leader"),
                 ),
             }),
         }

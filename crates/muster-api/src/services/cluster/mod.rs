@@ -17,7 +17,7 @@ use crate::convert::TimeOfDay;
 use crate::errors::Error;
 
 /// What `OK` means here.
-const DURABILITY: &str = "synced to disk on a majority and applied on the answering leader";
+const DURABILITY: &str = "synced to disk on a majority of nodes and applied on the leader";
 
 impl Api {
     #[expect(clippy::unused_async, reason = "like every call")]
@@ -111,7 +111,7 @@ impl Api {
         let leader = self
             .raft()
             .live_leader()
-            .ok_or_else(|| Error::NotDone("no leader is known at the moment".to_owned()))?;
+            .ok_or_else(|| Error::NotDone("no leader is currently known".to_owned()))?;
         Ok(v1::GetLeaderResponse {
             node_id: leader.id,
             api_address: leader.api,

@@ -51,9 +51,9 @@ fn possible(members: &[MemberLevel]) -> Option<u32> {
 /// The level to bring into force, if every member understands it.
 fn allowed(members: &[MemberLevel], asked: u32) -> Result<u32, Error> {
     let stands_against = |member: &MemberLevel| match &member.understands {
-        None => Some(format!("node {} has not been heard of lately", member.node)),
+        None => Some(format!("node {} has not responded recently", member.node)),
         Some((version, level)) if asked > *level => Some(format!(
-            "node {} runs version {version}, which understands levels up to {level}",
+            "node {} runs version {version}, which supports feature levels up to {level}",
             member.node
         )),
         Some(_) => None,
@@ -107,7 +107,7 @@ mod tests {
         let silent = members([Some(2), None, Some(2)]);
         for asked in [0, 2] {
             let refused = allowed(&silent, asked).unwrap_err().to_string();
-            assert!(refused.contains("node 2 has not been heard of"), "{refused}");
+            assert!(refused.contains("node 2 has not responded recently"), "{refused}");
         }
     }
 }

@@ -74,7 +74,7 @@ impl Api {
                 Ok(Part::Done) => pause = Duration::ZERO,
                 Ok(Part::Waits) => {}
                 Err(error) => {
-                    tracing::warn!(redrive = row.what.id, %error, "a redrive of many jobs does not go on; it is tried again");
+                    tracing::warn!(redrive = row.what.id, %error, "a bulk redrive could not continue; retrying");
                     if !pause.is_zero() {
                         pause = PATIENCE;
                     }

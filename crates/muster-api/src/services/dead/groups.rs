@@ -29,7 +29,7 @@ impl Api {
         let (groups, complete) = match tokio::time::timeout_at(caller.deadline, count).await {
             Ok(Ok(counted)) => counted?,
             Ok(Err(error)) => return Err(Error::Internal(format!("reading the history: {error}"))),
-            Err(_) => return Err(Error::DeadlinePassed("the history was being read")),
+            Err(_) => return Err(Error::DeadlinePassed("timed out reading the history")),
         };
         let mut groups: Vec<_> = groups.into_iter().collect();
         groups.sort_by_key(|(id, group)| (Reverse(group.jobs), *id));

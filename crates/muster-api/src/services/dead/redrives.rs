@@ -46,15 +46,15 @@ impl Api {
             (None, changes) => {
                 validate::within_bytes("merge_json", changes.len(), settings.payload_bytes_max as usize)?;
                 if merged(b"{}", changes.as_bytes()).is_none() {
-                    let allowed = "JSON, with objects no more than 32 deep";
+                    let allowed = "JSON with objects nested at most 32 levels deep";
                     let given = validate::shown(changes);
                     return Err(Violation::new(Reason::OutOfRange, "merge_json", given, allowed).into());
                 }
                 Some(NewPayload::Merged(Bytes::copy_from_slice(changes.as_bytes())))
             }
             (Some(_), _) => {
-                let given = "given together with payload";
-                return Err(Violation::new(Reason::FieldsExclusive, "merge_json", given, "one of the two").into());
+                let given = "set together with payload";
+                return Err(Violation::new(Reason::FieldsExclusive, "merge_json", given, "only one of the two").into());
             }
         };
         // A repeat of the request has the same.
@@ -99,7 +99,7 @@ impl Api {
         let id = id
             .filter(|id| name(*id) == request.id.to_ascii_lowercase())
             .ok_or_else(|| {
-                let allowed = "the id of a redrive, as `muster dead redrives` prints it";
+                let allowed = "a redrive id from `muster dead redrives`";
                 Violation::new(Reason::IdInvalid, "id", validate::shown(&request.id), allowed)
             })?;
         let tenant = caller.tenant.clone();

@@ -70,7 +70,7 @@ fn described(rule: v1::EventRule, context: &mut Context) -> Result<EventRule, Vi
     };
     validate::absent(
         &[("job.payload", !rule.job.payload.data.is_empty())],
-        "absent: the job gets that of the event",
+        "no value, because the job inherits it from the event",
     )?;
     Ok(rule)
 }

@@ -59,10 +59,14 @@ impl Api {
             text => match token::parse(text, query)?.place {
                 PageCursor::Ended(cursor) => cursor,
                 PageCursor::Live(_) => {
-                    let allowed = "the next_page_token of the part before";
-                    return Err(
-                        Violation::new(Reason::PageTokenInvalid, "page_token", "one of a list", allowed).into(),
-                    );
+                    let allowed = "the next_page_token of the previous response";
+                    return Err(Violation::new(
+                        Reason::PageTokenInvalid,
+                        "page_token",
+                        "a token from a list call",
+                        allowed,
+                    )
+                    .into());
                 }
             },
         };
@@ -71,7 +75,7 @@ impl Api {
         let (jobs, next) = match tokio::time::timeout_at(caller.deadline, count).await {
             Ok(Ok(counted)) => counted?,
             Ok(Err(error)) => return Err(Error::Internal(format!("reading the history: {error}"))),
-            Err(_) => return Err(Error::DeadlinePassed("the history was being read")),
+            Err(_) => return Err(Error::DeadlinePassed("timed out reading the history")),
         };
         let next = next.map(|cursor| token::text(query, &PageCursor::Ended(cursor).into()));
         let holders = request
@@ -92,7 +96,7 @@ impl Api {
         }
         let states = validate::states(&jobs.states)?;
         if let Some(live) = states.iter().find(|state| !state.is_terminal()) {
-            let allowed = "states in which jobs end: succeeded, dead, cancelled, expired";
+            let allowed = "final states only: succeeded, dead, cancelled or expired";
             let live = crate::convert::state_name(*live);
             return Err(Violation::new(Reason::EnumInvalid, "jobs.states", live, allowed).into());
         }

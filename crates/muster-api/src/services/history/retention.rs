@@ -41,7 +41,7 @@ impl Api {
         self.done(HistoryCommand::Set(set).into(), caller).await?;
         // It is set, whatever becomes of the look at it.
         let seen = self.linearize(deadline).await;
-        seen.map_err(|error| Error::Unknown(format!("reading it back: {error}")))?;
+        seen.map_err(|error| Error::Unknown(format!("reading the stored value: {error}")))?;
         Ok(v1::SetHistoryResponse {
             history: Some(self.history_settings()),
         })

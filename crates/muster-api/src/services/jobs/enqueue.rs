@@ -34,7 +34,7 @@ impl Api {
                 job: Some(convert::enqueued(&job)),
             }),
             Some(Err(error)) => Err(error.within("job")),
-            None => Err(Error::Internal("a job without an outcome".to_owned())),
+            None => Err(Error::Internal("no outcome was returned for the job".to_owned())),
         }
     }
 
@@ -128,7 +128,7 @@ impl Api {
         count_refused(&outcomes);
         outcomes
             .into_iter()
-            .map(|outcome| outcome.ok_or_else(|| Error::Internal("a job without an outcome".to_owned())))
+            .map(|outcome| outcome.ok_or_else(|| Error::Internal("no outcome was returned for the job".to_owned())))
             .collect()
     }
 

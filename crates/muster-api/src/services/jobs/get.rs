@@ -89,7 +89,7 @@ impl Api {
         match tokio::time::timeout_at(deadline, search).await {
             Ok(Ok(found)) => Ok(found?),
             Ok(Err(error)) => Err(Error::Internal(format!("reading the history: {error}"))),
-            Err(_) => Err(Error::DeadlinePassed("the history was being read")),
+            Err(_) => Err(Error::DeadlinePassed("timed out reading the history")),
         }
     }
 }

@@ -42,7 +42,7 @@ impl Api {
         let found = match tokio::time::timeout_at(deadline, search).await {
             Ok(Ok(found)) => found?,
             Ok(Err(error)) => return Err(Error::Internal(format!("reading the history: {error}"))),
-            Err(_) => return Err(Error::DeadlinePassed("the history was being read")),
+            Err(_) => return Err(Error::DeadlinePassed("timed out reading the history")),
         };
         for (at, id) in found {
             jobs[at].redriven_as = id.to_string();

@@ -93,7 +93,7 @@ impl Api {
         request: v1::DeleteJobsRequest,
     ) -> Result<v1::DeleteJobsResponse, Error> {
         if request.ids.is_empty() {
-            return Err(validate::required("ids", "ids of ended jobs").into());
+            return Err(validate::required("ids", "ids of finished jobs").into());
         }
         validate::count("ids", request.ids.len(), CHOSEN_MAX)?;
         let jobs = request.ids.iter().map(|id| validate::job_id("ids", id));

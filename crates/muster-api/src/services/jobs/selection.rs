@@ -28,12 +28,12 @@ pub(crate) enum Chosen {
 impl Chosen {
     pub(crate) fn of(ids: &[String], filter: Option<&v1::JobFilter>, page_token: &str) -> Result<Self, Error> {
         let exclusive = |field| {
-            let given = "given together with ids";
-            Err(Violation::new(Reason::FieldsExclusive, field, given, "one of the two").into())
+            let given = "set together with ids";
+            Err(Violation::new(Reason::FieldsExclusive, field, given, "only one of the two").into())
         };
         let Some(filter) = filter else {
             if ids.is_empty() {
-                return Err(validate::required("ids", "ids of jobs, or a filter").into());
+                return Err(validate::required("ids", "job ids or a filter").into());
             }
             validate::count("ids", ids.len(), CHOSEN_MAX)?;
             if !page_token.is_empty() {
@@ -98,8 +98,14 @@ fn place(token: &str, query: u64) -> Result<Option<Acceptance>, Error> {
     match token::parse(token, query)?.place {
         PageCursor::Live(before) => Ok(before),
         PageCursor::Ended(_) => {
-            let allowed = "the next_page_token of the call before";
-            Err(Violation::new(Reason::PageTokenInvalid, "page_token", "one of ended jobs", allowed).into())
+            let allowed = "the next_page_token of the previous response";
+            Err(Violation::new(
+                Reason::PageTokenInvalid,
+                "page_token",
+                "a token for finished jobs",
+                allowed,
+            )
+            .into())
         }
     }
 }

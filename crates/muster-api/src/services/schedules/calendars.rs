@@ -24,7 +24,12 @@ impl Api {
         let days = calendar.days.iter().enumerate().map(|(position, day)| {
             muster_cron::day(day).ok_or_else(|| {
                 let field = format!("calendar.days[{position}]");
-                Violation::new(Reason::OutOfRange, field, validate::shown(day), "a day like 2026-12-25")
+                Violation::new(
+                    Reason::OutOfRange,
+                    field,
+                    validate::shown(day),
+                    "a date such as 2026-12-25",
+                )
             })
         });
         let mut days = days.collect::<Result<Vec<Day>, _>>()?;

@@ -15,7 +15,7 @@ const CRON_BYTES_MAX: usize = 256;
 pub(super) fn schedule_spec(given: v1::Schedule, context: &mut Context) -> Result<(Name, ScheduleSpec), Violation> {
     let name = validate::name("name", &given.name)?;
     let Some(job) = given.job else {
-        return Err(required("job", "the job that it makes"));
+        return Err(required("job", "the job to enqueue"));
     };
     let instant = |field, at: Option<&prost_types::Timestamp>| at.map_or(Ok(0), |at| validate::instant(field, at));
     validate::count("except", given.except.len(), EXCEPT_MAX)?;
@@ -38,7 +38,10 @@ pub(super) fn schedule_spec(given: v1::Schedule, context: &mut Context) -> Resul
 
 fn timing(cron: &str, every: Option<&prost_types::Duration>) -> Result<Timing, Violation> {
     match (cron, every) {
-        ("", None) => Err(required("cron", "a pattern like `0 2 * * *`, or `every`")),
+        ("", None) => Err(required(
+            "cron",
+            "a cron expression such as `0 2 * * *`, or an interval in `every`",
+        )),
         ("", every) => Ok(Timing::Every {
             period: validate::span("every", every, *EVERY.start(), *EVERY.end(), 0)?,
         }),
@@ -48,8 +51,8 @@ fn timing(cron: &str, every: Option<&prost_types::Duration>) -> Result<Timing, V
         _ => Err(Violation::new(
             Reason::FieldsExclusive,
             "every",
-            "given together with cron",
-            "one of the two",
+            "set together with cron",
+            "only one of the two",
         )),
     }
 }
@@ -77,16 +80,16 @@ fn catch_up(given: Option<&v1::CatchUp>) -> Result<CatchUp, Violation> {
         return Ok(CatchUp::default());
     };
     let exclusive = |field: &str, with: &str| {
-        let value = "given with another policy";
+        let value = "set with a policy that does not use it";
         Violation::new(Reason::FieldsExclusive, format!("catch_up.{field}"), value, with)
     };
     let policy = Policy::try_from(given.policy);
     let is_last = matches!(policy, Ok(Policy::Unspecified | Policy::Last));
     if given.within.is_some() && !is_last {
-        return Err(exclusive("within", "with the policy last"));
+        return Err(exclusive("within", "the policy `last`"));
     }
     if given.max != 0 && policy != Ok(Policy::All) {
-        return Err(exclusive("max", "with the policy all"));
+        return Err(exclusive("max", "the policy `all`"));
     }
     match policy {
         Ok(Policy::Unspecified | Policy::Last) => {
@@ -109,7 +112,7 @@ fn catch_up(given: Option<&v1::CatchUp>) -> Result<CatchUp, Violation> {
 fn template(job: v1::JobSpec, context: &mut Context) -> Result<JobSpec, Violation> {
     for (field, given) in [("id", &job.id), ("tenant", &job.tenant)] {
         if !given.is_empty() {
-            let allowed = "absent: each job gets one from its schedule";
+            let allowed = "no value, because the schedule generates one for each job";
             return Err(Violation::new(
                 Reason::FieldsExclusive,
                 field,

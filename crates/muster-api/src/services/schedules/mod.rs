@@ -102,11 +102,11 @@ impl Api {
             ..spec.clone()
         };
         if Times::of(&endless, Vec::new())?.after(now).is_none() {
-            let allowed = "a pattern whose time comes";
+            let allowed = "an expression that matches a future time";
             return Err(Violation::new(
                 Reason::OutOfRange,
                 "cron",
-                "one that never comes",
+                "an expression that never matches",
                 allowed,
             ));
         }
@@ -133,7 +133,7 @@ impl Api {
             Ok(self.show(&self.schedule(tenant, name)?, true))
         };
         read.await
-            .map_err(|error: Error| Error::Unknown(format!("reading it back: {error}")))
+            .map_err(|error: Error| Error::Unknown(format!("reading the stored value: {error}")))
     }
 
     fn schedule(&self, tenant: TenantId, name: Name) -> Result<ScheduleView, Error> {
@@ -259,7 +259,7 @@ impl Api {
     ) -> Result<v1::BackfillScheduleResponse, Error> {
         let name = validate::name("name", &request.name)?;
         let Some(from) = &request.from else {
-            return Err(required("from", "an instant that has passed").into());
+            return Err(required("from", "a time in the past").into());
         };
         let from = validate::instant("from", from)?;
         let until = request
@@ -274,15 +274,15 @@ impl Api {
         let now = self.raft().read(Core::time_of_day);
         let until = until.map_or(now, |until| until.saturating_sub(1));
         if until > now || from > until {
-            let allowed = "an instant after `from` that has passed";
+            let allowed = "a time in the past that is later than `from`";
             return Err(Violation::new(Reason::OutOfRange, "until", show::instant(until), allowed).into());
         }
         let times = self.times(tenant, &spec)?;
         let instants = instants(&times, from.saturating_sub(1), INSTANTS_MAX as usize + 1);
         let instants: Vec<_> = instants.take_while(|instant| *instant <= until).collect();
         if instants.len() > INSTANTS_MAX as usize {
-            let given = format!("so early that there are more than {INSTANTS_MAX} ticks");
-            return Err(Violation::new(Reason::TooMany, "from", given, "a shorter time").into());
+            let given = format!("so early that the range contains more than {INSTANTS_MAX} ticks");
+            return Err(Violation::new(Reason::TooMany, "from", given, "a shorter range").into());
         }
         let runs = instants.len() as u32;
         if runs > 0 {
@@ -337,7 +337,7 @@ impl Api {
             }
             (name, None) => self.schedule(tenant, validate::name("name", name)?)?.row.spec,
             _ => {
-                let allowed = "absent when `schedule` is given";
+                let allowed = "no value when `schedule` is set";
                 return Err(Violation::new(Reason::FieldsExclusive, "name", "given", allowed).into());
             }
         };
@@ -362,7 +362,7 @@ impl Api {
         if in_force.is_empty() || &*in_force == own {
             return Ok(());
         }
-        let why = format!("this node has the time zone rules {own}, and {in_force} are in force; ask another node");
+        let why = format!("this node has time zone database {own}, but the cluster uses {in_force}; try another node");
         Err(Error::NotDone(why))
     }
 

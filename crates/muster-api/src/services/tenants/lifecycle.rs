@@ -150,7 +150,7 @@ impl Api {
             self.tenant(name, deadline).await
         };
         let view = read_back.await;
-        let view = view.map_err(|error| Error::Unknown(format!("reading it back: {error}")))?;
+        let view = view.map_err(|error| Error::Unknown(format!("reading the stored value: {error}")))?;
         Ok(convert::tenant(&view, self.raft().clock()))
     }
 }

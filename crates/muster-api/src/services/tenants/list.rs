@@ -63,7 +63,7 @@ impl<'a> TenantQuery<'a> {
         let order = TenantOrder::try_from(request.order)
             .map_err(|_| Violation::new(Reason::EnumInvalid, "order", request.order.to_string(), "0 to 2"))?;
         if order != TenantOrder::Unspecified && !request.after.is_empty() {
-            let allowed = "nothing, unless the order is by name: the others change between two pages";
+            let allowed = "no value unless sorting by name, because other sort orders can change between pages";
             return Err(Violation::new(
                 Reason::FieldsExclusive,
                 "after",

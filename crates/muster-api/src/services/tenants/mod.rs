@@ -73,7 +73,7 @@ impl Api {
         };
         let view = read_back
             .await
-            .map_err(|error| Error::Unknown(format!("reading it back: {error}")))?;
+            .map_err(|error| Error::Unknown(format!("reading the stored value: {error}")))?;
         Ok(convert::tenant(&view, self.raft().clock()))
     }
 }

@@ -51,7 +51,7 @@ impl Api {
             return Ok(());
         };
         if report.job == JobId(0) {
-            return Err(validate::required("job_id", "a UUID as text, since there are children").into());
+            return Err(validate::required("job_id", "a UUID, which is required when the report has children").into());
         }
         check_size("succeeded.children", &given)?;
         let owner = self.live_owner(report.job, deadline).await?;
@@ -68,7 +68,7 @@ impl Api {
         // The leader lets all reports pass its gates, since they make room.
         if !self.raft().takes_jobs() {
             return Err(Error::NotDone(
-                "this node has no room for more jobs, on its disk or in memory".to_owned(),
+                "this node does not have enough disk space or memory for more jobs".to_owned(),
             ));
         }
         self.prepare(&owner, &mut children, deadline).await?;
@@ -105,9 +105,12 @@ fn child(job: v1::JobSpec, tenant: &str, context: &mut Context) -> Result<JobSpe
         ("id", !job.id.is_empty()),
         ("idempotency_key", !job.idempotency_key.is_empty()),
     ];
-    validate::absent(&names, "absent: a job succeeds once, so its children come once")?;
+    validate::absent(&names, "no value, because child jobs are already enqueued exactly once")?;
     let other = !job.tenant.is_empty() && job.tenant != tenant;
-    validate::absent(&[("tenant", other)], "absent: a child has the tenant of its parent")?;
+    validate::absent(
+        &[("tenant", other)],
+        "no value, because a child job inherits the tenant of its parent",
+    )?;
     validate::job_spec(job, context)
 }
 

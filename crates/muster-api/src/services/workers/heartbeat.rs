@@ -25,7 +25,7 @@ impl Api {
         // A bare sign of life may be answered from this node's state alone.
         self.linearize(caller.deadline).await?;
         let answer = tokio::time::timeout_at(caller.deadline, self.node().hear(note)).await;
-        match answer.map_err(|_| Error::Unknown("the log did not answer in time".to_owned()))? {
+        match answer.map_err(|_| Error::Unknown("timed out waiting for the replicated log".to_owned()))? {
             Some(NoteReply::Taken { cancel_asked, until }) => Ok(v1::HeartbeatResponse {
                 cancel_asked,
                 time_left: (until != 0).then(|| convert::millis(until.saturating_sub(self.raft().clock()))),

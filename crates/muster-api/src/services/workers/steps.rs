@@ -15,7 +15,7 @@ impl Api {
         request: v1::KeepStepRequest,
     ) -> Result<v1::KeepStepResponse, Error> {
         let Some(step) = request.step else {
-            return Err(validate::required("step", "a step with its name").into());
+            return Err(validate::required("step", "a step with a name").into());
         };
         let report = StepReport {
             tenant: caller.tenant.clone(),

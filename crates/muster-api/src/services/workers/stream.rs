@@ -65,9 +65,9 @@ impl Api {
             Ok(Ok(Some(v1::WorkRequest {
                 frame: Some(v1::work_request::Frame::Hello(hello)),
             }))) => hello,
-            Ok(Ok(_)) => return Err(out_of_turn("something else", "a hello as the first frame")),
+            Ok(Ok(_)) => return Err(out_of_turn("a different type of frame", "a hello as the first frame")),
             Ok(Err(status)) => return Err(reasoned(status)),
-            Err(_) => return Err(out_of_turn("missing", "a hello within 10 s")),
+            Err(_) => return Err(out_of_turn("missing", "a hello frame within 10 s")),
         };
         if takes_more && hello.message_bytes_max == 0 {
             hello.message_bytes_max = MESSAGE_BYTES_MAX as u32;
@@ -209,8 +209,8 @@ fn input(frame: v1::WorkRequest) -> Result<(SessionInput, children::OfFrame), Er
         Some(v1::work_request::Frame::Hello(_)) => Err(Violation::new(
             Reason::FrameInvalid,
             "frame",
-            "a second hello",
-            "work frames after the first",
+            "a second hello frame",
+            "only work frames after the first frame",
         )
         .into()),
         // A kind of frame that a newer client knows: a sign of life at least.

@@ -76,7 +76,7 @@ fn check_size(given: &[v1::WorkflowJob]) -> Result<(), Violation> {
     let bytes: usize = payloads.map(|payload| payload.data.len()).sum();
     if bytes > JOBS_BYTES_MAX {
         let (given, allowed) = (
-            format!("{bytes} bytes of payloads together"),
+            format!("{bytes} bytes of payloads in total"),
             format!("at most {JOBS_BYTES_MAX} bytes"),
         );
         return Err(Violation::new(Reason::RequestTooLarge, "jobs", given, allowed));
@@ -87,18 +87,22 @@ fn check_size(given: &[v1::WorkflowJob]) -> Result<(), Violation> {
 
 fn spec(mut job: v1::JobSpec, id: JobId, tenant: &str, context: &mut Context) -> Result<JobSpec, Violation> {
     let given = [
-        ("id", !job.id.is_empty(), "absent: the id of the workflow tells it"),
+        (
+            "id",
+            !job.id.is_empty(),
+            "no value, because job ids are derived from the workflow id",
+        ),
         (
             "idempotency_key",
             !job.idempotency_key.is_empty(),
-            "absent: a repeat is known by the id of the workflow",
+            "no value, because the workflow id already identifies a retry",
         ),
-        ("unique", job.unique.is_some(), "absent in a workflow"),
-        ("batch", !job.batch.is_empty(), "absent in a workflow"),
+        ("unique", job.unique.is_some(), "no value for a job in a workflow"),
+        ("batch", !job.batch.is_empty(), "no value for a job in a workflow"),
         (
             "tenant",
             !job.tenant.is_empty() && job.tenant != tenant,
-            "absent: a workflow belongs to the tenant of the call",
+            "no value, because a workflow belongs to the tenant of the call",
         ),
     ];
     if let Some((field, _, allowed)) = given.into_iter().find(|(_, given, _)| *given) {
@@ -115,8 +119,8 @@ fn parents(given: &[v1::WorkflowJob]) -> Result<Vec<Vec<(usize, Need)>>, Violati
         let field = || format!("jobs[{at}].name");
         validate::name("name", &job.name).map_err(|violation| violation.within(&format!("jobs[{at}]")))?;
         if let Some(first) = names.insert(&job.name, at) {
-            let value = format!("{}, as jobs[{first}]", shown(&job.name));
-            return Err(Violation::new(Reason::Duplicate, field(), value, "each name once"));
+            let value = format!("{}, the same as jobs[{first}]", shown(&job.name));
+            return Err(Violation::new(Reason::Duplicate, field(), value, "unique names"));
         }
     }
     let mut all = Vec::with_capacity(given.len());
@@ -127,7 +131,7 @@ fn parents(given: &[v1::WorkflowJob]) -> Result<Vec<Vec<(usize, Need)>>, Violati
                 Violation::new(reason, format!("jobs[{at}].after[{number}].{field}"), value, allowed)
             };
             let Some(position) = names.get(parent.name.as_str()) else {
-                let allowed = "the name of a job of this workflow";
+                let allowed = "the name of a job in this workflow";
                 return Err(wrong(Reason::GraphInvalid, "name", shown(&parent.name), allowed));
             };
             let need = match v1::ParentNeed::try_from(parent.need) {
@@ -145,7 +149,7 @@ fn parents(given: &[v1::WorkflowJob]) -> Result<Vec<Vec<(usize, Need)>>, Violati
         if let Some(pair) = own.windows(2).find(|pair| pair[0].0 == pair[1].0) {
             let value = format!("{} twice", shown(&given[pair[0].0].name));
             let field = format!("jobs[{at}].after");
-            return Err(Violation::new(Reason::Duplicate, field, value, "each parent once"));
+            return Err(Violation::new(Reason::Duplicate, field, value, "no duplicate parents"));
         }
         all.push(own);
     }
@@ -173,14 +177,14 @@ fn add_conditions(given: &[v1::WorkflowJob], parents: &mut [Vec<(usize, Need)>])
             }
         };
         if !job.after.is_empty() {
-            let value = "given together with after".to_owned();
-            return Err(wrong(Reason::FieldsExclusive, "when", value, "one of the two"));
+            let value = "set together with after".to_owned();
+            return Err(wrong(Reason::FieldsExclusive, "when", value, "only one of the two"));
         }
         // The conditions are numbered in the order in which their jobs run.
         let earlier = given.iter().enumerate().filter(|(_, other)| other.when < job.when);
         parents[at] = earlier.map(|(parent, _)| (parent, need)).collect();
         if parents[at].is_empty() {
-            let allowed = "absent unless the workflow has another job to wait for";
+            let allowed = "no value unless the workflow has another job to wait for";
             return Err(wrong(Reason::GraphInvalid, "when", "given".to_owned(), allowed));
         }
         edges += parents[at].len();
@@ -234,12 +238,12 @@ fn order(given: &[v1::WorkflowJob], parents: &[Vec<(usize, Need)>]) -> Result<Ve
         .collect();
     let more = if circle.len() > CIRCLE_MAX { " …" } else { "" };
     let field = format!("jobs[{}].after", circle.first().copied().unwrap_or_default());
-    let value = format!("a circle: {}{more}", names.join(" after "));
+    let value = format!("a cycle: {}{more}", names.join(" after "));
     Err(Violation::new(
         Reason::GraphInvalid,
         field,
         value,
-        "parents that do not wait for their children",
+        "dependencies without cycles",
     ))
 }
 
@@ -369,11 +373,11 @@ mod tests {
         for (lines, told) in [
             (
                 &["a: b", "b: c", "c: b"][..],
-                "jobs[1].after is a circle: b after c after b",
+                "jobs[1].after is a cycle: b after c after b",
             ),
-            (&["a: a"], "jobs[0].after is a circle: a after a"),
+            (&["a: a"], "jobs[0].after is a cycle: a after a"),
             (&["a", "b: x"], "jobs[1].after[0].name is \"x\""),
-            (&["a", "a"], "jobs[1].name is \"a\", as jobs[0]"),
+            (&["a", "a"], "jobs[1].name is \"a\", the same as jobs[0]"),
             (&["a", "b: a a?"], "jobs[1].after is \"a\" twice"),
             (&["a b"], "jobs[0].name is \"a b\""),
             (&[], "jobs is empty"),

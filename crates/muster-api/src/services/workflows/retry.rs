@@ -55,13 +55,13 @@ impl Api {
         }
         if row.retries >= RETRIES_MAX {
             let (given, allowed) = (
-                format!("a workflow that was retried {RETRIES_MAX} times"),
-                "one that was retried less often",
+                format!("a workflow that has already been retried {RETRIES_MAX} times"),
+                "a workflow below the retry limit",
             );
             return Err(Violation::new(Reason::OutOfRange, "id", given, allowed).into());
         }
         let nothing_failed = || {
-            let (given, allowed) = ("a workflow of which nothing failed", "one with jobs that can run again");
+            let (given, allowed) = ("a workflow with no failed jobs", "a workflow with jobs to retry");
             Error::from(Violation::new(Reason::OutOfRange, "id", given, allowed))
         };
         if row.ended.dead + row.ended.expired + row.ended.cancelled == 0 {

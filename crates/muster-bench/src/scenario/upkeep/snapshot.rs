@@ -22,7 +22,7 @@ const SPANS: u32 = 18;
 /// Calls are about the time of a purge that were due so long before it began or after it ended.
 const ABOUT: Duration = Duration::from_millis(500);
 /// What a node logs when it has built a snapshot and purged its log.
-const PURGED: &str = "the log is purged";
+const PURGED: &str = "purged the log";
 /// Jobs by which a node falls behind: more log than is kept.
 const BEHIND: u64 = 150_000;
 

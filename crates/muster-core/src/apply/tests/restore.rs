@@ -86,9 +86,15 @@ fn kinds_that_never_ran_keep_no_others_from_being_learned() {
 fn rows_are_there_once_and_with_what_they_need() {
     let nobody = TenantId(9);
     for (said, expected) in [
-        (again(|row| matches!(row, Row::Meta(_))), "two rows of counters"),
-        (without(|row| matches!(row, Row::Meta(_))), "no row of counters"),
-        (again(|row| matches!(row, Row::Tenant(_))), "stands where"),
+        (
+            again(|row| matches!(row, Row::Meta(_))),
+            "the counters row is stored twice",
+        ),
+        (
+            without(|row| matches!(row, Row::Meta(_))),
+            "the counters row is missing",
+        ),
+        (again(|row| matches!(row, Row::Tenant(_))), "was expected"),
         (
             without(|row| matches!(row, Row::Tenant(row) if row.id.0 == 2)),
             "1 tenants, next id 3",
@@ -101,7 +107,7 @@ fn rows_are_there_once_and_with_what_they_need() {
             }),
             "two tenants are named \"same\"",
         ),
-        (again(|row| matches!(row, Row::Fleet(_))), "fleet 1 is there twice"),
+        (again(|row| matches!(row, Row::Fleet(_))), "fleet 1 is stored twice"),
         (
             again(|row| match row {
                 Row::Fleet(row) => {
@@ -110,7 +116,7 @@ fn rows_are_there_once_and_with_what_they_need() {
                 }
                 _ => false,
             }),
-            "fleet 2 is there twice, or not born yet",
+            "fleet 2 is stored twice, or its id was not allocated",
         ),
         (without(|row| matches!(row, Row::Fleet(_))), "has no fleet"),
         (
@@ -121,12 +127,12 @@ fn rows_are_there_once_and_with_what_they_need() {
             }),
             "has no fleet",
         ),
-        (again(|row| matches!(row, Row::Session(_))), "two sessions"),
+        (again(|row| matches!(row, Row::Session(_))), "is stored twice"),
         (
             without(|row| matches!(row, Row::Session(_))),
             "leased to a session that is not open",
         ),
-        (again(|row| matches!(row, Row::Job(_))), "is there twice"),
+        (again(|row| matches!(row, Row::Job(_))), "is stored twice"),
         (
             again(|row| match row {
                 Row::Ended(row) => {
@@ -135,7 +141,7 @@ fn rows_are_there_once_and_with_what_they_need() {
                 }
                 _ => false,
             }),
-            "ended twice",
+            "finished twice",
         ),
         (
             with(Row::Queue(QueueRow {
@@ -145,7 +151,7 @@ fn rows_are_there_once_and_with_what_they_need() {
                 note: "".into(),
                 weight: 0,
             })),
-            "a queue of tenant 9, which is not there",
+            "a queue of tenant 9, which does not exist",
         ),
         (
             with(Row::KindCost(KindCostRow {
@@ -165,11 +171,11 @@ fn a_job_is_leased_while_it_runs_and_lives_until_it_ends() {
     for (said, expected) in [
         (
             changed(|row| change_job(row, 2, |job| job.lease = None)),
-            "is Running, its lease None",
+            "is Running, but its lease is None",
         ),
         (
             changed(|row| change_job(row, 2, |job| job.state = JobState::Available)),
-            "is Available, its lease Some",
+            "is Available, but its lease is Some",
         ),
         (
             changed(|row| change_job(row, 3, |job| job.state = JobState::Dead)),
@@ -199,9 +205,12 @@ fn a_limiter_has_used_only_what_a_rule_gives() {
         }))
     };
     let said = gate(LimitLevel::Queue, 1, None);
-    assert!(said.contains("has used a rate that no rule gives it"), "{said}");
+    assert!(said.contains("has rate usage, but no rule gives it a rate"), "{said}");
     let said = gate(LimitLevel::Key, 0, Some("why"));
-    assert!(said.contains("is paused, and only kinds and tenants are"), "{said}");
+    assert!(
+        said.contains("is paused, but only kinds and tenants can be paused"),
+        "{said}"
+    );
 }
 
 #[test]
@@ -223,9 +232,12 @@ fn one_session_of_a_class_gathers_slots() {
         })
     };
     let said = gathers(TenantId(1));
-    assert!(said.contains("gathers slots beside another one"), "{said}");
+    assert!(
+        said.contains("reserves slots at the same time as another session"),
+        "{said}"
+    );
     let said = gathers(TenantId(9));
-    assert!(said.contains("a session that gathers slots of tenant 9"), "{said}");
+    assert!(said.contains("a session that reserves slots of tenant 9"), "{said}");
 }
 
 /// A worker keeps its free slot for a job that takes four, and another job waits meanwhile.

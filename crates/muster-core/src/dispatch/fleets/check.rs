@@ -17,7 +17,7 @@ impl Fleets {
         for (id, fleet) in &self.by_id {
             same("id of a fleet", fleet.row.id, *id)?;
             same("a fleet by description", self.by_key.get(&fleet.row.key), Some(id))?;
-            holds(*id < next, || format!("fleet {id} is not born yet"))?;
+            holds(*id < next, || format!("fleet {id} has an id that was not allocated"))?;
             same(
                 "a fleet with sessions",
                 fleet.row.idle_since == 0,
@@ -27,7 +27,7 @@ impl Fleets {
                 let alike = classes
                     .get(*class)
                     .is_some_and(|class| class.fleet == *id && FleetKey::of(&class.what) == fleet.row.key);
-                holds(alike, || format!("class {class} is not of fleet {id}"))?;
+                holds(alike, || format!("class {class} does not belong to fleet {id}"))?;
             }
             known += fleet.classes.len();
             if fleet.row.idle_since != 0 {

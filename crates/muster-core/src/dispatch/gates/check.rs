@@ -42,7 +42,7 @@ impl Core {
         for (_, queue) in self.queues.iter() {
             self.check_own_gate(LimitLevel::Queue, queue.tenant, &queue.name, queue.gate)?;
             holds(queue.gate.is_some() || !queue.paused, || {
-                format!("paused queue {} has no limiter to wait at", queue.name)
+                format!("paused queue {} has no limiter", queue.name)
             })?;
             queue.gate.into_iter().for_each(|gate| add(&mut lanes, gate));
         }
@@ -79,18 +79,24 @@ impl Core {
             same(&format!("limit of {name}"), gate.limit, self.limit_of(&gate.key))?;
             let count = |map: &BTreeMap<u32, u64>| map.get(&number).copied().unwrap_or(0);
             same(
-                &format!("running behind {name}"),
+                &format!("running jobs of limiter {name}"),
                 u64::from(gate.running),
                 count(&running),
             )?;
-            same(&format!("waiting before {name}"), gate.waiting, count(&waiting))?;
-            same(&format!("lanes through {name}"), u64::from(gate.lanes), count(&lanes))?;
-            holds(gate.lanes > 0 || gate.kept(), || {
-                format!("nothing leads through {name}")
-            })?;
+            same(
+                &format!("waiting jobs of limiter {name}"),
+                gate.waiting,
+                count(&waiting),
+            )?;
+            same(
+                &format!("lanes that use limiter {name}"),
+                u64::from(gate.lanes),
+                count(&lanes),
+            )?;
+            holds(gate.lanes > 0 || gate.kept(), || format!("no lane uses limiter {name}"))?;
             holds(
                 gate.limit.rate.is_some() || (gate.arrival == 0 && gate.shut_until == 0),
-                || format!("{name} has used a rate that it does not have"),
+                || format!("{name} has rate usage but no rate limit"),
             )?;
             same(&format!("timer of {name}"), gate.timer, gate.due())?;
             if gate.timer != 0 {
@@ -98,7 +104,7 @@ impl Core {
             }
             let shut = (gate.shut_until != 0, self.dispatch.gates.shut.contains(&number));
             same(
-                &format!("for whom {name} is shut"),
+                &format!("the job for which {name} is closed"),
                 (gate.shut_for.is_some(), gate.shut_for.is_some()),
                 shut,
             )?;
@@ -106,7 +112,7 @@ impl Core {
                 gate.shut_for.is_none() || self.is_shut_for_one_that_may_start(number),
                 || {
                     format!(
-                        "{name} is shut for a job that does not wait for it: {:?}",
+                        "{name} is closed for a job that is not waiting for it: {:?}",
                         gate.shut_for
                     )
                 },
@@ -114,7 +120,7 @@ impl Core {
             limited += usize::from(gate.may_refuse());
             if gate.paused.is_some() && gate.key.level != LimitLevel::Tenant {
                 let kind = gate.key.level == LimitLevel::Kind;
-                holds(kind, || format!("{name} is paused by itself and no kind"))?;
+                holds(kind, || format!("{name} is paused but is not a kind"))?;
                 paused.entry(gate.key.tenant).or_default().insert(gate.key.name.clone());
             }
             let owner = match gate.key.level {
@@ -136,7 +142,11 @@ impl Core {
             of_tenants,
         )?;
         same("timers of limiters", &self.dispatch.gates.timers, &timers)?;
-        same("what may refuse", self.dispatch.gates.limited as usize, limited)?;
+        same(
+            "limiters that can block jobs",
+            self.dispatch.gates.limited as usize,
+            limited,
+        )?;
         let dirty = self.dispatch.gates.slab.iter().filter(|(_, gate)| gate.dirty).count();
         same("changed limiters", self.dispatch.gates.marked_count, dirty)
     }
@@ -164,10 +174,10 @@ impl Core {
                 LaneState::Ready => {}
                 LaneState::Parked(gate) => {
                     let own = self.gates_of(lane).any(|(own, _)| own == gate);
-                    holds(own, || "a lane is parked at a gate that is not its own".to_owned())?;
+                    holds(own, || "a lane is parked at a limiter that it does not use".to_owned())?;
                     let turn = lane.head.ok_or("a lane without an available job is parked")?;
                     holds(!lane.classes.is_empty(), || {
-                        "a lane that nobody serves is parked".to_owned()
+                        "a lane that no worker serves is parked".to_owned()
                     })?;
                     for class in &lane.classes {
                         rooms
@@ -180,7 +190,7 @@ impl Core {
                     let cost = self.gates_of(lane).find(|(own, _)| *own == gate).map(|(_, cost)| cost);
                     let refused = cost.is_some_and(|cost| self.dispatch.gates[gate].never(cost));
                     holds(refused && lane.head.is_some(), || {
-                        "a lane waits for another rule than it must".to_owned()
+                        "a lane is waiting for the wrong rule".to_owned()
                     })?;
                     never.entry(gate).or_default().insert(number);
                 }
@@ -195,7 +205,11 @@ impl Core {
         same("parked lanes", self.dispatch.parked as usize, parked)?;
         for (number, gate) in self.dispatch.gates.slab.iter() {
             let counted = never.remove(&number).unwrap_or_default();
-            same(&format!("too costly at {}", called(gate)), &gate.room.never, &counted)?;
+            same(
+                &format!("jobs that exceed the burst of {}", called(gate)),
+                &gate.room.never,
+                &counted,
+            )?;
             for place in gate.room.places() {
                 let waiting: BTreeSet<_> = gate.room.lanes(place).collect();
                 let counted = rooms.remove(&(number, place)).unwrap_or_default();
@@ -213,10 +227,12 @@ impl Core {
                         && self.gates_of(lane).any(|(own, _)| own == number)
                 });
                 holds(stands_for, || {
-                    format!("{} is open and nobody stands for its room", called(gate))
+                    format!("{} is open but no lane represents its wait list", called(gate))
                 })?;
             }
         }
-        holds(rooms.is_empty() && never.is_empty(), || "a room is missing".to_owned())
+        holds(rooms.is_empty() && never.is_empty(), || {
+            "a wait list is missing".to_owned()
+        })
     }
 }

@@ -118,14 +118,14 @@ impl Core {
         let number = self.gate_number(row.level, tenant, &row.name);
         if row.arrival != 0 && self.dispatch.gates[number].limit.rate.is_none() {
             return wrong(format!(
-                "the limiter of {} {:?} has used a rate that no rule gives it",
+                "the limiter of {} {:?} has rate usage, but no rule gives it a rate",
                 row.level.as_str(),
                 row.name
             ));
         }
         if row.paused.is_some() && !matches!(row.level, LimitLevel::Kind | LimitLevel::Tenant) {
             return wrong(format!(
-                "the limiter of {} {:?} is paused, and only kinds and tenants are",
+                "the limiter of {} {:?} is paused, but only kinds and tenants can be paused",
                 row.level.as_str(),
                 row.name
             ));

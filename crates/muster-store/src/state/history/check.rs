@@ -13,13 +13,13 @@ use super::{id_index, keys, legacy, postings, removals};
 use crate::codec::{decode_group, decode_job, decode_known, decode_posting};
 use crate::{Error, Result};
 
-const BY_ID: &str = "index of the history by id";
-const BY_TERM: &str = "index of the history";
-const BY_KEY: &str = "index of the history by idempotency key";
+const BY_ID: &str = "history id index";
+const BY_TERM: &str = "history index";
+const BY_KEY: &str = "history idempotency key index";
 
 /// Looks at a record of the column family `history`.
 pub(in crate::state) fn record(key: &[u8], value: &[u8], counts: &mut StateCounts) -> Result<()> {
-    let misplaced = |what| Err(Error::damaged(what, "it lies under the key of another job"));
+    let misplaced = |what| Err(Error::damaged(what, "it is stored under the key of another job"));
     match parts(key)? {
         None => {
             counts.ended_jobs += 1;
@@ -56,10 +56,7 @@ pub(in crate::state) fn record(key: &[u8], value: &[u8], counts: &mut StateCount
             decode_group(value)?;
         }
         Some((_, part, _)) => {
-            return Err(Error::damaged(
-                "history",
-                format!("part {part} of a bucket is not known"),
-            ));
+            return Err(Error::damaged("history", format!("unknown bucket part {part}")));
         }
     }
     Ok(())
@@ -74,7 +71,7 @@ fn parts(key: &[u8]) -> Result<Option<(Bucket, u8, &[u8])>> {
         .split_first_chunk::<8>()
         .and_then(|(bucket, rest)| Some((Bucket::read(*bucket), rest.split_first()?)));
     let (bucket, (part, rest)) =
-        parts.ok_or_else(|| Error::damaged("key of the history", format!("it has {} bytes", key.len())))?;
+        parts.ok_or_else(|| Error::damaged("history key", format!("it has {} bytes", key.len())))?;
     Ok(Some((bucket, *part, rest)))
 }
 
@@ -82,7 +79,7 @@ fn parts(key: &[u8]) -> Result<Option<(Bucket, u8, &[u8])>> {
 #[derive(Default)]
 pub(in crate::state) struct Recount(BTreeMap<(Bucket, Cohort), u64>);
 
-const COUNTS: &str = "counts of dead jobs";
+const COUNTS: &str = "dead job counts";
 
 impl Recount {
     fn add(&mut self, bucket: Bucket, row: &JobRow) {
@@ -96,7 +93,10 @@ impl Recount {
             counted if counted == kept => Ok(()),
             counted => Err(Error::damaged(
                 COUNTS,
-                format!("group {:016x} has {counted}, not {kept}", cohort.group),
+                format!(
+                    "group {:016x} has {counted} jobs, but its stored count is {kept}",
+                    cohort.group
+                ),
             )),
         }
     }
@@ -107,7 +107,7 @@ impl Recount {
             None => Ok(()),
             Some(((_, cohort), jobs)) => Err(Error::damaged(
                 COUNTS,
-                format!("group {:016x} has {jobs}, but no count", cohort.group),
+                format!("group {:016x} has {jobs} jobs, but no stored count", cohort.group),
             )),
         }
     }
@@ -147,14 +147,14 @@ pub(in crate::state) fn links(
         Some((bucket, KNOWN, rest)) if !bucket.is_over(time) => {
             let (known, id) = (decode_known(value)?, JobId(u128::from_be_bytes(id(rest)?)));
             if known_key(bucket, id) != key {
-                return Err(Error::damaged(BY_ID, "it lies under another key"));
+                return Err(Error::damaged(BY_ID, "it is stored under the wrong key"));
             }
             let there = || super::row(state, known.bucket(), known.place());
             let expected = known.has_row(time) && !known.bucket().is_over(time) && !removals::was_cut(state, &known)?;
             if expected && there()?.is_none_or(|row| row.spec.id != id) {
                 return Err(Error::damaged(
                     BY_ID,
-                    format!("it leads to job {id}, which is not there"),
+                    format!("it refers to job {id}, which does not exist"),
                 ));
             }
             return Ok(());
@@ -187,5 +187,5 @@ fn found_by_terms(state: &Generation, row: &JobRow) -> Result<()> {
 }
 
 fn missing(index: &'static str, job: JobId) -> Error {
-    Error::damaged(index, format!("job {job} is not in it"))
+    Error::damaged(index, format!("job {job} is missing from it"))
 }

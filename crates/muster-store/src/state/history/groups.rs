@@ -116,7 +116,7 @@ impl Cohort {
             };
             (bytes.len() == 24).then_some(cohort)
         };
-        cohort().ok_or_else(|| Error::damaged("count of dead jobs", format!("its key ends with {} bytes", bytes.len())))
+        cohort().ok_or_else(|| Error::damaged("dead job count", format!("its key ends with {} bytes", bytes.len())))
     }
 }
 

@@ -9,7 +9,7 @@ use super::position::HistoryPosition;
 use crate::codec::decode_job;
 use crate::{Error, Result};
 
-const BY_ID: &str = "index of the history by id";
+const BY_ID: &str = "history id index";
 /// Length of a key.
 pub(super) const KEY: usize = 24;
 
@@ -35,11 +35,11 @@ pub(super) fn job(state: &Generation, id: JobId) -> Result<Option<JobRow>> {
     let (_, place) = decode_id(&key, &place)?;
     let bytes = state.db.get_cf(state.history()?, place);
     let Some(bytes) = bytes.map_err(Error::database("reading history"))? else {
-        return Err(Error::damaged(BY_ID, "it leads to no job"));
+        return Err(Error::damaged(BY_ID, "it refers to a job that does not exist"));
     };
     let row = decode_job(&bytes)?;
     if row.spec.id != id {
-        return Err(Error::damaged(BY_ID, "it leads to another job"));
+        return Err(Error::damaged(BY_ID, "it refers to the wrong job"));
     }
     Ok(Some(row))
 }

@@ -99,7 +99,7 @@ pub(super) fn known(state: &Generation, id: JobId, time: Timestamp) -> Result<Op
 
 /// An ended job, until it leaves.
 pub(super) fn job(state: &Generation, id: JobId, time: Timestamp) -> Result<Option<JobRow>> {
-    const BY_ID: &str = "index of the history by id";
+    const BY_ID: &str = "history id index";
     let Some(known) = id_index::find(state, id, time)? else {
         return legacy::job(state, id);
     };
@@ -108,11 +108,11 @@ pub(super) fn job(state: &Generation, id: JobId, time: Timestamp) -> Result<Opti
     }
     match row(state, known.bucket(), known.place())? {
         Some(row) if row.spec.id == id => Ok(Some(row)),
-        Some(_) => Err(Error::damaged(BY_ID, "it leads to another job")),
+        Some(_) => Err(Error::damaged(BY_ID, "it refers to the wrong job")),
         None if known.bucket().is_over(state.flushed_time()) || removals::was_cut(state, &known)? => Ok(None),
         // A purge or a release came between the two reads. Each does so once for a job.
         None if id_index::find(state, id, time)?.as_ref() != Some(&known) => job(state, id, time),
-        None => Err(Error::damaged(BY_ID, "it leads to no job")),
+        None => Err(Error::damaged(BY_ID, "it refers to a job that does not exist")),
     }
 }
 

@@ -75,7 +75,7 @@ impl HistoryPosition {
 
     pub fn read(bytes: &[u8]) -> Result<Self> {
         let read = bytes.try_into().map(Self);
-        read.map_err(|_| Error::damaged("place in the history", format!("it has {} bytes", bytes.len())))
+        read.map_err(|_| Error::damaged("history position", format!("it has {} bytes", bytes.len())))
     }
 
     pub fn bytes(&self) -> &[u8; 16] {

@@ -163,7 +163,7 @@ pub(super) fn cut(state: &Generation, bucket: Bucket) -> Result<LogIndex> {
 
 pub(super) fn read_cut(bytes: &[u8]) -> Result<LogIndex> {
     let index = bytes.try_into().map(LogIndex::from_be_bytes);
-    index.map_err(|_| Error::damaged("removal from the history", format!("it has {} bytes", bytes.len())))
+    index.map_err(|_| Error::damaged("history removal record", format!("it has {} bytes", bytes.len())))
 }
 
 /// Whether the row of this job was removed.

@@ -50,8 +50,10 @@ impl Api {
         };
         if request.suspected_stuck {
             if !(filter.states.is_empty() || filter.states.contains(&JobState::Running)) {
-                let allowed = "running among them, since it is asked for jobs that may be stuck";
-                return Err(Violation::new(Reason::FieldsExclusive, "states", "others alone", allowed).into());
+                let allowed = "a list that includes running, because suspected_stuck is set";
+                return Err(
+                    Violation::new(Reason::FieldsExclusive, "states", "a list without running", allowed).into(),
+                );
             }
             filter.states = vec![JobState::Running];
         }
@@ -62,8 +64,10 @@ impl Api {
         if filter.ended_from != 0 || filter.ended_before != 0 {
             filter.states = ended(filter.states);
             if filter.states.is_empty() {
-                let allowed = "states in which jobs end, since it is asked when they ended";
-                return Err(Violation::new(Reason::FieldsExclusive, "states", "live ones alone", allowed).into());
+                let allowed = "at least one final state, because the request filters by finish time";
+                return Err(
+                    Violation::new(Reason::FieldsExclusive, "states", "a list of live states only", allowed).into(),
+                );
             }
         }
         let size = validate::number("page_size", request.page_size, 1, PAGE_SIZE_MAX, PAGE_SIZE_DEFAULT)? as usize;
@@ -132,7 +136,7 @@ impl Api {
         let (ended, next) = match tokio::time::timeout_at(deadline, look).await {
             Ok(Ok(found)) => found?,
             Ok(Err(error)) => return Err(Error::Internal(format!("reading the history: {error}"))),
-            Err(_) => return Err(Error::DeadlinePassed("the history was being read")),
+            Err(_) => return Err(Error::DeadlinePassed("timed out reading the history")),
         };
         rows.extend(ended.into_iter().filter(|row| !looks.met(row)));
         let next = next.map(|cursor| {

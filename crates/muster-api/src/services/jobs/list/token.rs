@@ -90,7 +90,7 @@ pub(crate) fn text(query: u64, mark: &PageToken) -> String {
 
 pub(crate) fn parse(text: &str, query: u64) -> Result<PageToken, Violation> {
     let invalid = || {
-        let allowed = "the next_page_token of the page before, with the same tenant and filters";
+        let allowed = "the next_page_token of the previous page, with the same tenant and filters";
         Violation::new(
             Reason::PageTokenInvalid,
             "page_token",
