@@ -38,21 +38,21 @@ const KINDS: &[Kind] = &[
     ("tenants", is!(Tenant), |log, n| drop(log.tenant(n))),
     ("waiting jobs", is!(Job), |log, n| log.enqueue(n, |_| {})),
     ("scheduled jobs", is!(Job), |log, n| {
-        log.enqueue(n, |job| job.start = Start::After(DAY + n))
+        log.enqueue(n, |job| job.start = Start::After(DAY + n));
     }),
     ("lanes", is!(Job), |log, n| log.enqueue(n, |job| job.queue = name(n))),
     ("finished jobs", is!(Ended), |log, n| log.finish(n, true, |_| {})),
     ("run times of kinds", is!(KindCost), |log, n| {
-        log.finish(n, true, |job| job.kind = name(n % 1_000))
+        log.finish(n, true, |job| job.kind = name(n % 1_000));
     }),
     ("groups of dead jobs", is!(DeadGroups), |log, n| {
-        log.finish(2 * n + 1, false, |_| {})
+        log.finish(2 * n + 1, false, |_| {});
     }),
     ("held ordering keys", is!(Order), held_order),
     ("timed unique keys", is!(UniqueKey), unique_key),
     ("leases with progress, checkpoint and log", is!(JobLog), noted_lease),
     ("sessions and fleets", is!(Fleet), |log, n| {
-        log.open(SessionId(u128::from(n) + 3), &format!("idle-{n}"), "idle")
+        log.open(SessionId(u128::from(n) + 3), &format!("idle-{n}"), "idle");
     }),
     ("paused queues", is!(Queue), paused_queue),
     ("limiters", is!(Gate), paused_kind),

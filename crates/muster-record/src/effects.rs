@@ -310,7 +310,7 @@ fn command_effects(effects: &mut Vec<Effect>, core: &Core, command: &Command, re
             lease_for: detachment.lease_for,
         }),
         (Command::Lease(command), Reply::Done) if **command == LeaseCommand::ExtendAfterOutage => {
-            effects.push(Effect::LeasesExtended)
+            effects.push(Effect::LeasesExtended);
         }
         (Command::Batch(command), Reply::Done) => effects.extend(batches_and_events::batch_asked(command)),
         (Command::Event(command), _) => effects.extend(batches_and_events::event_asked(command, reply)),

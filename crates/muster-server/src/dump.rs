@@ -49,7 +49,7 @@ pub fn dump(args: &DumpArgs) -> u8 {
         seen += 1;
         let text = match args.output {
             OutputFormat::Table => line(&entry),
-            OutputFormat::Json => object(&entry).to_string(),
+            OutputFormat::Json => object(&entry),
         };
         let written = writeln!(out, "{}", muster_print::escape_line(&text));
         match written {

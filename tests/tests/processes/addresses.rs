@@ -11,7 +11,7 @@ use muster_tests::{Cluster, eventually, free_ports};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-const LONG: Duration = Duration::from_secs(60);
+const LONG: Duration = Duration::from_mins(1);
 
 /// The status code of a GET request to a loopback port.
 async fn status(port: u16, host: &str, path: &str) -> Option<u16> {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use muster_client::{Client, Enqueue, JobId, JobState, RawJob};
 use muster_tests::{Cluster, Running, eventually};
 
-const LONG: Duration = Duration::from_secs(60);
+const LONG: Duration = Duration::from_mins(1);
 
 /// Does what its payload says. A process that `hang` starts records its id in a file named after the job.
 const SCRIPT: &str = r#"

@@ -50,7 +50,7 @@ pub(crate) struct Guard {
 
 /// Why a call is not admitted.
 pub(crate) struct Denied {
-    pub(crate) error: Error,
+    pub(crate) error: Box<Error>,
     /// The audit record for a known caller that lacks a right, and the id of the tenant. See [`Guard::record`].
     pub(crate) record: Option<Box<(AuditedCall, Option<TenantId>)>>,
 }
@@ -58,7 +58,7 @@ pub(crate) struct Denied {
 impl<E: Into<Error>> From<E> for Denied {
     fn from(error: E) -> Self {
         Self {
-            error: error.into(),
+            error: Box::new(error.into()),
             record: None,
         }
     }
@@ -200,7 +200,10 @@ impl Guard {
                 ))),
                 _ => None,
             };
-            Denied { error, record }
+            Denied {
+                error: Box::new(error),
+                record,
+            }
         })?;
         Ok(Access::of_holder(core, tenant, holder, origin))
     }

@@ -1,5 +1,7 @@
 //! Checks the test vectors that the clients in all languages share.
 
+#![allow(clippy::unwrap_used, reason = "test helpers")]
+
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;

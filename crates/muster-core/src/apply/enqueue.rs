@@ -166,7 +166,7 @@ impl Core {
                         Err(refusal) => return Some(refusal),
                         Ok(UniqueDecision::Existed(holder)) if Some(holder.job) != earlier.leaving => return None,
                         Ok(UniqueDecision::Change(_) | UniqueDecision::Accept { instead_of: Some(_) }) => {
-                            takes_place = true
+                            takes_place = true;
                         }
                         Ok(_) => {}
                     }

@@ -7,7 +7,9 @@ fn an_outage_restarts_heartbeat_timeouts_and_postpones_attempt_timeouts() {
     let (mut beating, mut timed) = (job(1), job(2));
     beating.extras.get_or_insert_default().heartbeat_timeout = 20_000;
     timed.options.attempt_timeout = 25_000;
-    [beating, timed, job(3)].into_iter().for_each(|spec| bed.enqueue(spec));
+    for spec in [beating, timed, job(3)] {
+        bed.enqueue(spec);
+    }
     bed.open(1, 3);
     let far = bed.core.lease_ends(JobId(3));
     bed.now += 30_000;

@@ -107,7 +107,7 @@ impl Writer {
                 }
                 // Nobody waits any more only if the waiting thread is gone.
                 Op::Truncate { done, .. } | Op::Vote { done, .. } | Op::HighWaterMark { done, .. } => {
-                    drop(done.send(Ok(())))
+                    drop(done.send(Ok(())));
                 }
                 Op::Purge { .. } => {}
             }

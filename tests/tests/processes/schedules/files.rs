@@ -1,5 +1,7 @@
 //! Schedule files are applied completely or not at all.
 
+#![allow(clippy::expect_used, reason = "test helpers")]
+
 use muster_tests::{Cluster, Ran};
 
 async fn apply(cluster: &Cluster, text: &str, options: &str) -> Ran {

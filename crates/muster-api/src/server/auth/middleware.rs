@@ -109,7 +109,7 @@ where
                 let service = self.service.clone();
                 Either::Right(Box::pin(async move {
                     let mut denied = denied;
-                    if matches!(denied.error, Error::KeyInvalid | Error::NotDone(_)) {
+                    if matches!(*denied.error, Error::KeyInvalid | Error::NotDone(_)) {
                         let current = door.guard.catch_up(request.headers()).await.map_err(Denied::from);
                         let (path, headers) = (request.uri().path(), request.headers());
                         match current.and_then(|()| door.guard.admit(path, headers, peer.as_ref(), door.local)) {
@@ -131,7 +131,7 @@ where
                         let from = door.guard.address_of(peer.as_ref(), request.headers());
                         door.guard.failures.slow_down(from).await;
                     }
-                    let status = Status::from(error);
+                    let status = Status::from(*error);
                     Ok(if is_grpc {
                         status.into_http()
                     } else {
