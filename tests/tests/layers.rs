@@ -269,6 +269,7 @@ fn the_core_knows_nothing_that_does_input_or_output() {
         "hashbrown",
         "muster-encoding",
         "serde",
+        "sha2",
         "smallvec",
         "thiserror",
         "uuid",

@@ -1,6 +1,6 @@
 //! Targets for the fuzzer: command-line values, schedule files and workflow files.
 
-use crate::commands::schedules;
+use crate::commands::{schedules, workflows};
 use crate::input::options_file::Source;
 use crate::input::parse;
 
@@ -8,11 +8,22 @@ use crate::input::parse;
 pub type Target = (&'static str, fn(&[u8]));
 
 /// All of this crate.
-pub const TARGETS: &[Target] = &[("cli-values", values), ("cli-schedules", schedule_file)];
+pub const TARGETS: &[Target] = &[
+    ("cli-values", values),
+    ("cli-schedules", schedule_file),
+    ("cli-workflow", workflow_file),
+];
 
 fn schedule_file(bytes: &[u8]) {
     if let Ok(text) = &muster_text::file::decode(bytes) {
         let error = schedules::file::read(Source { text, dir: None }).err();
+        assert!(error.is_none_or(|error| !error.is_empty()));
+    }
+}
+
+fn workflow_file(bytes: &[u8]) {
+    if let Ok(text) = &muster_text::file::decode(bytes) {
+        let error = workflows::read(Source { text, dir: None }).err();
         assert!(error.is_none_or(|error| !error.is_empty()));
     }
 }
@@ -61,7 +72,9 @@ mod tests {
         ];
         for options in options {
             let schedule = "[calendar]\nc = [2026-12-25]\n[schedule.a]\ncron = '0 2 * * *'\nexcept = 'c'";
+            let workflow = "name = 'w'\n[job.b]\nkind = 'k'\n[job.a]\nafter = ['b:ended']";
             seeds.push(("cli-schedules", format!("{schedule}\nkind = 'k'\n{options}").into()));
+            seeds.push(("cli-workflow", format!("{workflow}\nkind = 'k'\n{options}").into()));
         }
         seeds
     }

@@ -46,6 +46,12 @@ pub struct AuditRecord {
     pub log_index: u64,
     /// Hexadecimal hash of this record and the previous record's hash.
     pub hash: String,
+    /// The `iss` claim of the caller's token. Empty if the caller did not present a token.
+    pub issuer: String,
+    /// The `sub` claim of the caller's token. Empty if the caller did not present a token.
+    pub subject: String,
+    /// Hash of the previous record. Empty for records that were written before the upgrade to release 0.3.
+    pub previous_hash: String,
 }
 
 impl From<v1::AuditRecord> for AuditRecord {
@@ -65,6 +71,9 @@ impl From<v1::AuditRecord> for AuditRecord {
             request_id: record.request_id,
             log_index: record.log_index,
             hash: record.hash,
+            issuer: record.issuer,
+            subject: record.subject,
+            previous_hash: record.previous_hash,
         }
     }
 }

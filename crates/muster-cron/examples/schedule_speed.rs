@@ -25,6 +25,7 @@ fn spec() -> ScheduleSpec {
     ScheduleSpec {
         timing: Timing::Cron {
             pattern: "0 2 * * *".into(),
+            rule_by_times: true,
         },
         zone: "Europe/Berlin".into(),
         starts_at: 0,

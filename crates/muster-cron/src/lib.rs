@@ -6,8 +6,9 @@
 //! version may have other rules. The zone database is built in, so the machine's own does not count.
 //!
 //! # Daylight saving
-//! A pattern with a fixed hour, such as `0 2 * * *`, fires once per local time: at the end of the gap if the clocks skip that time, and
-//! at the first occurrence if they repeat it. Intervals, and patterns whose hour is `*`, `*/n` or `0-23`, follow elapsed time.
+//! A pattern that fires every hour, or several times within an hour, follows elapsed time, and so does every interval. Any other
+//! pattern, such as `0 2 * * *`, fires once per local time: at the end of the gap if the clocks skip that time, and at the first
+//! occurrence if they repeat it. Patterns stored by release 0.2 follow elapsed time if their hour is written `*`, `*/n` or `0-23`.
 
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]

@@ -56,6 +56,7 @@ fn cron(pattern: &str, zone: &str) -> ScheduleSpec {
     spec(
         Timing::Cron {
             pattern: pattern.into(),
+            rule_by_times: false,
         },
         zone,
     )
@@ -347,4 +348,32 @@ fn a_jitter_is_at_most_the_time_between_two_ticks() {
     };
     assert!(allowed("0 2 * * *", DAY) && allowed("0 9,10 * * MON", HOUR));
     assert!(!allowed("0 9,10 * * MON", HOUR + 1));
+}
+
+#[test]
+fn the_daylight_saving_rule_depends_on_the_times_unless_the_pattern_is_from_release_0_2() {
+    let around_the_change = |pattern: &str, rule_by_times| {
+        let pattern = pattern.into();
+        next(
+            &spec(Timing::Cron { pattern, rule_by_times }, "Europe/Berlin"),
+            "2027-10-31T00:30:00Z",
+            2,
+        )
+    };
+    let last = "2027-10-31T02:45:00+02";
+    assert_eq!(
+        around_the_change("*/15 0-6 * * *", true),
+        [last, "2027-10-31T02:00:00+01"]
+    );
+    assert_eq!(
+        around_the_change("*/15 0-6 * * *", false),
+        [last, "2027-10-31T03:00:00+01"]
+    );
+    for (one, other) in [
+        ("0 0-23/1 * * *", "0 * * * *"),
+        ("0 */2 * * *", "0 0-22/2 * * *"),
+        ("0 12-11 * * *", "@hourly"),
+    ] {
+        assert_eq!(around_the_change(one, true), around_the_change(other, true), "{one}");
+    }
 }

@@ -10,7 +10,7 @@ use muster_core::ranges::OutOfRange;
 use muster_core::{Day, Millis, ScheduleSpec, Timestamp, Timing};
 
 use crate::local::{day, first_instant, instant, millis, next_day};
-use crate::pattern::{needs_third_release, parse};
+use crate::pattern::parse;
 use crate::zone::zone;
 
 /// First look back for the latest instants; further ones reach four times as far.
@@ -45,7 +45,7 @@ impl Times {
         Ok(Self {
             pattern: match &spec.timing {
                 Timing::Every { period } => Pattern::Every((*period).max(1)),
-                Timing::Cron { pattern } => read(pattern)?,
+                Timing::Cron { pattern, rule_by_times } => read(pattern, *rule_by_times)?,
             },
             zone: zone(&spec.zone).ok_or_else(unknown)?,
             starts_at: spec.starts_at,
@@ -145,15 +145,16 @@ impl Times {
     }
 }
 
-fn read(text: &str) -> Result<Pattern, OutOfRange> {
+fn read(text: &str, rule_by_times: bool) -> Result<Pattern, OutOfRange> {
     let cron = parse(text).map_err(|allowed| fault("cron", text, &allowed))?;
-    if needs_third_release(text) {
-        let allowed = "ascending ranges, three-letter names, and steps that follow a range or *, such as `5-59/15`";
-        return Err(fault("cron", text, allowed));
-    }
-    let follows_elapsed_time = match text.split_whitespace().collect::<Vec<_>>()[..] {
-        [_, hour, _, _, _] | [_, _, hour, _, _, _] => hour.starts_with('*') || hour == "0-23",
-        _ => text.trim().eq_ignore_ascii_case("@hourly"),
+    let follows_elapsed_time = if rule_by_times {
+        let fields = &cron.pattern;
+        fields.hours.values().len() == 24 || fields.minutes.values().len() > 1 || fields.seconds.values().len() > 1
+    } else {
+        match text.split_whitespace().collect::<Vec<_>>()[..] {
+            [_, hour, _, _, _] | [_, _, hour, _, _, _] => hour.starts_with('*') || hour == "0-23",
+            _ => text.trim().eq_ignore_ascii_case("@hourly"),
+        }
     };
     Ok(if follows_elapsed_time {
         Pattern::Elapsed(cron)

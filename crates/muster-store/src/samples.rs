@@ -889,6 +889,8 @@ pub(crate) fn batch() -> CommandBatch {
 /// A call that was refused.
 pub(crate) fn audit_record() -> AuditRecord {
     AuditRecord {
+        previous: None,
+        time_of_day: 0,
         number: 17,
         index: 57,
         at: 1_700_000_000_000,
@@ -902,6 +904,7 @@ pub(crate) fn audit_record() -> AuditRecord {
 
 pub(crate) fn audited_call() -> AuditedCall {
     AuditedCall {
+        account: None,
         action: "PauseQueue".into(),
         key: 0x1234_5678_9abc,
         caller: "ada".into(),

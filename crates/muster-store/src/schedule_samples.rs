@@ -10,6 +10,7 @@ fn schedule() -> Arc<ScheduleSpec> {
     Arc::new(ScheduleSpec {
         timing: Timing::Cron {
             pattern: "0 2 * * *".into(),
+            rule_by_times: false,
         },
         zone: "Europe/Berlin".into(),
         starts_at: 1_700_000_000_000,

@@ -33,6 +33,8 @@ pub(crate) struct Principal {
     pub(crate) proof: Proof,
     /// For people.
     pub(crate) name: Name,
+    /// The issuer and subject of a token.
+    pub(crate) account: Option<(Name, Name)>,
     pub(crate) grants: Arc<[Grant]>,
     pub(crate) guard: Arc<Guard>,
 }
@@ -70,6 +72,7 @@ impl Origin {
             object: "".into(),
             detail: "".into(),
             request: "".into(),
+            account: holder.and_then(|holder| holder.account.clone()),
         }
     }
 }

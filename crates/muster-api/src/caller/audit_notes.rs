@@ -41,8 +41,18 @@ const NOTES_MAX: usize = 200;
 /// For what is gathered when the node stops.
 const LAST_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What tells calls apart: the key, its name and address, the call, the tenant by name and id, and why it was not done.
-type Sort = (KeyId, Name, Name, Name, Name, Option<TenantId>, Name);
+/// What tells calls apart: the key, its name and address, the call, the tenant by name and id, why it was not done, and the
+/// account of a token's holder.
+type Sort = (
+    KeyId,
+    Name,
+    Name,
+    Name,
+    Name,
+    Option<TenantId>,
+    Name,
+    Option<(Name, Name)>,
+);
 
 /// Calls of one sort.
 struct Gathered {
@@ -119,6 +129,7 @@ impl Notes {
                 call.tenant.clone(),
                 tenant,
                 failed.into(),
+                call.account.clone(),
             )
         };
         let (call, tenant) = if sorts.len() < SORTS_MAX || sorts.contains_key(&sort(&call, tenant)) {
@@ -133,6 +144,7 @@ impl Notes {
                 object: "".into(),
                 detail: "".into(),
                 request: "".into(),
+                account: None,
             };
             (others, None)
         };
@@ -296,6 +308,7 @@ mod tests {
             object: object.into(),
             detail: "".into(),
             request: "".into(),
+            account: None,
         }
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ipnet::IpNet;
-use muster_core::{AuditedCall, Core, DEFAULT_TENANT, Grant, KeyId, KeyRow, Name, Right, TenantId};
+use muster_core::{AuditedCall, Core, DEFAULT_TENANT, Grant, KeyId, KeyRow, Name, Right, THIRD_RELEASE, TenantId};
 use muster_raft::Raft;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -127,7 +127,7 @@ impl Guard {
             return match certified {
                 Some(standing) => self.admit_as(&standing, wanted, right, origin),
                 None if self.required && !local => Err(Error::KeyRequired {
-                    login: self.vouched.login().map(Box::new),
+                    login: self.vouched.login(),
                 }
                 .into()),
                 None => {
@@ -157,6 +157,7 @@ impl Guard {
             let holder = Principal {
                 proof: Proof::Key(row.id),
                 name: row.name.clone(),
+                account: None,
                 grants: Arc::clone(&row.grants),
                 guard: Arc::clone(self),
             };
@@ -177,6 +178,8 @@ impl Guard {
             let holder = Principal {
                 proof,
                 name: standing.caller.clone(),
+                // Release 0.2 cannot read audit records that have this field.
+                account: standing.account.clone().filter(|_| core.level() >= THIRD_RELEASE),
                 grants: standing.grants(core),
                 guard: Arc::clone(self),
             };

@@ -13,6 +13,8 @@ use crate::errors::Error;
 
 /// Longest name of a caller, in bytes.
 const CALLER_MAX: usize = 128;
+/// Longest `sub` claim that OpenID Connect allows.
+const SUBJECT_MAX: usize = 255;
 
 /// Whoever others vouch for.
 pub(crate) struct ExternalIdentities {
@@ -30,6 +32,8 @@ pub(crate) struct GrantedRoles {
     pub(crate) until: Option<SystemTime>,
     /// For people.
     pub(crate) caller: Name,
+    /// The `iss` and `sub` claims of a token, which identify its holder. Names and e-mail addresses do not.
+    pub(crate) account: Option<(Name, Name)>,
 }
 
 impl ExternalIdentities {
@@ -52,10 +56,16 @@ impl ExternalIdentities {
         futures::future::join_all(self.providers.iter().map(|(provider, _)| provider.clone().keep())).await;
     }
 
-    /// The issuer and client id that `muster login --oidc` needs.
-    pub(crate) fn login(&self) -> Option<(String, String)> {
-        let (_, options) = self.providers.first()?;
-        Some((options.issuer.clone(), options.client().id))
+    /// What `muster login --oidc` needs to know, as error metadata. Empty if there is no provider.
+    pub(crate) fn login(&self) -> Vec<(&'static str, String)> {
+        let Some((_, options)) = self.providers.first() else {
+            return Vec::new();
+        };
+        let client = options.client();
+        let mut facts = vec![("issuer", options.issuer.clone()), ("client_id", client.id)];
+        facts.extend(client.scope.map(|scope| ("scope", scope)));
+        facts.extend(client.secret.map(|_| ("client_secret_required", "true".to_owned())));
+        facts
     }
 
     /// The provider at which people log in, and Muster's registration there.
@@ -110,6 +120,7 @@ impl ExternalIdentities {
             caller: lines().next()?.value.as_str().into(),
             roles: lines().flat_map(|line| roles(line, &[])).collect(),
             until: None,
+            account: None,
         })
     }
 }
@@ -155,10 +166,12 @@ fn of_token(token: &Token, options: &ProviderOptions) -> Result<GrantedRoles, Er
             text + "; contact an administrator of this cluster or of the identity provider",
         ));
     }
+    let subject = token.texts("sub").first().copied().unwrap_or_default();
     Ok(GrantedRoles {
         roles,
         until: Some(token.until),
         caller: shortened(token.holder().unwrap_or("token"), CALLER_MAX),
+        account: Some((options.issuer.as_str().into(), shortened(subject, SUBJECT_MAX))),
     })
 }
 

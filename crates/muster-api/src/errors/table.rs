@@ -55,9 +55,9 @@ errors! {
     PageTokenInvalid "PAGE_TOKEN_INVALID" InvalidArgument {}
     FrameInvalid "FRAME_INVALID" InvalidArgument {}
     KeyRequired "KEY_REQUIRED" Unauthenticated {
-        KeyRequired { login: Option<Box<(String, String)>> } =>
+        KeyRequired { login: Vec<(&'static str, String)> } =>
             ("this cluster requires authentication: set MUSTER_KEY, or send `authorization: Bearer mst_…`")
-            optional_facts(login.iter().flat_map(|login| [("issuer", login.0.clone()), ("client_id", login.1.clone())]));
+            optional_facts(login.iter().cloned());
     }
     KeyInvalid "KEY_INVALID" Unauthenticated {
         // The message does not say which, so that it reveals nothing about existing keys.

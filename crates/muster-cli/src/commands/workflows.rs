@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use clap::{Args, FromArgMatches, Subcommand};
+use clap::Subcommand;
 use muster_client::{JobId, Need, Workflow, WorkflowCondition};
 use serde::Deserialize;
 use serde_json::json;
 
 use crate::commands::Run;
 use crate::commands::jobs::{EnqueueArgs, template};
-use crate::commands::schedules::file::{first, words};
 use crate::failure::Failure;
+use crate::input::options_file::{Key, Options, Source, in_file_terms, scalar};
 use crate::input::parse;
 use crate::output::human;
 use crate::views::workflows;
@@ -64,16 +64,7 @@ pub enum Verb {
 struct File {
     #[serde(default)]
     name: String,
-    job: BTreeMap<toml::Spanned<String>, Described>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Described {
-    #[serde(default)]
-    after: Vec<String>,
-    when: Option<When>,
-    #[serde(flatten)]
-    options: BTreeMap<String, toml::Value>,
+    job: BTreeMap<Key, Options>,
 }
 
 #[derive(Clone, Copy, Debug, Deserialize)]
@@ -100,38 +91,42 @@ fn parent(text: &str) -> Result<(&str, Need), String> {
     }
 }
 
-fn add(workflow: Workflow, name: &str, job: &Described) -> Result<Workflow, String> {
-    let command = EnqueueArgs::augment_args(clap::Command::new("job").no_binary_name(true));
-    let matches = crate::refuse_empty(command).try_get_matches_from(words(&job.options));
-    let described = matches.and_then(|matches| EnqueueArgs::from_arg_matches(&matches));
-    let described = described.map_err(first)?;
-    let told = |failure: Failure| first(failure.render(crate::input::global::Format::Table));
-    let (raw, options) = template(described).map_err(told)?;
-    let mut workflow = workflow.raw(name, raw, options).map_err(first)?;
-    for text in &job.after {
-        let (parent, need) = parent(text)?;
-        workflow = workflow.after(parent, need);
+fn add(workflow: Workflow, source: Source<'_>, name: &Key, mut options: Options) -> Result<Workflow, String> {
+    let invalid = |key: &Key, why: String| source.error(key, format!("job {name}: {why}"));
+    let (after, when) = (options.remove_entry("after"), options.remove_entry("when"));
+    let job = template(source.parse::<EnqueueArgs>("job", name, &options)?);
+    let (raw, options) = job.map_err(|failure| invalid(name, in_file_terms(&failure.message())))?;
+    let added = workflow.raw(name.get_ref(), raw, options);
+    let mut workflow = added.map_err(|error| invalid(name, error.to_string()))?;
+    if let Some((key, after)) = after {
+        for text in after.as_array().map_or(std::slice::from_ref(&after), Vec::as_slice) {
+            let text = scalar(text).map_err(|why| invalid(&key, format!("each entry of `after` {why}")))?;
+            let (parent, need) = parent(&text).map_err(|why| invalid(&key, why))?;
+            workflow = workflow.after(parent, need);
+        }
     }
-    Ok(match job.when {
+    let when = when.map(|(key, when)| {
+        When::deserialize(when).map_err(|error| invalid(&key, format!("`when`: {}", error.message())))
+    });
+    Ok(match when.transpose()? {
         None => workflow,
         Some(When::AnyFailed) => workflow.when(WorkflowCondition::AnyFailed),
         Some(When::Finally) => workflow.when(WorkflowCondition::Finally),
     })
 }
 
-fn read(text: &str) -> Result<Workflow, String> {
-    let file: File = toml::from_str(text).map_err(|error| error.to_string())?;
+pub(crate) fn read(source: Source<'_>) -> Result<Workflow, String> {
+    let file: File = toml::from_str(source.text).map_err(|error| error.to_string())?;
     let mut workflow = Workflow::new(file.name);
     // Steps with an ordering key run in the order of the file. Other files are sent in the order of their names, because a repeated `--id`
     // is recognised only with the same order.
     let mut jobs: Vec<_> = file.job.iter().collect();
-    let is_ordered = |job: &Described| job.options.keys().any(|key| key.replace('-', "_") == "ordering_key");
+    let is_ordered = |job: &Options| job.keys().any(|key| key.get_ref().replace('-', "_") == "ordering_key");
     if file.job.values().any(is_ordered) {
         jobs.sort_by_key(|(name, _)| name.span().start);
     }
     for (name, job) in jobs {
-        let name = name.get_ref();
-        workflow = add(workflow, name, job).map_err(|why| format!("job {name}: {why}"))?;
+        workflow = add(workflow, source, name, job.clone())?;
     }
     Ok(workflow)
 }
@@ -143,7 +138,12 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         Verb::Run { file, id } => {
             let text = muster_text::file::read(&file).map_err(|error| unreadable(&file, error))?;
             let id = id.unwrap_or_default();
-            let workflow = read(&text).map_err(|why| unreadable(&file, why))?.id(id);
+            let workflow = read(Source {
+                text: &text,
+                dir: file.parent(),
+            })
+            .map_err(|why| unreadable(&file, why))?
+            .id(id);
             let begun = client.run_workflow(workflow).await.map_err(|error| {
                 let advice = format!("to retry safely, add --id {id}");
                 Failure::new(format!("run the workflow in {}", file.display()), error).if_unknown(advice)
@@ -193,6 +193,10 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
 mod tests {
     use super::*;
 
+    fn read(text: &str) -> Result<Workflow, String> {
+        super::read(Source { text, dir: None })
+    }
+
     #[test]
     fn a_file_has_the_options_of_jobs_and_their_parents() {
         let good = r#"
@@ -207,13 +211,18 @@ mod tests {
             delay = "5s"
             [job.prepare]
             kind = "prepare"
+            after = "fetch"
         "#;
         assert_eq!(read(good).map(drop), Ok(()));
         for (wrong, told) in [
             ("", "job"),
-            ("[job.a]\nafter = [\"b\"]", "KIND"),
+            ("[job.a]\nafter = [\"b\"]", "`kind` is missing"),
             ("[job.a]\nkind = \"k\"\nafter = [\"b:died\"]", "NAME:failed"),
-            ("[job.a]\nkind = \"k\"\nqueu = \"q\"", "--queu"),
+            (
+                "[job.a]\nkind = \"k\"\nqueu = \"q\"",
+                "line 3: job a: unknown key `queu`; did you mean `queue`?",
+            ),
+            ("[job.a]\nkind = 'k'\nenabled = false", "unknown key `enabled`"),
             ("[job.a]\nkind = \"k\"\nwait = true", "wait"),
             ("[jobs.a]\nkind = \"k\"", "jobs"),
         ] {

@@ -59,7 +59,7 @@ pub(crate) fn page(workflow: &WorkflowInfo, now: SystemTime) -> String {
         ("retries", retries),
     ] {
         if let Some(value) = value.filter(|value| !value.is_empty()) {
-            let _ = writeln!(page, "{name:<14}{value}");
+            let _ = writeln!(page, "{}", crate::output::table::fact(name, value));
         }
     }
     page.push('\n');

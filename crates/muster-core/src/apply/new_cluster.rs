@@ -27,8 +27,10 @@ impl Core {
             "a new cluster begins above the applied index {}, not at {index}",
             self.meta.applied
         );
+        let (old_cluster, old_index) = (self.meta.cluster, self.meta.applied);
         self.begin_entry(index);
         self.meta.cluster = cluster;
+        self.audit_restore(old_cluster, old_index);
         self.effects
             .note(Effect::Bootstrap, (cluster >> 64) as u64, cluster as u64);
         let open: Vec<SessionId> = self.session_of.keys().copied().collect();

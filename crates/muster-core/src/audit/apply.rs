@@ -9,7 +9,7 @@ use crate::command::Command;
 use crate::core::Core;
 use crate::hash::{Effect, digest};
 use crate::ids::TenantId;
-use crate::level::SECOND_RELEASE;
+use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
 use crate::reply::{Event, Refusal, Reply};
 
 impl Core {
@@ -66,6 +66,30 @@ impl Core {
         Ok(Reply::Done)
     }
 
+    /// Records that this cluster was restored or recovered from the state that the cluster `from` had at log index `index`.
+    pub(crate) fn audit_restore(&mut self, from: u128, index: crate::LogIndex) {
+        if self.level() < THIRD_RELEASE {
+            return;
+        }
+        let call = AuditedCall {
+            action: "RestoreCluster".into(),
+            key: 0,
+            caller: "offline".into(),
+            from: "".into(),
+            tenant: "*".into(),
+            object: format!("{from:032x}").into(),
+            detail: format!(
+                r#"{{"logIndex":"{index}","newClusterId":"{:032x}"}}"#,
+                self.meta.cluster
+            )
+            .into(),
+            request: "".into(),
+            account: None,
+        };
+        let print = digest(&call);
+        self.record(call, None, AuditOutcome::Done, 1, print);
+    }
+
     fn set_audit(&mut self, set: &SetAudit) -> Result<(), Refusal> {
         set.check()?;
         self.effects.note(Effect::AuditSet, digest(set), 0);
@@ -79,6 +103,7 @@ impl Core {
 
     /// `tenant`: before the command; `print`: tells it from others.
     fn record(&mut self, call: AuditedCall, tenant: Option<TenantId>, outcome: AuditOutcome, count: u32, print: u64) {
+        let is_exportable = self.level() >= THIRD_RELEASE;
         let mut record = AuditRecord {
             number: self.audit.row.last + 1,
             index: self.entry.index,
@@ -88,6 +113,8 @@ impl Core {
             outcome,
             count,
             hash: [0; 32],
+            previous: is_exportable.then_some(self.audit.row.hash),
+            time_of_day: if is_exportable { self.time_of_day() } else { 0 },
         };
         record.hash = record.hash_after(&self.audit.row.hash);
         self.audit.change(|row| row.add(&record, print));
@@ -126,6 +153,7 @@ mod tests {
             object: "mail".into(),
             detail: "{}".into(),
             request: "1".into(),
+            account: None,
         }
     }
 
@@ -270,5 +298,21 @@ mod tests {
         bed.one(Command::Tick);
         let row = bed.core.audit();
         assert_eq!((row.first(), row.before()), (row.last + 1, row.hash));
+    }
+
+    #[test]
+    fn the_chain_continues_across_the_upgrade_and_records_a_restore() {
+        let mut bed = Bed::at_level(SECOND_RELEASE);
+        bed.one(note(1, 1));
+        let old = records(&bed).pop().unwrap();
+        assert_eq!((old.previous, old.time_of_day), (None, 0));
+        bed.one(Command::SetLevel { level: THIRD_RELEASE });
+        let events = bed.core.refound(1 << 30, 9, &[]).events;
+        bed.events = events;
+        let [new] = &records(&bed)[..] else {
+            panic!("one record")
+        };
+        assert_eq!((&*new.call.action, new.previous), ("RestoreCluster", Some(old.hash)));
+        assert_eq!(new.hash, new.hash_after(&old.hash));
     }
 }

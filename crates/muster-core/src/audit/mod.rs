@@ -6,6 +6,7 @@
 
 mod apply;
 mod command;
+mod export;
 mod row;
 
 pub use command::{AuditCommand, AuditNote, SetAudit};

@@ -34,6 +34,8 @@ pub struct AuditedCall {
     pub detail: Name,
     /// By which a repeat of the call is known, as text.
     pub request: Name,
+    /// The issuer and subject of the caller's token. Recorded from [`crate::THIRD_RELEASE`] on.
+    pub account: Option<(Name, Name)>,
 }
 
 /// What came of a call.
@@ -64,13 +66,21 @@ pub struct AuditRecord {
     pub outcome: AuditOutcome,
     /// Calls that it stands for.
     pub count: u32,
-    /// BLAKE3 over the hash of the record before and all of the above.
+    /// See [`Self::hash_after`].
     pub hash: [u8; 32],
+    /// The hash of the previous record, so that a filtered export can be verified. `None` if this record has a version 1 hash.
+    pub previous: Option<[u8; 32]>,
+    /// The time of day that a version 2 hash covers. It is stored because a clock reset changes the time of day of `at`.
+    pub time_of_day: Timestamp,
 }
 
 impl AuditRecord {
-    /// What its hash is if it follows on a record with this one.
+    /// Computes the record's hash, given the hash of the previous record. Version 1 is BLAKE3 over the stored encoding. Version 2,
+    /// from [`crate::THIRD_RELEASE`] on, is SHA-256 over the exported fields.
     pub fn hash_after(&self, before: &[u8; 32]) -> [u8; 32] {
+        if self.previous.is_some() {
+            return self.export_hash(before);
+        }
         let mut bytes = before.to_vec();
         let said = (
             self.number,
@@ -99,7 +109,12 @@ impl AuditRecord {
             &call.detail,
             &call.request,
         ];
-        100 + texts.iter().map(|text| text.len() as u64).sum::<u64>()
+        let account = call
+            .account
+            .as_ref()
+            .map_or(0, |(issuer, subject)| issuer.len() + subject.len());
+        let link = if self.previous.is_some() { 40 } else { 0 };
+        100 + link + account as u64 + texts.iter().map(|text| text.len() as u64).sum::<u64>()
     }
 }
 

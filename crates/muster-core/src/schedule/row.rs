@@ -33,6 +33,9 @@ pub enum Timing {
     Cron {
         /// Five fields, or six with seconds first.
         pattern: Name,
+        /// Selects the daylight-saving rule. If true, the rule depends on the times that the pattern matches. Patterns stored
+        /// before [`crate::THIRD_RELEASE`] have false, and the spelling of their hour field decides until they are edited.
+        rule_by_times: bool,
     },
     /// Again and again after the same time, counted from the start of the schedule, or else from the Unix epoch.
     Every {

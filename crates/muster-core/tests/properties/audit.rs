@@ -10,6 +10,7 @@ pub fn audited(command: Command) -> Command {
         return command;
     }
     let call = AuditedCall {
+        account: None,
         action: "Something".into(),
         key: 1,
         caller: "somebody".into(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use muster_tests::{Cluster, IdentityProvider, eventually, muster};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const LONG: Duration = Duration::from_secs(40);
@@ -166,7 +166,60 @@ async fn service_tokens_of_several_issuers_are_accepted_and_audited() {
     };
     let records = eventually("the denied calls are recorded", LONG, recorded).await;
     let of = |action: &str| records.iter().find(|record| record["action"] == action).unwrap();
-    let facts = ["object", "address"].map(|field| of("PauseQueue")[field].as_str().unwrap());
-    assert_eq!(facts, ["mail", "203.0.113.7"]);
+    let facts = ["object", "address", "subject", "issuer"].map(|field| of("PauseQueue")[field].as_str().unwrap());
+    assert_eq!(facts, ["mail", "203.0.113.7", "svc-1", &cognito.issuer]);
     assert_eq!(of("PauseKind")["object"], "scan");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_change_to_an_audit_export_is_detected() {
+    let cluster = Cluster::start().await;
+    let create =
+        async || Some(cluster.muster("key create --role cluster-admin").await).filter(|ran| ran.code == Some(0));
+    let key = eventually("a key is created", LONG, create).await.stdout;
+    let address = cluster.address(1);
+    let environment = [("MUSTER_ADDRESS", &*address), ("MUSTER_KEY", key.trim())];
+    for line in [
+        "schedule pause none",
+        "queue pause mail --note Zoë",
+        "queue resume mail",
+    ] {
+        muster(&line.split(' ').collect::<Vec<_>>(), &environment).await;
+    }
+    let export = cluster.muster("audit export").await.good().stdout;
+    let records: Vec<Value> = export.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let at = records
+        .iter()
+        .position(|record| record["refused"] == "SCHEDULE_NOT_FOUND")
+        .unwrap();
+    assert_eq!(records[at]["key_id"], key[4..15]);
+    let file = cluster.path().join("export.jsonl").display().to_string();
+    let verify = async |records: &[Value], options: &[&str]| {
+        std::fs::write(
+            &file,
+            records.iter().map(Value::to_string).collect::<Vec<_>>().join("\r\n"),
+        )
+        .unwrap();
+        muster(&[&["audit", "verify", &file], options].concat(), &[]).await
+    };
+    verify(&records, &[]).await.good();
+    for (field, value) in records[at].as_object().unwrap() {
+        let mut altered = records.clone();
+        altered[at][field] = match value.as_u64() {
+            Some(number) => json!(number + 1),
+            None if field == "at" => json!("2020-01-01T00:00:00Z"),
+            None => json!(format!("{}0", value.as_str().unwrap())),
+        };
+        verify(&altered, &["--allow-gaps"]).await.bad(&["was altered"]);
+    }
+    let mut shorter = records.clone();
+    shorter.remove(at);
+    verify(&shorter, &[]).await.bad(&["records are missing"]);
+    verify(&shorter, &["--allow-gaps"]).await.good();
+    let last = records.last().unwrap();
+    let known = format!("{}:{}", last["number"], last["hash"].as_str().unwrap());
+    verify(&records, &["--known", &known]).await.good();
+    verify(&records[..records.len() - 1], &["--known", &known])
+        .await
+        .bad(&["does not contain"]);
 }

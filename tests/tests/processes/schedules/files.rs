@@ -1,8 +1,10 @@
-//! Schedule files are applied completely or not at all.
+//! Schedule files are applied completely or not at all, and cron patterns keep their meaning across an upgrade.
 
 #![allow(clippy::expect_used, reason = "test helpers")]
 
-use muster_tests::{Cluster, Ran};
+use std::time::Duration;
+
+use muster_tests::{Cluster, Ran, eventually};
 
 async fn apply(cluster: &Cluster, text: &str, options: &str) -> Ran {
     let file = cluster.path().join("schedules.toml");
@@ -19,7 +21,7 @@ async fn a_rejected_file_changes_nothing_and_a_dry_run_rejects_it_too() {
     apply(&cluster, &schedule("old"), "").await.good();
     cluster.muster("tenant set default --schedules-max 2").await.good();
     for (text, options, expected) in [
-        ("# nothing\n".to_owned(), "--prune", "defines nothing"),
+        ("# nothing\n".to_owned(), "--prune", "--allow-empty"),
         (
             "[calendar]\na = ['2027-12-24']\nb = ['25.12.2027']".to_owned(),
             "",
@@ -41,4 +43,50 @@ async fn a_rejected_file_changes_nothing_and_a_dry_run_rejects_it_too() {
         ),
         (1, 0)
     );
+    apply(&cluster, "", "--prune --allow-empty").await.good();
+    assert!(client.schedules().await.unwrap().is_empty());
+
+    let celery = apply(&cluster, "[schedule.a]\nkind = 'k'\ncron = '0 9 1-7 * MON'", "")
+        .await
+        .good();
+    assert!(
+        celery.stderr.contains("+MON") && celery.stdout.contains("Monday"),
+        "{celery:?}"
+    );
+    let preview = cluster
+        .muster("schedule preview a --after 2099-01-01T00:00:00Z --count 1")
+        .await
+        .good();
+    assert!(
+        preview.stdout.contains(" Thu ") && preview.stderr.contains("+MON"),
+        "{preview:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stored_pattern_keeps_its_daylight_saving_rule_until_it_is_edited() {
+    let mut cluster = Cluster::prepare("");
+    cluster.start_node_with(1, &["--level-max", "3"]);
+    cluster.start_node(2);
+    cluster.start_node(3);
+    cluster.leader().await;
+    let file =
+        |cron: &str, kind: &str| format!("[schedule.a]\nzone = 'Europe/Berlin'\ncron = '{cron}'\nkind = '{kind}'");
+    apply(&cluster, &file("0/15 0-6 * * *", "k"), "")
+        .await
+        .bad(&["muster cluster upgrade"]);
+    apply(&cluster, &file("*/15 0-6 * * *", "k"), "").await.good();
+    cluster.kill(1);
+    cluster.start_node(1);
+    let upgraded = async || (cluster.muster("cluster upgrade").await.code == Some(0)).then_some(());
+    eventually("the cluster is upgraded", Duration::from_secs(40), upgraded).await;
+
+    for (cron, expected) in [("*/15 0-6 * * *", "03:00"), ("0/15 0-6 * * *", "02:00")] {
+        apply(&cluster, &file(cron, "other"), "").await.good();
+        let next = cluster
+            .muster("schedule preview a --after 2027-10-31T00:50:00Z --count 1 -o json")
+            .await
+            .json();
+        assert_eq!(next[0]["local"], format!("2027-10-31T{expected}:00+01:00"));
+    }
 }

@@ -1,7 +1,7 @@
 //! Handlers for the audit log's RPCs.
 
 use muster_core::ranges::AUDIT_KEPT;
-use muster_core::{AuditCommand, AuditOutcome, AuditRecord, AuditRow, Right, SetAudit};
+use muster_core::{AuditCommand, AuditRecord, AuditRow, Right, SetAudit};
 use muster_proto::v1;
 use muster_raft::blocking;
 use muster_store::StateStore;
@@ -10,7 +10,6 @@ use tokio::time::Instant;
 use crate::api::Api;
 use crate::bounds::{PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX};
 use crate::caller::Caller;
-use crate::caller::key::id_text;
 use crate::convert::{self, TimeOfDay};
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
@@ -185,29 +184,33 @@ fn follow(
 
 fn shown(record: &AuditRecord, time: TimeOfDay) -> v1::AuditRecord {
     let call = &record.call;
+    let (issuer, subject) = call
+        .account
+        .as_ref()
+        .map(|(issuer, subject)| (issuer.to_string(), subject.to_string()))
+        .unzip();
     v1::AuditRecord {
         number: record.number,
-        at: time.of(record.at),
-        caller: call.caller.to_string(),
-        key_id: if call.key == 0 {
-            String::new()
+        at: if record.previous.is_some() {
+            convert::timestamp(record.time_of_day)
         } else {
-            id_text(call.key)
+            time.of(record.at)
         },
+        caller: call.caller.to_string(),
+        key_id: record.key_id(),
+        issuer: issuer.unwrap_or_default(),
+        subject: subject.unwrap_or_default(),
         address: call.from.to_string(),
         action: call.action.to_string(),
         tenant: call.tenant.to_string(),
         object: call.object.to_string(),
-        refused: match &record.outcome {
-            AuditOutcome::Done => String::new(),
-            AuditOutcome::Refused(refusal) => Error::from(refusal.clone()).reason().as_str().to_owned(),
-            AuditOutcome::Failed(reason) => reason.to_string(),
-        },
+        refused: record.refused().to_owned(),
         count: record.count,
         request: call.detail.to_string(),
         request_id: call.request.to_string(),
         log_index: record.index,
         hash: hex(&record.hash),
+        previous_hash: record.previous.as_ref().map(hex).unwrap_or_default(),
     }
 }
 

@@ -91,7 +91,12 @@ impl Search {
         };
         is_of
             && is(&self.action, &call.action)
-            && (is(&self.caller, &call.caller) || (call.key != 0 && *self.caller == *id_text(call.key)))
+            && (is(&self.caller, &call.caller)
+                || call
+                    .account
+                    .as_ref()
+                    .is_some_and(|(_, subject)| *subject == self.caller)
+                || (call.key != 0 && *self.caller == *id_text(call.key)))
             && (is(&self.object, &call.object) || call.object.split(' ').any(|object| *object == *self.object))
     }
 }

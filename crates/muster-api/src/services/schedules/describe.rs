@@ -47,6 +47,7 @@ fn timing(cron: &str, every: Option<&prost_types::Duration>) -> Result<Timing, V
         }),
         (pattern, None) => Ok(Timing::Cron {
             pattern: validate::text("cron", pattern.trim(), CRON_BYTES_MAX)?,
+            rule_by_times: false,
         }),
         _ => Err(Violation::new(
             Reason::FieldsExclusive,
@@ -144,7 +145,7 @@ fn same_job(a: &JobSpec, b: &JobSpec) -> bool {
 /// What is another in the second one, by the names of the proto.
 pub(super) fn changed(before: &ScheduleSpec, after: &ScheduleSpec) -> Vec<&'static str> {
     let cron = |spec: &ScheduleSpec| match &spec.timing {
-        Timing::Cron { pattern } => Some(pattern.clone()),
+        Timing::Cron { pattern, .. } => Some(pattern.clone()),
         Timing::Every { .. } => None,
     };
     let every = |spec: &ScheduleSpec| match spec.timing {

@@ -7,8 +7,8 @@ mod show;
 use std::sync::Arc;
 
 use muster_core::{
-    Core, JobId, NEVER, Name, Refusal, Reply, ScheduleCommand, ScheduleRow, ScheduleSpec, ScheduleView, TenantId,
-    Timestamp,
+    Core, JobId, NEVER, Name, Refusal, Reply, ScheduleCommand, ScheduleRow, ScheduleSpec, ScheduleView, THIRD_RELEASE,
+    TenantId, Timestamp, Timing,
 };
 use muster_cron::Times;
 use muster_proto::v1;
@@ -46,7 +46,7 @@ impl Api {
         caller: Caller,
         request: v1::UpdateScheduleRequest,
     ) -> Result<v1::UpdateScheduleResponse, Error> {
-        let (name, spec) = self.described(&caller, request.schedule).await?;
+        let (name, mut spec) = self.described(&caller, request.schedule).await?;
         self.linearize(caller.deadline).await?;
         let tenant = self.tenant_of_read(&caller.tenant)?;
         let before = self.raft().read(|core| core.schedule(tenant, &name));
@@ -54,7 +54,13 @@ impl Api {
         if created && !request.create_missing {
             return Err(Refusal::UnknownSchedule(name).into());
         }
-        let changed = before.map_or_else(Vec::new, |before| changed(&before.row.spec, &spec));
+        let changed = before
+            .as_ref()
+            .map_or_else(Vec::new, |before| changed(&before.row.spec, &spec));
+        // A schedule keeps its daylight-saving rule until its pattern is edited.
+        if let Some(before) = before.filter(|_| !changed.contains(&"cron") && !changed.contains(&"every")) {
+            Arc::make_mut(&mut spec).timing = before.row.spec.timing.clone();
+        }
         let schedule = if request.dry_run {
             self.show_new(&name, spec)
         } else {
@@ -83,7 +89,16 @@ impl Api {
         let owner = self.tenant(&caller.tenant, caller.deadline).await?;
         let mut context = Context::new(0, 0);
         context.serve(&caller.tenant, owner.settings.payload_bytes_max);
-        let (name, spec) = schedule_spec(given, &mut context).map_err(|violation| violation.within("schedule"))?;
+        let (name, mut spec) = schedule_spec(given, &mut context).map_err(|violation| violation.within("schedule"))?;
+        if let Timing::Cron { pattern, rule_by_times } = &mut spec.timing {
+            self.await_second_release(caller.deadline).await;
+            *rule_by_times = self.raft().read(Core::level) >= THIRD_RELEASE;
+            if !*rule_by_times && muster_cron::needs_third_release(pattern) {
+                let allowed = "the cron syntax of release 0.2; this pattern is accepted after `muster cluster upgrade`";
+                let value = validate::shown(pattern);
+                return Err(Violation::new(Reason::OutOfRange, "schedule.cron", value, allowed).into());
+            }
+        }
         self.times(owner.id, &spec)
             .and_then(|_| Ok(muster_cron::check_jitter(&spec)?))
             .map_err(|violation| violation.within("schedule"))?;

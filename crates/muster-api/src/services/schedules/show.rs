@@ -52,7 +52,7 @@ impl Api {
 
 fn described(name: &Name, spec: &ScheduleSpec, whole: bool) -> v1::Schedule {
     let (cron, every) = match &spec.timing {
-        Timing::Cron { pattern } => (pattern.to_string(), None),
+        Timing::Cron { pattern, .. } => (pattern.to_string(), None),
         Timing::Every { period } => (String::new(), Some(convert::millis(*period))),
     };
     v1::Schedule {

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::commands::Run;
-use crate::commands::schedules::Described;
+use crate::commands::schedules::{ApplyArgs, Described, warn};
 use crate::exit;
 use crate::failure::Failure;
 use crate::input::options_file::{Key, Options, Source, in_file_terms, scalar};
@@ -81,26 +81,16 @@ struct CurrentSchedules {
     calendars: BTreeMap<String, Vec<String>>,
 }
 
-struct ApplyArgs {
-    file: std::path::PathBuf,
-    dry_run: bool,
-    prune: bool,
-}
-
-pub(super) async fn apply(run: &Run, file: &Path, dry_run: bool, prune: bool) -> Result<(), Failure> {
-    let args = &ApplyArgs {
-        file: file.to_owned(),
-        dry_run,
-        prune,
-    };
+pub(super) async fn apply(run: &Run, args: &ApplyArgs) -> Result<(), Failure> {
+    let file = &args.file;
     let text = muster_text::file::read(file).map_err(|error| unreadable(file, error))?;
     let wanted = read(Source {
         text: &text,
         dir: file.parent(),
     })
     .map_err(|why| unreadable(file, why))?;
-    if args.prune && wanted.schedules.is_empty() && wanted.calendars.is_empty() {
-        let why = "the file defines nothing, so --prune would delete every schedule and calendar";
+    if args.prune && !args.allow_empty && wanted.schedules.is_empty() && wanted.calendars.is_empty() {
+        let why = "the file defines nothing, so --prune would delete every schedule and calendar; to do that, add --allow-empty";
         return Err(unreadable(file, why));
     }
     let known = check(run, args, &wanted).await?;
@@ -126,14 +116,16 @@ pub(super) async fn apply(run: &Run, file: &Path, dry_run: bool, prune: bool) ->
 }
 
 const UNCHANGED: &str = "unchanged";
-const REPEAT: &str = "it is safe to retry the command";
+const REPEAT: &str = "repeating the command is safe";
 
 /// Checks everything that could make the cluster reject a part of the file, so that a rejected file changes nothing.
 async fn check(run: &Run, args: &ApplyArgs, wanted: &DesiredSchedules) -> Result<CurrentSchedules, Failure> {
     let client = &run.client;
     for (name, schedule) in &wanted.schedules {
         let tried = client.put_schedule(schedule.clone(), true).await;
-        tried.map_err(|error| Failure::new(format!("validate schedule {name}, so nothing was changed"), error))?;
+        let tried =
+            tried.map_err(|error| Failure::new(format!("check schedule {name}; nothing was changed"), error))?;
+        warn(run, &tried.schedule);
     }
     let failed = |error| Failure::new("read the tenant's schedules and calendars", error);
     let tenant = client.chosen_tenant().await.map_err(failed)?;
@@ -146,7 +138,7 @@ async fn check(run: &Run, args: &ApplyArgs, wanted: &DesiredSchedules) -> Result
     let remains = |name| wanted.calendars.contains_key(name) || (!args.prune && known.calendars.contains_key(name));
     if let Some((missing, schedule)) = wanted.excepted.iter().find(|(calendar, _)| !remains(*calendar)) {
         return Err(rejected(format!(
-            "schedule {schedule}: calendar {missing:?} is not defined under [calendar]"
+            "schedule {schedule}: calendar {missing:?} is not under [calendar]"
         )));
     }
     // Pruning comes last, so the old and the new definitions exist together for a moment.
@@ -263,59 +255,6 @@ fn tell(run: &Run, changes: Vec<Change>) {
         .rows(value, &["SCHEDULE", "CHANGE", "NEXT", "TIMES"], rows.collect());
 }
 
-/// A value as it is typed on the command line.
-fn text(value: &toml::Value) -> String {
-    match value {
-        toml::Value::String(text) => text.clone(),
-        toml::Value::Datetime(date) => date.to_string(),
-        other => as_json(other),
-    }
-}
-
-/// By hand, since serde makes an object of a date, and null of `nan` and `inf`. Those two stay, and are refused as no JSON.
-fn as_json(value: &toml::Value) -> String {
-    match value {
-        toml::Value::String(_) | toml::Value::Datetime(_) => json!(text(value)).to_string(),
-        toml::Value::Array(values) => format!("[{}]", values.iter().map(as_json).collect::<Vec<_>>().join(",")),
-        toml::Value::Table(table) => {
-            let fields = table
-                .iter()
-                .map(|(key, value)| format!("{}:{}", json!(key), as_json(value)));
-            format!("{{{}}}", fields.collect::<Vec<_>>().join(","))
-        }
-        other => other.to_string(),
-    }
-}
-
-/// The words that describe a schedule on the command line.
-pub(crate) fn words(options: &BTreeMap<String, toml::Value>) -> Vec<String> {
-    let mut words = Vec::new();
-    for (key, value) in options {
-        let option = format!("--{}", key.replace('_', "-"));
-        match value {
-            _ if key == "kind" => words.push(text(value)),
-            toml::Value::Boolean(set) if !key.ends_with("payload") => words.extend(set.then_some(option)),
-            // A payload may be a list.
-            toml::Value::Array(values) if key != "payload" => {
-                words.extend(values.iter().map(|value| format!("{option}={}", text(value))));
-            }
-            _ => words.push(format!("{option}={}", text(value))),
-        }
-    }
-    words
-}
-
-/// What an error says first, in one line.
-pub(crate) fn first(text: impl ToString) -> String {
-    let text = text.to_string();
-    let lines: Vec<_> = text
-        .lines()
-        .map(str::trim)
-        .take_while(|line| !line.is_empty())
-        .collect();
-    lines.join(" ").trim_start_matches("error: ").to_owned()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -368,6 +307,7 @@ mod tests {
                 "[calendar]\nok = []\nbad = ['25.12.2027']",
                 "line 3: calendar bad: \"25.12.2027\" is not a date",
             ),
+            ("[calendar]\n'a b' = []", "line 2: calendar a b: the name"),
             ("[schedules.a]\nkind = \"k\"", "schedules"),
         ] {
             let refused = read(wrong).unwrap_err();

@@ -91,16 +91,7 @@ pub enum Verb {
     ///
     /// The keys of each [schedule.NAME] table are the options of `muster schedule create`, plus `kind` for the job kind. The [calendar]
     /// table maps calendar names to lists of dates.
-    Apply {
-        /// Path to the TOML file
-        file: PathBuf,
-        /// Print the changes without applying them
-        #[arg(long)]
-        dry_run: bool,
-        /// Delete the tenant's schedules and calendars that are not in the file
-        #[arg(long)]
-        prune: bool,
-    },
+    Apply(ApplyArgs),
     /// Delete a schedule; jobs that it has already enqueued are not affected
     Delete {
         /// The schedule
@@ -178,6 +169,22 @@ pub struct Rules {
     catch_up: CatchUp,
 }
 
+/// Options of `muster schedule apply`.
+#[derive(Args, Debug)]
+pub struct ApplyArgs {
+    /// Path to the TOML file
+    file: PathBuf,
+    /// Check the file and print the changes without applying them
+    #[arg(long)]
+    dry_run: bool,
+    /// Delete the tenant's schedules and calendars that are not in the file
+    #[arg(long)]
+    prune: bool,
+    /// Allow --prune with a file that defines nothing, which deletes all schedules and calendars
+    #[arg(long, requires = "prune")]
+    allow_empty: bool,
+}
+
 impl Times {
     fn schedule(self, name: &str, job: RawJob, options: Enqueue) -> Result<Schedule, Failure> {
         let made = match (self.cron, self.every) {
@@ -231,6 +238,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 )
             })?;
             run.output.text(told(&made), &schedules::page(&made, now));
+            warn(run, &made);
         }
         Verb::List => {
             let all = client.schedules().await;
@@ -249,7 +257,16 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             count,
             after,
         } => {
+            let mut pattern = times.cron.clone();
             let instants = if let Some(name) = name {
+                let stored = client
+                    .schedules()
+                    .await
+                    .ok()
+                    .into_iter()
+                    .flatten()
+                    .find(|known| known.name == name);
+                pattern = stored.and_then(|stored| stored.cron);
                 client.preview_schedule(&name, after, count).await
             } else {
                 let schedule = times.schedule("preview", RawJob::default(), Enqueue::new())?;
@@ -259,6 +276,12 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 run,
                 &instants.map_err(|error| Failure::new("preview the ticks", error))?,
             );
+            if let Some(description) = pattern.as_deref().and_then(muster_cron::describe) {
+                run.output.remark(&description.text);
+                for warning in description.warnings {
+                    run.output.remark(&format!("warning: {warning}"));
+                }
+            }
         }
         Verb::Pause { name, note } => {
             let paused = client.pause_schedule(&name, &note).await;
@@ -324,7 +347,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             );
             run.output.text(json!({ "name": name, "runs": runs }), &text);
         }
-        Verb::Apply { file, dry_run, prune } => file::apply(run, &file, dry_run, prune).await?,
+        Verb::Apply(args) => file::apply(run, &args).await?,
         Verb::Delete { name } => {
             let found = client.schedule(&name).await.err();
             let missing =
@@ -349,14 +372,32 @@ fn report_deleted(run: &Run, what: &str, name: &str, missing: bool) {
         .text(json!({ "name": name }), &format!("{what} {name} {outcome}"));
 }
 
+/// Warns if a schedule's pattern may not mean what its author intended.
+fn warn(run: &Run, schedule: &ScheduleInfo) {
+    let description = schedule.cron.as_deref().and_then(muster_cron::describe);
+    for warning in description.into_iter().flat_map(|description| description.warnings) {
+        run.output
+            .remark(&format!("warning: schedule {}: {warning}", schedule.name));
+    }
+}
+
 fn preview(run: &Run, instants: &[PreviewedInstant]) {
     let now = SystemTime::now();
     let rows = instants.iter().map(|instant| {
         let utc = instant.at.and_then(json::rfc3339).unwrap_or_default();
-        vec![instant.local.clone(), utc, human::relative(instant.at, now)]
+        let day = instant
+            .local
+            .parse::<jiff::civil::Date>()
+            .map(|date| date.strftime("%a").to_string());
+        vec![
+            instant.local.clone(),
+            day.unwrap_or_default(),
+            utc,
+            human::relative(instant.at, now),
+        ]
     });
     run.output
-        .rows(json!(instants), &["LOCAL", "UTC", "FROM NOW"], rows.collect());
+        .rows(json!(instants), &["LOCAL", "DAY", "UTC", "FROM NOW"], rows.collect());
 }
 
 async fn calendar(run: &Run, verb: Calendar) -> Result<(), Failure> {

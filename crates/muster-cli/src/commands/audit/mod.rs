@@ -1,5 +1,7 @@
 //! `muster audit …`
 
+mod file;
+
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
@@ -37,8 +39,16 @@ pub enum Verb {
         #[arg(long, value_enum, default_value = "jsonl")]
         format: ExportFormat,
     },
-    /// Verify that no record has been modified or removed
+    /// Verify that no record has been modified or removed, in the cluster or in an export
     Verify {
+        /// A file that `muster audit export` wrote as JSON lines; no cluster is needed [default: the cluster's records]
+        file: Option<PathBuf>,
+        /// Accept missing record numbers, as in an export that was filtered; the removal of a record then goes undetected
+        #[arg(long, requires = "file")]
+        allow_gaps: bool,
+        /// Skip leading records that were written before the upgrade to release 0.3, which only the cluster can verify
+        #[arg(long, requires = "file")]
+        skip_old: bool,
         /// Also check a record that you saved earlier: its number and hash, as printed by `verify`
         #[arg(long, value_parser = known, value_name = "NUMBER:HASH")]
         known: Option<(u64, String)>,
@@ -60,7 +70,7 @@ pub enum Verb {
 /// A filter for audit records. `--tenant` restricts it to records about that tenant.
 #[derive(Args, Debug)]
 pub struct Which {
-    /// Only calls made with this API key, given by name or id
+    /// Only calls by this caller: a key's name or id, or a token's name or subject
     #[arg(long, value_name = "KEY")]
     by: Option<String>,
     /// Only calls of this API method, e.g. PauseQueue
@@ -119,7 +129,21 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             export(run, which.search(run), format, &mut lines).await?;
             lines.finish()
         }
-        Verb::Verify { known } => verify(run, known).await,
+        Verb::Verify { file: None, known, .. } => verify(run, known).await,
+        Verb::Verify {
+            file: Some(path),
+            known,
+            allow_gaps,
+            skip_old,
+        } => file::verify(
+            run.output,
+            &path,
+            &file::Rules {
+                known,
+                allow_gaps,
+                skip_old,
+            },
+        ),
         Verb::Show => {
             let info = run.client.audit_log().await;
             show(run, &info.map_err(|error| Failure::new("show the audit log", error))?);
@@ -271,7 +295,7 @@ fn time(record: &AuditRecord) -> String {
     record.at.and_then(crate::output::json::rfc3339).unwrap_or_default()
 }
 
-const COLUMNS: [&str; 14] = [
+const COLUMNS: [&str; 17] = [
     "number",
     "at",
     "caller",
@@ -286,10 +310,13 @@ const COLUMNS: [&str; 14] = [
     "request_id",
     "log_index",
     "hash",
+    "issuer",
+    "subject",
+    "previous_hash",
 ];
 
 fn csv(record: &AuditRecord) -> String {
-    let cells: [&str; 14] = [
+    let cells: [&str; 17] = [
         &record.number.to_string(),
         &time(record),
         &record.caller,
@@ -304,6 +331,9 @@ fn csv(record: &AuditRecord) -> String {
         &record.request_id,
         &record.log_index.to_string(),
         &record.hash,
+        &record.issuer,
+        &record.subject,
+        &record.previous_hash,
     ];
     cells.map(cell).join(",")
 }
