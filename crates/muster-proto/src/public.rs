@@ -97,6 +97,12 @@ pub struct AuditRecord {
     pub log_index: u64,
     #[prost(string, tag = "14")]
     pub hash: ::prost::alloc::string::String,
+    #[prost(string, tag = "15")]
+    pub issuer: ::prost::alloc::string::String,
+    #[prost(string, tag = "16")]
+    pub subject: ::prost::alloc::string::String,
+    #[prost(string, tag = "17")]
+    pub previous_hash: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListAuditRequest {

@@ -549,6 +549,9 @@ export type AuditRecord = {
   requestId?: string;
   logIndex?: string;
   hash?: string;
+  issuer?: string;
+  subject?: string;
+  previousHash?: string;
 };
 
 export type ListAuditRequest = {

@@ -27,7 +27,7 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from muster._proto import rights_pb2 as muster_dot_v1_dot_rights__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15muster/v1/audit.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16muster/v1/rights.proto\"\x8c\x02\n\x0b\x41uditRecord\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12&\n\x02\x61t\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0e\n\x06\x63\x61ller\x18\x03 \x01(\t\x12\x0e\n\x06key_id\x18\x04 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x05 \x01(\t\x12\x0e\n\x06\x61\x63tion\x18\x06 \x01(\t\x12\x0e\n\x06tenant\x18\x07 \x01(\t\x12\x0e\n\x06object\x18\x08 \x01(\t\x12\x0f\n\x07refused\x18\t \x01(\t\x12\r\n\x05\x63ount\x18\n \x01(\r\x12\x0f\n\x07request\x18\x0b \x01(\t\x12\x12\n\nrequest_id\x18\x0c \x01(\t\x12\x11\n\tlog_index\x18\r \x01(\x04\x12\x0c\n\x04hash\x18\x0e \x01(\t\"\xe0\x01\n\x10ListAuditRequest\x12\x0e\n\x06tenant\x18\x01 \x01(\t\x12\x0e\n\x06\x63\x61ller\x18\x02 \x01(\t\x12\x0e\n\x06\x61\x63tion\x18\x03 \x01(\t\x12\x0e\n\x06object\x18\x04 \x01(\t\x12(\n\x04\x66rom\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12*\n\x06\x62\x65\x66ore\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x14\n\x0coldest_first\x18\x07 \x01(\x08\x12\x11\n\tpage_size\x18\x08 \x01(\r\x12\r\n\x05\x61\x66ter\x18\t \x01(\x04\"J\n\x11ListAuditResponse\x12\'\n\x07records\x18\x01 \x03(\x0b\x32\x16.muster.v1.AuditRecord\x12\x0c\n\x04next\x18\x02 \x01(\x04\"2\n\x12VerifyAuditRequest\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\x0c\n\x04hash\x18\x02 \x01(\t\"P\n\x13VerifyAuditResponse\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\x0c\n\x04hash\x18\x02 \x01(\t\x12\x0c\n\x04more\x18\x03 \x01(\x08\x12\r\n\x05\x66\x61ult\x18\x04 \x01(\t\"\x11\n\x0fGetAuditRequest\"3\n\x10GetAuditResponse\x12\x1f\n\x05\x61udit\x18\x01 \x01(\x0b\x32\x10.muster.v1.Audit\"}\n\x05\x41udit\x12\r\n\x05\x66irst\x18\x01 \x01(\x04\x12\x0c\n\x04last\x18\x02 \x01(\x04\x12\x0c\n\x04hash\x18\x03 \x01(\t\x12\'\n\x04keep\x18\x04 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x11\n\tbytes_max\x18\x05 \x01(\x04\x12\r\n\x05\x62ytes\x18\x06 \x01(\x04\"`\n\x0fSetAuditRequest\x12\'\n\x04keep\x18\x01 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x16\n\tbytes_max\x18\x02 \x01(\x04H\x00\x88\x01\x01\x42\x0c\n\n_bytes_max\"3\n\x10SetAuditResponse\x12\x1f\n\x05\x61udit\x18\x01 \x01(\x0b\x32\x10.muster.v1.Audit2\xc6\x02\n\x0c\x41uditService\x12L\n\tListAudit\x12\x1b.muster.v1.ListAuditRequest\x1a\x1c.muster.v1.ListAuditResponse\"\x04\xe8\x81&\r\x12R\n\x0bVerifyAudit\x12\x1d.muster.v1.VerifyAuditRequest\x1a\x1e.muster.v1.VerifyAuditResponse\"\x04\xe8\x81&\n\x12I\n\x08GetAudit\x12\x1a.muster.v1.GetAuditRequest\x1a\x1b.muster.v1.GetAuditResponse\"\x04\xe8\x81&\n\x12I\n\x08SetAudit\x12\x1a.muster.v1.SetAuditRequest\x1a\x1b.muster.v1.SetAuditResponse\"\x04\xe8\x81&\x0c\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15muster/v1/audit.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16muster/v1/rights.proto\"\xc4\x02\n\x0b\x41uditRecord\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12&\n\x02\x61t\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0e\n\x06\x63\x61ller\x18\x03 \x01(\t\x12\x0e\n\x06key_id\x18\x04 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x05 \x01(\t\x12\x0e\n\x06\x61\x63tion\x18\x06 \x01(\t\x12\x0e\n\x06tenant\x18\x07 \x01(\t\x12\x0e\n\x06object\x18\x08 \x01(\t\x12\x0f\n\x07refused\x18\t \x01(\t\x12\r\n\x05\x63ount\x18\n \x01(\r\x12\x0f\n\x07request\x18\x0b \x01(\t\x12\x12\n\nrequest_id\x18\x0c \x01(\t\x12\x11\n\tlog_index\x18\r \x01(\x04\x12\x0c\n\x04hash\x18\x0e \x01(\t\x12\x0e\n\x06issuer\x18\x0f \x01(\t\x12\x0f\n\x07subject\x18\x10 \x01(\t\x12\x15\n\rprevious_hash\x18\x11 \x01(\t\"\xe0\x01\n\x10ListAuditRequest\x12\x0e\n\x06tenant\x18\x01 \x01(\t\x12\x0e\n\x06\x63\x61ller\x18\x02 \x01(\t\x12\x0e\n\x06\x61\x63tion\x18\x03 \x01(\t\x12\x0e\n\x06object\x18\x04 \x01(\t\x12(\n\x04\x66rom\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12*\n\x06\x62\x65\x66ore\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x14\n\x0coldest_first\x18\x07 \x01(\x08\x12\x11\n\tpage_size\x18\x08 \x01(\r\x12\r\n\x05\x61\x66ter\x18\t \x01(\x04\"J\n\x11ListAuditResponse\x12\'\n\x07records\x18\x01 \x03(\x0b\x32\x16.muster.v1.AuditRecord\x12\x0c\n\x04next\x18\x02 \x01(\x04\"2\n\x12VerifyAuditRequest\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\x0c\n\x04hash\x18\x02 \x01(\t\"P\n\x13VerifyAuditResponse\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\x0c\n\x04hash\x18\x02 \x01(\t\x12\x0c\n\x04more\x18\x03 \x01(\x08\x12\r\n\x05\x66\x61ult\x18\x04 \x01(\t\"\x11\n\x0fGetAuditRequest\"3\n\x10GetAuditResponse\x12\x1f\n\x05\x61udit\x18\x01 \x01(\x0b\x32\x10.muster.v1.Audit\"}\n\x05\x41udit\x12\r\n\x05\x66irst\x18\x01 \x01(\x04\x12\x0c\n\x04last\x18\x02 \x01(\x04\x12\x0c\n\x04hash\x18\x03 \x01(\t\x12\'\n\x04keep\x18\x04 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x11\n\tbytes_max\x18\x05 \x01(\x04\x12\r\n\x05\x62ytes\x18\x06 \x01(\x04\"`\n\x0fSetAuditRequest\x12\'\n\x04keep\x18\x01 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x16\n\tbytes_max\x18\x02 \x01(\x04H\x00\x88\x01\x01\x42\x0c\n\n_bytes_max\"3\n\x10SetAuditResponse\x12\x1f\n\x05\x61udit\x18\x01 \x01(\x0b\x32\x10.muster.v1.Audit2\xc6\x02\n\x0c\x41uditService\x12L\n\tListAudit\x12\x1b.muster.v1.ListAuditRequest\x1a\x1c.muster.v1.ListAuditResponse\"\x04\xe8\x81&\r\x12R\n\x0bVerifyAudit\x12\x1d.muster.v1.VerifyAuditRequest\x1a\x1e.muster.v1.VerifyAuditResponse\"\x04\xe8\x81&\n\x12I\n\x08GetAudit\x12\x1a.muster.v1.GetAuditRequest\x1a\x1b.muster.v1.GetAuditResponse\"\x04\xe8\x81&\n\x12I\n\x08SetAudit\x12\x1a.muster.v1.SetAuditRequest\x1a\x1b.muster.v1.SetAuditResponse\"\x04\xe8\x81&\x0c\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -43,25 +43,25 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_AUDITSERVICE'].methods_by_name['SetAudit']._loaded_options = None
   _globals['_AUDITSERVICE'].methods_by_name['SetAudit']._serialized_options = b'\350\201&\014'
   _globals['_AUDITRECORD']._serialized_start=126
-  _globals['_AUDITRECORD']._serialized_end=394
-  _globals['_LISTAUDITREQUEST']._serialized_start=397
-  _globals['_LISTAUDITREQUEST']._serialized_end=621
-  _globals['_LISTAUDITRESPONSE']._serialized_start=623
-  _globals['_LISTAUDITRESPONSE']._serialized_end=697
-  _globals['_VERIFYAUDITREQUEST']._serialized_start=699
-  _globals['_VERIFYAUDITREQUEST']._serialized_end=749
-  _globals['_VERIFYAUDITRESPONSE']._serialized_start=751
-  _globals['_VERIFYAUDITRESPONSE']._serialized_end=831
-  _globals['_GETAUDITREQUEST']._serialized_start=833
-  _globals['_GETAUDITREQUEST']._serialized_end=850
-  _globals['_GETAUDITRESPONSE']._serialized_start=852
-  _globals['_GETAUDITRESPONSE']._serialized_end=903
-  _globals['_AUDIT']._serialized_start=905
-  _globals['_AUDIT']._serialized_end=1030
-  _globals['_SETAUDITREQUEST']._serialized_start=1032
-  _globals['_SETAUDITREQUEST']._serialized_end=1128
-  _globals['_SETAUDITRESPONSE']._serialized_start=1130
-  _globals['_SETAUDITRESPONSE']._serialized_end=1181
-  _globals['_AUDITSERVICE']._serialized_start=1184
-  _globals['_AUDITSERVICE']._serialized_end=1510
+  _globals['_AUDITRECORD']._serialized_end=450
+  _globals['_LISTAUDITREQUEST']._serialized_start=453
+  _globals['_LISTAUDITREQUEST']._serialized_end=677
+  _globals['_LISTAUDITRESPONSE']._serialized_start=679
+  _globals['_LISTAUDITRESPONSE']._serialized_end=753
+  _globals['_VERIFYAUDITREQUEST']._serialized_start=755
+  _globals['_VERIFYAUDITREQUEST']._serialized_end=805
+  _globals['_VERIFYAUDITRESPONSE']._serialized_start=807
+  _globals['_VERIFYAUDITRESPONSE']._serialized_end=887
+  _globals['_GETAUDITREQUEST']._serialized_start=889
+  _globals['_GETAUDITREQUEST']._serialized_end=906
+  _globals['_GETAUDITRESPONSE']._serialized_start=908
+  _globals['_GETAUDITRESPONSE']._serialized_end=959
+  _globals['_AUDIT']._serialized_start=961
+  _globals['_AUDIT']._serialized_end=1086
+  _globals['_SETAUDITREQUEST']._serialized_start=1088
+  _globals['_SETAUDITREQUEST']._serialized_end=1184
+  _globals['_SETAUDITRESPONSE']._serialized_start=1186
+  _globals['_SETAUDITRESPONSE']._serialized_end=1237
+  _globals['_AUDITSERVICE']._serialized_start=1240
+  _globals['_AUDITSERVICE']._serialized_end=1566
 # @@protoc_insertion_point(module_scope)

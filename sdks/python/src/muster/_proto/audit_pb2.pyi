@@ -9,7 +9,7 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class AuditRecord(_message.Message):
-    __slots__ = ("number", "at", "caller", "key_id", "address", "action", "tenant", "object", "refused", "count", "request", "request_id", "log_index", "hash")
+    __slots__ = ("number", "at", "caller", "key_id", "address", "action", "tenant", "object", "refused", "count", "request", "request_id", "log_index", "hash", "issuer", "subject", "previous_hash")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     AT_FIELD_NUMBER: _ClassVar[int]
     CALLER_FIELD_NUMBER: _ClassVar[int]
@@ -24,6 +24,9 @@ class AuditRecord(_message.Message):
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     LOG_INDEX_FIELD_NUMBER: _ClassVar[int]
     HASH_FIELD_NUMBER: _ClassVar[int]
+    ISSUER_FIELD_NUMBER: _ClassVar[int]
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    PREVIOUS_HASH_FIELD_NUMBER: _ClassVar[int]
     number: int
     at: _timestamp_pb2.Timestamp
     caller: str
@@ -38,7 +41,10 @@ class AuditRecord(_message.Message):
     request_id: str
     log_index: int
     hash: str
-    def __init__(self, number: _Optional[int] = ..., at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., caller: _Optional[str] = ..., key_id: _Optional[str] = ..., address: _Optional[str] = ..., action: _Optional[str] = ..., tenant: _Optional[str] = ..., object: _Optional[str] = ..., refused: _Optional[str] = ..., count: _Optional[int] = ..., request: _Optional[str] = ..., request_id: _Optional[str] = ..., log_index: _Optional[int] = ..., hash: _Optional[str] = ...) -> None: ...
+    issuer: str
+    subject: str
+    previous_hash: str
+    def __init__(self, number: _Optional[int] = ..., at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., caller: _Optional[str] = ..., key_id: _Optional[str] = ..., address: _Optional[str] = ..., action: _Optional[str] = ..., tenant: _Optional[str] = ..., object: _Optional[str] = ..., refused: _Optional[str] = ..., count: _Optional[int] = ..., request: _Optional[str] = ..., request_id: _Optional[str] = ..., log_index: _Optional[int] = ..., hash: _Optional[str] = ..., issuer: _Optional[str] = ..., subject: _Optional[str] = ..., previous_hash: _Optional[str] = ...) -> None: ...
 
 class ListAuditRequest(_message.Message):
     __slots__ = ("tenant", "caller", "action", "object", "before", "oldest_first", "page_size", "after")
