@@ -380,7 +380,7 @@ impl Starter<'_> {
                 Ok(answer) => found.extend(answer),
                 Err(error @ Error::EarlierRelease { .. }) if format < FORMAT => return Err(error),
                 Err(error) => {
-                    tracing::warn!(node = self.options.node, %error, "could not use a node's response; skipping that node")
+                    tracing::warn!(node = self.options.node, %error, "could not use a node's response; skipping that node");
                 }
             }
         }

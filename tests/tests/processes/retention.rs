@@ -159,8 +159,12 @@ async fn what_was_revived_and_succeeded_does_not_run_again_when_the_history_has_
         (again.id, again.existed, again.state),
         (revived, true, JobState::Succeeded)
     );
-    let shown = client.workflow(flow.parse().unwrap()).await.unwrap();
-    assert_eq!(shown.members[0].state, None, "its last run is forgotten");
+    // The retention of a finished workflow's steps changes with the next checkpoint.
+    eventually("the last run of the step has expired", LONG, || async {
+        let shown = client.workflow(flow.parse().unwrap()).await.unwrap();
+        shown.members[0].state.is_none().then_some(())
+    })
+    .await;
     let retry = cluster.muster(&format!("workflow retry {flow}")).await;
     retry.bad(&["no failed jobs"]);
 }

@@ -596,7 +596,7 @@ mod tests {
             "history set --keep running=1h",
             "history set --keep=",
             "cluster add 4",
-            "cluster add 4 --api localhost:7004 --peer 127.0.0.1:7104",
+            "cluster add 4 --api localhost --peer 127.0.0.1:7104",
             "cluster remove",
             "cluster set-address 4",
             "cluster token create",

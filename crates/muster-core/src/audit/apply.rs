@@ -302,7 +302,7 @@ mod tests {
 
     #[test]
     fn the_chain_continues_across_the_upgrade_and_records_a_restore() {
-        let mut bed = Bed::at_level(SECOND_RELEASE);
+        let mut bed = Harness::at_level(SECOND_RELEASE);
         bed.one(note(1, 1));
         let old = records(&bed).pop().unwrap();
         assert_eq!((old.previous, old.time_of_day), (None, 0));
