@@ -8,9 +8,9 @@ pub const FAILED: u8 = 1;
 pub const USAGE: u8 = 2;
 /// No such job, queue or tenant for this tenant.
 pub const NOT_FOUND: u8 = 3;
-/// No node answered, or there is no leader. Certainly nothing was done.
+/// No node responded, or there is no leader. The call had no effect.
 pub const UNAVAILABLE: u8 = 4;
-/// No answer in time: it may have been done. Repeating with the same id is safe. Also when the result could not be written.
+/// The outcome is unknown because the call timed out, or the result could not be written. Retrying with the same id is safe.
 pub const UNKNOWN: u8 = 5;
 /// The job waited for ended otherwise than by success.
 pub const NOT_SUCCEEDED: u8 = 6;

@@ -9,10 +9,10 @@ use crate::input::global::Format;
 /// A command that did not do what was asked.
 #[derive(Debug)]
 pub(crate) struct Failure {
-    /// What was being done, to what: `enqueue a job of kind "mail"`.
+    /// The action that failed, with its object: `enqueue a job of kind "mail"`.
     action: String,
     cause: Cause,
-    /// What to do next, when the cause alone does not say it.
+    /// The next step for the user, if it does not follow from the cause.
     hint: Option<String>,
     /// The job that it is about.
     job: Option<JobId>,
@@ -32,7 +32,7 @@ enum Cause {
         message: String,
         exit_code: u8,
     },
-    /// It was begun, and came to nothing.
+    /// The change was started but did not take effect.
     Undone(String),
 }
 
@@ -54,7 +54,7 @@ impl Failure {
         Self::of(action, Cause::Local { message, exit_code })
     }
 
-    /// A change that was begun and came to nothing.
+    /// A change that was started but did not take effect.
     pub(crate) fn undone(action: impl Into<String>, message: impl Into<String>) -> Self {
         Self::of(action, Cause::Undone(message.into()))
     }
@@ -70,7 +70,7 @@ impl Failure {
         }
     }
 
-    /// What to do, whatever the cause.
+    /// Sets the hint for any cause.
     pub(crate) fn advise(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
         self
@@ -103,7 +103,7 @@ impl Failure {
         self
     }
 
-    /// What to do if the outcome is unknown.
+    /// Sets the hint for an unknown outcome.
     pub(crate) fn if_unknown(mut self, hint: impl Into<String>) -> Self {
         if self.call().is_some_and(Error::is_unknown) {
             self.hint = Some(hint.into());
@@ -196,7 +196,7 @@ impl Failure {
         self.advice().map(str::to_owned)
     }
 
-    /// What helps against the cause.
+    /// The hint for this cause.
     fn advice(&self) -> Option<&'static str> {
         let error = self.call()?;
         if error.is_unknown() {

@@ -162,7 +162,7 @@ fn set(contexts: &mut Contexts, name: &str, options: Options) -> Result<(), Fail
     if context.address.is_empty() {
         return Err(Failure::usage(&action, "--address is required for a new context"));
     }
-    // What no client could use is refused now.
+    // Reject settings that no client could use.
     Access(context.clone()).client(Duration::ZERO)?;
     contexts.named.insert(name.to_owned(), context);
     Ok(())

@@ -12,7 +12,7 @@ use crate::input::parse;
 use crate::input::retention;
 use crate::output::human;
 
-/// Subcommands for the history of ended jobs.
+/// Subcommands for the history of finished jobs.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// Show the retention settings and disk usage of finished jobs

@@ -174,7 +174,7 @@ async fn set(run: &Run, what: What, given: Limits) -> Result<(), Failure> {
         .set_limit(&limit)
         .await
         .map_err(|error| again(action, error))?;
-    // It is set, whatever becomes of this call.
+    // The limit is already set, so a failure of this call does not matter.
     let rules = run.client.limits(true).await.unwrap_or_default();
     let mut text = limits::line(&limit);
     for line in limits::beside(&limit, rules.iter().map(|rule| &rule.limit)) {

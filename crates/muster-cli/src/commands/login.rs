@@ -55,7 +55,7 @@ pub(super) async fn run(args: LoginArgs) -> Result<(), Failure> {
         Failure::usage(ACTION, message)
     })?;
     let context = contexts.get(&name).map_err(|error| Failure::usage(ACTION, error))?;
-    // What is kept already may be bad.
+    // The stored credentials may be invalid.
     let access = Access(context.without_proof());
     let (key_file, login, text) = if args.oidc {
         let session = at_provider(&access, &args.global, output).await?;
@@ -94,7 +94,7 @@ pub(super) async fn run(args: LoginArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Forgets how one shows who one is: what a login kept is deleted, and a file of the user's own is named no more.
+/// Deletes the credentials that a login stored, and removes the context's reference to a user-supplied key file.
 pub(super) async fn end(args: LogoutArgs) -> Result<(), Failure> {
     let failed = |message: String| Failure::local(LOGOUT, message, exit::FAILED);
     let output = Output::new(args.global.output);
@@ -146,7 +146,7 @@ async fn try_it(access: &Access, name: &str, key: &str, global: &Global) -> Resu
         .map_err(|error| Failure::new(format!("log in to {name}"), error))
 }
 
-/// Has the user log in where the cluster says.
+/// Logs the user in at the cluster's identity provider.
 async fn at_provider(access: &Access, global: &Global, output: Output) -> Result<Session, Failure> {
     if std::env::var_os(KEY).is_some_and(|key| !key.is_empty()) {
         return Err(Failure::usage(

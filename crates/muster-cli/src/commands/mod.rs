@@ -215,7 +215,7 @@ pub struct Stale {
     stale: bool,
 }
 
-/// What a command needs besides its own arguments.
+/// The state that a command needs in addition to its arguments.
 pub(crate) struct Run {
     client: muster_client::Client,
     /// For clients of single nodes.
@@ -274,7 +274,7 @@ fn ended(format: Format, outcome: Result<(), Failure>) -> u8 {
 }
 
 async fn call(command: Command, global: Global) -> Result<(), Failure> {
-    // What needs no cluster. The key that is kept for one may be a bad one, so a login makes its own client.
+    // Commands that need no cluster. The stored key may be invalid, so a login creates its own client.
     let command = match command {
         Command::Keyring(args) => return keyring::run(Output::new(global.output), args.verb),
         Command::Tls(args) => return tls::run(Output::new(global.output), args.verb),
@@ -693,7 +693,7 @@ mod tests {
         }
         let mut taken = BTreeSet::new();
         check(&Muster::command(), &[], &mut taken);
-        // Those that can come from the environment are judged by whoever connects; notes may be empty.
+        // Options that can come from the environment are validated when connecting; notes may be empty.
         let expected = ["address", "context", "note", "reason", "tenant"];
         assert_eq!(taken, BTreeSet::from(expected.map(str::to_owned)));
     }

@@ -8,7 +8,7 @@ use crate::input::global::Format;
 /// Similar names that are shown.
 const SHOWN: usize = 3;
 
-/// After a setting: says so if the queue or kind has no live jobs.
+/// Prints a remark if the queue or kind that was just configured has no live jobs.
 pub(super) async fn tell_if_unused(run: &Run, level: LimitLevel, name: &str) {
     if run.output.format == Format::Json {
         return;
@@ -16,7 +16,7 @@ pub(super) async fn tell_if_unused(run: &Run, level: LimitLevel, name: &str) {
     let mut live = of(level, name);
     live.states = crate::commands::jobs::live(Vec::new());
     live.page_size = 1;
-    // The setting is made, whatever becomes of this look.
+    // The setting is already stored, so a failure of this lookup does not matter.
     let Ok(page) = run.client.list(&live).await else { return };
     if page.jobs.is_empty() && page.next.is_none() {
         let similar = similar(name, &known(run, level).await);

@@ -126,7 +126,7 @@ impl Source {
         Ok(cluster)
     }
 
-    /// The id of the cluster that answers at --address or at the addresses in the configuration.
+    /// The id of the cluster that responds at --address or at the configured addresses.
     async fn running(&self, run: &Run) -> Option<u128> {
         let configured = ServerConfig::load(&self.config.config).ok();
         let nodes = configured.iter().flat_map(|config| &config.nodes);
@@ -196,7 +196,7 @@ impl Bar {
         }))
     }
 
-    /// What hears of progress.
+    /// Receives progress reports.
     pub(super) fn sink(&self) -> ProgressSink {
         let Some(bar) = self.0.clone() else { return silent() };
         Arc::new(move |progress| show(&bar, progress.step.name(), progress.done, progress.total))

@@ -20,10 +20,10 @@ use crate::views::workflows;
 /// Subcommands for workflows.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Enqueue a graph of jobs as a TOML file has it: all of them, or none
+    /// Enqueue a graph of jobs from a TOML file, atomically
     ///
-    /// [job.NAME] has the options of `muster job enqueue` as keys, the name of the handler as `kind`, and the jobs that it waits for as `after`:
-    /// "NAME", "NAME:ended" or "NAME:failed". `name` at the top is what people call the workflow.
+    /// Each [job.NAME] table takes `kind`, the options of `muster job enqueue`, and its dependencies in `after`:
+    /// "NAME", "NAME:ended" or "NAME:failed". The top-level `name` is the workflow's display name.
     ///
     /// Instead of `after`, a job can have when = "any-failed" or when = "finally" to wait for the whole workflow.
     Run {

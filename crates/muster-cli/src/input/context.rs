@@ -23,7 +23,7 @@ pub(crate) struct Context {
     pub(crate) certificate: Option<PathBuf>,
     pub(crate) certificate_key: Option<PathBuf>,
     pub(crate) keyring: Option<PathBuf>,
-    /// What a login at an identity provider left. Takes the place of a key.
+    /// The credentials from a login at an identity provider, used instead of a key.
     pub(crate) login: Option<PathBuf>,
     /// Its token, once it is known to be good.
     #[serde(skip)]

@@ -11,13 +11,13 @@ use crate::failure::Failure;
 use crate::input::context::{self, Context, Contexts};
 use crate::input::parse;
 
-/// Time for a call with all its retries, unless `--timeout` says otherwise.
+/// Default timeout of a call, including its retries.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Above the options of all client commands, which stand behind a command's own.
 const HEADING: &str = "Global options";
 
-/// Where a cluster is that nobody says anything of.
+/// The default cluster address.
 const DEFAULT_ADDRESS: &str = "http://127.0.0.1:7001";
 
 /// Options of all client commands. Omitted options are taken from the context.
@@ -102,17 +102,17 @@ pub fn refuse_empty(command: clap::Command) -> clap::Command {
 }
 
 impl Global {
-    /// Time for a call with all its retries.
+    /// The timeout of a call, including its retries.
     pub(crate) fn deadline(&self) -> Duration {
         self.timeout.unwrap_or(DEFAULT_TIMEOUT)
     }
 
-    /// The context that is named; a variable without a value names none.
+    /// The selected context. An empty variable selects none.
     pub(crate) fn context(&self) -> Option<&str> {
         self.context.as_deref().filter(|name| !name.is_empty())
     }
 
-    /// Where the cluster is and who asks, by the command line, the environment and the contexts.
+    /// Resolves the addresses and credentials from the options, the environment and the contexts.
     pub(crate) fn access(&self) -> Result<Access, Failure> {
         let address = self.address.iter().map(|address| address.trim().to_owned());
         let address: Vec<_> = address.filter(|address| !address.is_empty()).collect();
@@ -150,7 +150,7 @@ pub(crate) const KEY: &str = "MUSTER_KEY";
 pub(crate) struct Access(pub(crate) Context);
 
 impl Access {
-    /// The same with a token that is good now, if it is by a login at an identity provider.
+    /// Also refreshes the token if it came from a login at an identity provider.
     pub(crate) async fn renewed(mut self) -> Result<Self, Failure> {
         if let Some(file) = &self.0.login {
             self.0.token = Some(context::token(file).await?);
@@ -158,7 +158,7 @@ impl Access {
         Ok(self)
     }
 
-    /// What a keyring encrypts is bound to its tenant. If a key or certificate chooses that, the cluster is asked which it is.
+    /// Encrypted data is bound to its tenant. If the key or certificate determines the tenant, queries the cluster for it.
     pub(crate) async fn with_tenant(mut self, deadline: Duration) -> Result<Self, Failure> {
         if self.0.keyring.is_some() && self.0.tenant.is_none() {
             let plain = Self(Context {
@@ -193,17 +193,17 @@ impl Access {
         connect(self.builder(self.addresses(), deadline)?)
     }
 
-    /// The same with a key that is not kept yet.
+    /// A client with a key that has not been stored yet.
     pub(crate) fn client_with_key(&self, key: &str, deadline: Duration) -> Result<Client, Failure> {
         connect(self.builder(self.addresses(), deadline)?.key(key))
     }
 
-    /// The same that begins at one node.
+    /// A client that starts at the given node.
     pub(crate) fn client_at(&self, node: &str, deadline: Duration) -> Result<Client, Failure> {
         connect(self.builder(vec![self.reach(node)], deadline)?)
     }
 
-    /// The same that knows further nodes.
+    /// A client that also knows the given nodes.
     pub(crate) fn client_among(&self, nodes: &[String], deadline: Duration) -> Result<Client, Failure> {
         let nodes = nodes.iter().map(|node| self.reach(node));
         connect(self.builder(self.addresses().into_iter().chain(nodes).collect(), deadline)?)

@@ -124,7 +124,7 @@ pub(crate) fn priority_order(text: &str) -> Result<PriorityOrder, String> {
     }
 }
 
-/// What becomes of a tick while an earlier run has not ended.
+/// Parses an overlap policy.
 pub(crate) fn overlap(text: &str) -> Result<Overlap, String> {
     let known = Overlap::ALL.into_iter().find(|(_, name)| *name == text);
     let names = || Overlap::ALL.map(|(_, name)| name).join(", ");

@@ -38,7 +38,7 @@ impl Lines {
         written.map_err(|error| failed(self.action, path, &error))
     }
 
-    /// Whether nobody reads any more.
+    /// Whether the reader has closed the output.
     pub(crate) fn is_closed(&self) -> bool {
         self.file.is_none() && muster_print::reader_is_gone()
     }

@@ -37,7 +37,7 @@ impl FeedQuery {
     }
 }
 
-/// An answer, or why there is none.
+/// A response, or the error that prevented one.
 pub(super) type Got<T> = Result<T, Error>;
 
 pub(super) enum Update {
@@ -47,7 +47,7 @@ pub(super) enum Update {
     Said(String),
 }
 
-/// What any node can say, with a leader or without.
+/// Data that any node can serve, even without a leader.
 pub(super) struct Live {
     pub(super) tenant: String,
     /// Of which the jobs are.
@@ -62,7 +62,7 @@ pub(super) struct Live {
     pub(super) job: Option<(JobId, Got<JobInfo>)>,
 }
 
-/// What a leader must be asked for.
+/// Data that requires a leader.
 pub(super) struct Troubles {
     pub(super) tenant: String,
     pub(super) dead: Got<Vec<DeadGroup>>,
@@ -168,7 +168,7 @@ pub(super) async fn troubles(wanted: FeedQuery) -> (Update, bool) {
     (Update::Troubles(Box::new(troubles)), answered)
 }
 
-/// Pauses a queue or lets it go on; says what came of it.
+/// Pauses or resumes a queue and reports the outcome.
 pub(super) async fn pause(client: &Client, queue: &str, paused: bool) -> String {
     let (done, outcome) = if paused {
         ("paused", client.pause_queue(queue, "paused from muster top").await)

@@ -63,7 +63,7 @@ pub(super) struct Screen {
     queues: Vec<muster_client::QueueInfo>,
     kinds: Vec<muster_client::KindInfo>,
     pub(super) page: Option<Page>,
-    /// The queue that is to be paused, or to go on, if somebody says yes.
+    /// The queue to pause or resume if the user confirms.
     pub(super) asked: Option<(String, bool)>,
     pub(super) said: String,
     /// Since when something has no answer, and why.
@@ -103,7 +103,7 @@ impl Screen {
         }
     }
 
-    /// Begins anew for another tenant.
+    /// Resets the screen for another tenant.
     pub(super) fn enter(&mut self, tenant: &str) {
         let (status, ended) = (self.status.take(), self.ended.take());
         *self = Self::new(tenant);
@@ -345,7 +345,7 @@ impl Screen {
         }
     }
 
-    /// What the last line says.
+    /// The text of the status line.
     pub(super) fn footer(&self) -> String {
         if let Some((queue, paused)) = &self.asked {
             let what = if *paused { "Pause" } else { "Resume" };

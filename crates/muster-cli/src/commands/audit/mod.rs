@@ -338,7 +338,7 @@ fn csv(record: &AuditRecord) -> String {
     cells.map(cell).join(",")
 }
 
-/// As RFC 4180 has it. What a spreadsheet would take for a formula stays text.
+/// Quotes a field as in RFC 4180. Text that a spreadsheet would interpret as a formula stays text.
 fn cell(text: &str) -> String {
     let text = if text.starts_with(['=', '+', '-', '@', '\t', '\r']) {
         format!("'{text}")

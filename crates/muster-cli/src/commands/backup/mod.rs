@@ -21,9 +21,9 @@ use crate::failure::Failure;
 use crate::input::global::Format;
 use crate::input::parse;
 
-/// Time for the leader to answer when another node has already.
+/// Timeout for the leader's response once another node has responded.
 const LEADER: Duration = Duration::from_secs(3);
-/// What every work on a location begins with.
+/// The first step of every operation on a backup location.
 const LISTING: &str = "listing backups";
 
 /// Subcommands for backups.
@@ -175,7 +175,7 @@ async fn status(run: &Run) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A client of the leader, which archives the log and knows how that goes. `None`: no other node than the one that was asked leads.
+/// Connects to the leader, which archives the log. Returns `None` unless the leader is a different node.
 async fn leader(run: &Run, asked: u64) -> Option<Client> {
     let status = run.client.cluster_status().await.ok()?;
     let leads = |member: &&MemberInfo| Some(member.node_id) == status.leader_id && member.node_id != asked;

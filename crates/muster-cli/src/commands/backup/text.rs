@@ -48,7 +48,7 @@ pub(super) fn created_text(backup: &BackupInfo) -> String {
         human::size(backup.new_bytes),
         backup.new_files,
         human::duration(backup.took),
-        backup.signed_by.as_deref().unwrap_or("nobody"),
+        backup.signed_by.as_deref().unwrap_or("no key"),
     )
 }
 
@@ -129,7 +129,7 @@ pub(super) fn status_text(status: &BackupStatus) -> String {
         "reported by node {}\nlocation  {location}\nsigned by {}\nencrypted {encrypted}\nbackups   {next}\n\
          last      {last}\narchive   {archive}{errors}",
         status.node_id,
-        status.signed_by.as_deref().unwrap_or("nobody"),
+        status.signed_by.as_deref().unwrap_or("no key"),
     )
 }
 
@@ -143,7 +143,7 @@ pub(super) fn listed_row(listed: &Listed) -> Vec<String> {
             instant(manifest.time_of_day()),
             human::count(manifest.jobs.total()),
             human::size(manifest.bytes),
-            signed_by.map_or_else(|| "nobody".to_owned(), |key| key.to_string()[..12].to_owned()),
+            signed_by.map_or_else(|| "unsigned".to_owned(), |key| key.to_string()[..12].to_owned()),
         ],
         Err(error) => {
             let mut row = vec![listed.id.clone()];
@@ -253,7 +253,7 @@ pub(super) fn verified_text(verified: &Verified) -> String {
         verified.met,
         verified
             .signed_by
-            .map_or_else(|| "nobody".to_owned(), |key| key.to_string()),
+            .map_or_else(|| "no key".to_owned(), |key| key.to_string()),
     )
 }
 

@@ -14,7 +14,7 @@ use crate::commands::jobs::{EnqueueArgs, template};
 use crate::failure::Failure;
 use crate::output::human;
 
-/// Jobs that are under way at once.
+/// Maximum number of jobs in flight.
 const AT_ONCE: usize = 5_000;
 /// Of the file. It is read whole, so that a mistake in its last line adds no job.
 const BYTES_MAX: u64 = 1 << 30;
@@ -80,7 +80,7 @@ fn payloads(text: &str) -> Result<Vec<(u64, &str)>, String> {
 }
 
 pub(crate) async fn run(run: &Run, mut args: AddArgs) -> Result<(), Failure> {
-    // The ids follow from this one and the line, so that a repeat adds only what is missing.
+    // Job ids are derived from this id and the line, so a retry adds only the missing jobs.
     let (batch, first) = (args.into, args.job.id.take().unwrap_or_default());
     let (job, options) = template(args.job)?;
     let unreadable = |why: String| Failure::usage(format!("read {}", args.payloads.display()), why);

@@ -60,7 +60,7 @@ pub(super) async fn abort(run: &Run, reason: &str, wait: Wait) -> Result<(), Fai
         }
         asked => asked.map_err(|error| failed(action, error))?,
     }
-    // 0: the node that was asked first had not heard of it.
+    // 0 means that the first node queried did not know about the change yet.
     if wait.no_wait || id == 0 {
         run.output.text(
             json!({ "change_id": id }),
@@ -132,7 +132,7 @@ pub(super) async fn transfer_leader(run: &Run, node: u64) -> Result<(), Failure>
     Ok(())
 }
 
-/// What a small cluster does not survive any more should be said when it becomes small.
+/// Warns about reduced fault tolerance when the cluster shrinks.
 async fn warn_of_few(run: &Run) {
     let Ok(status) = run.client.cluster_status().await else {
         return;

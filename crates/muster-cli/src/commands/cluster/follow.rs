@@ -14,7 +14,7 @@ use crate::views::cluster;
 
 /// Between two looks.
 const LOOK: Duration = Duration::from_millis(200);
-/// After so long every node that answers has heard of a change, and a new leader has been elected.
+/// Time within which every reachable node learns of a change and a new leader is elected.
 const LAG: Duration = Duration::from_secs(3);
 
 /// Tells people how it goes.
@@ -58,7 +58,7 @@ impl<'a> ProgressReporter<'a> {
         }
     }
 
-    /// Whether the cluster stands still. Said only when it lasts: a change of leader is part of many changes.
+    /// Whether the cluster is stalled. Reported only if it persists, because many changes include an election.
     fn stands_still(&mut self, status: Option<&ClusterStatus>) -> bool {
         let why = match status {
             Some(status) if status.leader_id.is_some() => {

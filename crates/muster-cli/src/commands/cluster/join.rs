@@ -38,7 +38,7 @@ fn describe(joining: &Joining) -> NewNode {
 
 async fn join(run: &Run, new: NewNode, joining: Joining, action: String) -> Result<(), Failure> {
     let node = new.node_id;
-    // First, so that no token is made that nobody gets to see, or that no node could use.
+    // Checked first, to avoid creating a token that is never printed or that no node could use.
     let safe = |error| Failure::new(&action, error).if_unknown("it is safe to retry the command");
     let status = patiently(run, run.client.cluster_status()).await.map_err(safe)?;
     let unusable = |reason: String| Failure::usage(&action, reason);
@@ -85,7 +85,7 @@ fn stays(member: &MemberInfo, new: &NewNode) -> bool {
     Some(member.node_id) != new.replaces && member.node_id != new.node_id
 }
 
-/// Refuses the address of a member, also of one that is down, unless the new node takes its place.
+/// Rejects the address of a member, even a stopped one, unless the new node replaces that member.
 fn free_addresses(members: &[MemberInfo], new: &NewNode) -> Result<(), String> {
     for member in members.iter().filter(|member| stays(member, new)) {
         for address in [&new.api_address, &new.peer_address] {

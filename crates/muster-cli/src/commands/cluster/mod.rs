@@ -21,7 +21,7 @@ use crate::input::parse;
 use crate::output::human;
 use crate::views::cluster;
 
-/// After so long people are told what they wait for.
+/// Delay before the command reports that it is still waiting.
 const SILENCE: Duration = Duration::from_secs(1);
 
 /// Subcommands for the cluster.
@@ -183,7 +183,7 @@ async fn status(run: &Run) -> Result<(), Failure> {
              has found its peers, so check its log",
         )
     })?;
-    // The leader alone knows how far the others are, and who answers.
+    // Only the leader knows the other nodes' log positions and reachability.
     let mut members = status.members.iter();
     let leader = members.find(|member| Some(member.node_id) == status.leader_id && member.node_id != status.node_id);
     if let Some(leader) = leader
@@ -205,7 +205,7 @@ async fn status(run: &Run) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Waits for a call, and says for whose answer if it takes long.
+/// Waits for a call, and prints the addresses that have not responded if it is slow.
 async fn patiently<T>(run: &Run, call: impl Future<Output = T>) -> T {
     let mut call = std::pin::pin!(call);
     tokio::select! {

@@ -11,7 +11,7 @@ use crate::failure::Failure;
 use crate::output::json::instant;
 use crate::views::jobs::timeline;
 
-/// What was shown already: by fence of the attempt, so many of its lines.
+/// The number of lines already printed for each attempt, by fencing token.
 #[derive(Default)]
 struct Seen(HashMap<u64, u64>);
 

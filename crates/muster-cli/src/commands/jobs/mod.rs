@@ -175,7 +175,7 @@ pub struct Which {
 }
 
 impl Which {
-    /// The ids, and the filter that counts when there are none.
+    /// Returns the ids, and the filter that applies if there are none.
     fn split(self) -> (Vec<JobId>, ListJobs) {
         let filter = ListJobs {
             queue: self.queue,
@@ -464,7 +464,7 @@ async fn enqueue(run: &Run, args: EnqueueArgs) -> Result<(), Failure> {
     let ended = wait::until_ended(run, id).await;
     let job = match ended {
         Ok(job) => job,
-        // A repeat of a job that has left the history: how it ended is all that is known.
+        // A duplicate of a job that has left the history: only its final state is known.
         Err(error) if error.is_not_found() && enqueued.state.is_terminal() => {
             match run.output.format {
                 Format::Json => run.output.text(jobs::enqueued(&enqueued), ""),
@@ -484,7 +484,7 @@ async fn enqueue(run: &Run, args: EnqueueArgs) -> Result<(), Failure> {
     wait::succeeded(action, id, job.state, job.failure)
 }
 
-/// A job of a schedule, workflow, batch or rule. It gets its id from there, and nobody waits for it.
+/// Builds a job for a schedule, workflow, batch or event rule. The owner assigns its id, and no caller waits for it.
 pub(super) fn template(args: EnqueueArgs) -> Result<(RawJob, Enqueue), Failure> {
     if args.id.is_some() || args.wait {
         let message = "--id and --wait apply only to `muster job enqueue`";
@@ -505,7 +505,7 @@ fn described(id: JobId, args: EnqueueArgs) -> Result<(RawJob, Enqueue), Failure>
 }
 
 fn options(id: JobId, args: EnqueueArgs) -> Enqueue {
-    // What is not given is left to the job's kind and queue.
+    // Omitted options take the defaults of the job's kind and queue.
     let mut options = Enqueue::new().id(id).queue(args.queue);
     if let Some(priority) = args.priority {
         options = options.priority(priority);

@@ -102,7 +102,7 @@ pub(crate) async fn delete(run: &Run, ids: &[JobId]) -> Result<(), Failure> {
     told(run, "delete", "deleted", done)
 }
 
-/// Says what was done, and why the rest was not. The first refusal is the command's.
+/// Prints the number of changed jobs and the rejections. The first rejection becomes the command's error.
 fn told(run: &Run, verb: &str, said: &str, done: ChangedJobs) -> Result<(), Failure> {
     let refused = done
         .refused
@@ -121,7 +121,7 @@ fn told(run: &Run, verb: &str, said: &str, done: ChangedJobs) -> Result<(), Fail
     })
 }
 
-/// Shows each change of the jobs that fit, until somebody ends it.
+/// Prints each change of the matching jobs until the command is interrupted.
 pub(crate) async fn watch(run: &Run, filter: Filter) -> Result<(), Failure> {
     let failed = |error| Failure::new("watch jobs", error);
     let mut events = Box::pin(run.client.watch_jobs(&filter.search()).await.map_err(failed)?);

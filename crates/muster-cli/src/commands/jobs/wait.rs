@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::input::global::Format;
 use crate::views::jobs::explain;
 
-/// Without `--timeout`: as good as for ever.
+/// The effectively unlimited wait that applies without `--timeout`.
 const FOR_EVER: Duration = Duration::from_hours(365 * 24);
 /// Most jobs have started by then.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -29,14 +29,14 @@ pub(crate) async fn until_ended(run: &Run, id: JobId) -> Result<JobInfo, Error> 
     }
 }
 
-/// Says what the job waits for, or who runs it, and again when that is something else.
+/// Reports why the job is waiting or which worker is running it, and reports again when that changes.
 async fn tell_why(run: &Run, id: JobId) -> Infallible {
     let mut told = None;
     let mut pause = PATIENCE;
     loop {
         tokio::time::sleep(pause).await;
         pause = LOOK;
-        // The wait itself fails for good if nobody answers.
+        // If no node responds, the wait itself reports the failure.
         let Ok(explained) = run.client.explain(id).await else {
             continue;
         };

@@ -116,7 +116,7 @@ pub(super) async fn apply(run: &Run, args: &ApplyArgs) -> Result<(), Failure> {
 }
 
 const UNCHANGED: &str = "unchanged";
-const REPEAT: &str = "repeating the command is safe";
+const REPEAT: &str = "it is safe to retry the command";
 
 /// Checks everything that could make the cluster reject a part of the file, so that a rejected file changes nothing.
 async fn check(run: &Run, args: &ApplyArgs, wanted: &DesiredSchedules) -> Result<CurrentSchedules, Failure> {

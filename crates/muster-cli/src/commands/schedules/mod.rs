@@ -94,7 +94,7 @@ pub enum Verb {
     Apply(ApplyArgs),
     /// Delete a schedule; jobs that it has already enqueued are not affected
     Delete {
-        /// The schedule
+        /// Schedule name
         name: String,
     },
     /// Manage calendars, which list the dates that a schedule skips

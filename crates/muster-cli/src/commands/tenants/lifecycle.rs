@@ -88,7 +88,7 @@ fn confirm(action: &str, name: &str) -> Result<(), Failure> {
     }
 }
 
-/// Writes down all that a tenant has: a line each.
+/// Exports all of a tenant's data, one record per line.
 pub(crate) async fn export(run: &Run, name: &str, file: &Path, payloads: bool) -> Result<(), Failure> {
     let access = Access(Context {
         tenant: Some(name.to_owned()),
@@ -186,7 +186,7 @@ fn line(sort: &str, value: Json) -> String {
     serde_json::to_string(&Json::from(json!({})).with(sort, value)).unwrap_or_default()
 }
 
-/// What was listed may be gone when it is asked for.
+/// A listed item may have been deleted before it is fetched.
 fn unless_gone<T>(found: Result<T, Error>) -> Result<Option<T>, Error> {
     match found {
         Ok(found) => Ok(Some(found)),
