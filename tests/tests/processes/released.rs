@@ -105,6 +105,10 @@ async fn compare(cluster: &Cluster, said: &Value) {
         let now = cluster.muster(&format!("{line} -o json")).await.json();
         same(name, &settings(&said[name]), &settings(&now));
     }
+    // The records that 0.2 added, by the command that prints them.
+    for (line, before) in said["commands"].as_object().into_iter().flatten() {
+        same(line, before, &cluster.muster(line).await.json());
+    }
 }
 
 fn said(released: &Path, form: &str) -> Value {
@@ -139,10 +143,9 @@ async fn data_of_the_first_release_after_a_kill() {
     opens("0.1", "killed").await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn backups_of_the_first_release() {
+async fn restores(release: &str) {
     let mut cluster = Cluster::prepare("");
-    let released = unpack("0.1", &cluster);
+    let released = unpack(release, &cluster);
     let table = format!(
         "\n[backup]\nurl = \"{0}/backup\"\nsign_key = \"{0}/backup.key\"\ninterval = \"0s\"\n",
         released.display()
@@ -155,4 +158,24 @@ async fn backups_of_the_first_release() {
     cluster.start_all();
     cluster.leader().await;
     compare(&cluster, &said(&released, "killed")).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backups_of_the_first_release() {
+    restores("0.1").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn data_of_the_second_release_after_an_orderly_stop() {
+    opens("0.2", "stopped").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn data_of_the_second_release_after_a_kill() {
+    opens("0.2", "killed").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backups_of_the_second_release() {
+    restores("0.2").await;
 }
