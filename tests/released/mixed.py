@@ -1,0 +1,195 @@
+#!/usr/bin/env python3
+"""Tests a rolling upgrade from release 0.2 with real binaries, under load.
+
+  tests/released/mixed.py OLD NEW
+
+OLD is the binary of release 0.2, and NEW is the binary under test. The client is OLD throughout.
+"""
+
+import contextlib
+import http.client
+import json
+import os
+import sys
+import threading
+import urllib.error
+import urllib.request
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import make
+from make import NODES, PORT, Cluster
+
+STACK_TRACE = 'Traceback (most recent call last):\n  File "app.py", line 17, in charge\nValueError: declined'
+NEW_FEATURE = {
+    "kind": "index",
+    "delay": "10s",
+    "unique": {"key": "new", "onConflict": "ON_CONFLICT_DEBOUNCE", "maxWait": "60s"},
+}
+
+
+class CallError(RuntimeError):
+    """A node rejected a call or did not respond."""
+
+
+def call(node: int, method: str, **message: Any) -> Any:
+    """Calls one node over HTTP, for example with the method `JobService/Enqueue`."""
+    url = f"http://127.0.0.1:{PORT + node}/muster.v1.{method}"
+    headers = {"content-type": "application/json", "muster-tenant": "shop"}
+    try:
+        with urllib.request.urlopen(
+            urllib.request.Request(url, json.dumps(message).encode(), headers), timeout=30
+        ) as response:
+            return json.load(response)
+    except urllib.error.HTTPError as error:
+        raise CallError(f"{method} on node {node}: {error.read().decode()}") from error
+    except (OSError, http.client.HTTPException) as error:
+        raise CallError(f"{method} on node {node}: {error}") from error
+
+
+def require(condition: object, failure: str) -> None:
+    if not condition:
+        raise AssertionError(failure)
+
+
+def fail_with_stack_trace(node: int, kind: str) -> Any:
+    """Runs a job that fails with a stack trace, and returns its stored error."""
+    call(node, "JobService/Enqueue", job={"kind": kind, "maxAttempts": 1})
+    job = call(node, "WorkerService/FetchJobs", kinds=[{"kind": kind}])["jobs"][0]
+    failed = {"error": {"class": "ValueError", "message": "declined", "details": STACK_TRACE}}
+    call(node, "WorkerService/ReportAttempt", report={"jobId": job["id"], "fence": job["fence"], "failed": failed})
+    return call(node, "JobService/GetJob", id=job["id"])["job"]["error"]
+
+
+class Upgrade:
+    """The steps of the upgrade, and the checks between them."""
+
+    def __init__(self, cluster: Cluster, new: str) -> None:
+        self.cluster = cluster
+        self.new = new
+        self.upgraded: set[int] = set()
+        self.acknowledged: set[str] = set()
+        self.load_lock = threading.Lock()
+        self.load_stopped = threading.Event()
+
+    def load(self) -> None:
+        """Enqueues a job on each node in turn, including nodes that are restarting."""
+        turn = 0
+        while not self.load_stopped.wait(0.1):
+            turn += 1
+            job = {"kind": "many", "queue": "mail", "orderingKey": f"k{turn % 5}", "maxCrashes": 20}
+            with self.load_lock, contextlib.suppress(CallError):
+                self.acknowledged.add(call(NODES[turn % len(NODES)], "JobService/Enqueue", job=job)["job"]["id"])
+
+    def replicas_agree(self) -> bool:
+        """Returns whether all nodes are at the same log index. Fails if their states differ there."""
+        statuses = [call(node, "ClusterService/GetStatus") for node in NODES]
+        states = [(status.get("appliedIndex"), status.get("stateHash")) for status in statuses]
+        if not all(index and state_hash and index == states[0][0] for index, state_hash in states):
+            return False
+        require(len(set(states)) == 1, f"the replicas diverged: {states}")
+        return True
+
+    def await_agreement(self) -> None:
+        with self.load_lock:
+            self.cluster.until("all nodes have applied the same entries", self.replicas_agree)
+
+    def restart(self, node: int, *, kill: bool = False) -> None:
+        self.cluster.stop(node, kill=kill)
+        self.cluster.start_node(node, self.new if node in self.upgraded else self.cluster.muster)
+        self.await_agreement()
+
+    def replace(self, node: int) -> None:
+        self.upgraded.add(node)
+        self.restart(node)
+
+    def lead(self, node: int) -> None:
+        def leads() -> bool:
+            if self.cluster.read("cluster status")["leader_id"] == node:
+                return True
+            self.cluster.run(f"cluster transfer-leader {node}")
+            return False
+
+        self.cluster.until(f"node {node} is the leader", leads)
+
+    def exercise(self, name: str, leader: int) -> None:
+        """Uses the features of 0.2 with the given leader, and checks every replica."""
+        print(f"{name}: leader {leader}, new binary on {sorted(self.upgraded)}", flush=True)
+        self.lead(leader)
+        # Use the leader first, so that its version validates the requests.
+        order = sorted(NODES, key=lambda node: node != leader)
+        self.cluster.env["MUSTER_ADDRESS"] = ",".join(f"http://127.0.0.1:{PORT + node}" for node in order)
+        make.automation(self.cluster, name)
+        make.attempts(self.cluster, name)
+        self.cluster.run(f"schedule create {name}.often many --every 2s")
+        self.cluster.run(f"job cancel {self.cluster.run('job enqueue nobody')}")
+        for node in self.upgraded:
+            error = fail_with_stack_trace(node, f"{name}.charge")
+            require(error == {"class": "ValueError", "message": "declined"}, f"node {node} stored {error}")
+            self.require_rejection(node)
+        self.cluster.run(f"schedule pause {name}.often")
+        self.await_agreement()
+        self.verify_audit_chain()
+
+    def require_rejection(self, node: int) -> None:
+        try:
+            response = str(call(node, "JobService/Enqueue", job=NEW_FEATURE))
+        except CallError as error:
+            response = str(error)
+        require("muster cluster upgrade" in response, f"a new feature was not rejected as expected: {response}")
+
+    def verify_audit_chain(self) -> None:
+        for node in NODES:
+            chain = call(node, "AuditService/VerifyAudit")
+            require(
+                int(chain["number"]) > 1 and not chain.get("fault") and not chain.get("more"),
+                f"audit chain on node {node}: {chain}",
+            )
+
+    def roll(self) -> None:
+        self.exercise("old", leader=1)
+        self.replace(1)
+        self.exercise("old-leader", leader=2)
+        self.exercise("new-leader", leader=1)
+        # The old binary must read entries that the new leader wrote, both by replay and after a checkpoint.
+        self.restart(2, kill=True)
+        self.restart(3)
+        self.replace(2)
+        self.exercise("last-old-leader", leader=3)
+        self.replace(3)
+        self.require_rejection(3)
+        self.cluster.run("cluster upgrade")
+
+    def check_result(self) -> None:
+        for node in NODES:
+            call(node, "JobService/Enqueue", job=NEW_FEATURE)
+            error = fail_with_stack_trace(node, "charge")
+            require(error.get("details") == STACK_TRACE, f"node {node} stored {error}")
+        self.cluster.until("the jobs have finished", self.cluster.settled)
+        succeeded = {job["id"] for job in self.cluster.jobs("shop") if job["state"] == "succeeded"}
+        require(self.acknowledged, "no job was acknowledged")
+        require(self.acknowledged <= succeeded, f"missing or unsuccessful jobs: {self.acknowledged - succeeded}")
+        self.await_agreement()
+        self.verify_audit_chain()
+        print(f"upgraded: all {len(self.acknowledged)} acknowledged jobs succeeded")
+
+
+def main() -> None:
+    if len(sys.argv) != 3:
+        sys.exit(__doc__)
+    old, new = map(os.path.abspath, sys.argv[1:])
+    with make.running_cluster(old, "\n[raft]\nstate_hash_every = 8\n") as cluster, ThreadPoolExecutor(1) as pool:
+        make.settings(cluster)
+        make.jobs(cluster)
+        upgrade = Upgrade(cluster, new)
+        load = pool.submit(upgrade.load)
+        try:
+            upgrade.roll()
+        finally:
+            upgrade.load_stopped.set()
+        load.result()
+        upgrade.check_result()
+
+
+if __name__ == "__main__":
+    main()
