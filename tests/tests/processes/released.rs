@@ -112,7 +112,19 @@ async fn compare(cluster: &Cluster, said: &Value) {
 }
 
 fn said(released: &Path, form: &str) -> Value {
-    serde_json::from_slice(&std::fs::read(released.join(format!("{form}.json"))).unwrap()).unwrap()
+    let bytes = std::fs::read(released.join(format!("{form}.json"))).unwrap();
+    let mut recorded: Value = serde_json::from_slice(&bytes).unwrap();
+    // The data of 0.1 has a job with a delay of 90 days, whose state depends on today's date.
+    for list in ["listed", "whole"] {
+        for job in recorded[list].as_array_mut().unwrap() {
+            if job["state"] == "scheduled" && job["run_at"].is_null() {
+                let fields = job.as_object_mut().unwrap();
+                fields.remove("state");
+                fields.remove("changed_index");
+            }
+        }
+    }
+    recorded
 }
 
 async fn opens(release: &str, form: &str) {
