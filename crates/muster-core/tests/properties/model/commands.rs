@@ -2,8 +2,8 @@
 
 use muster_core::{
     AttemptOutcome, CancelCommand, Command, DeadCommand, Enqueued, HistoryCommand, JobId, JobSpec, JobState, LEVEL_MAX,
-    LeaseId, LimitLevel, LogIndex, Millis, Name, Priority, Refusal, Reply, ReportReply, SessionId, SetDefaults, Start,
-    TenantSettings, Timestamp, ranges,
+    LeaseId, LimitLevel, LogIndex, Millis, Name, Priority, Refusal, Reply, ReportReply, SECOND_RELEASE, SessionId,
+    SetDefaults, Start, TenantSettings, Timestamp, ranges,
 };
 
 use super::limits::Bucket;
@@ -282,7 +282,7 @@ impl Model {
             }
             Command::Dead(command) => self.dead(command, reply),
             Command::History(command) => match &**command {
-                _ if self.level < LEVEL_MAX => expect(matches!(reply, Reply::Refused(_)), "a refusal", reply),
+                _ if self.level < SECOND_RELEASE => expect(matches!(reply, Reply::Refused(_)), "a refusal", reply),
                 HistoryCommand::Set(set) => {
                     if let Some(rules) = &set.retention {
                         self.keep = rules[0].time;
@@ -299,7 +299,7 @@ impl Model {
                 let level = self.level;
                 let held = |job: &&mut Job| job.lease.is_some_and(|lease| lease.id == report.lease);
                 let job = self.jobs.iter_mut().find(|job| job.spec.id == report.job).filter(held);
-                let Some(job) = job.filter(|_| level == LEVEL_MAX) else {
+                let Some(job) = job.filter(|_| level >= SECOND_RELEASE) else {
                     return expect(matches!(reply, Reply::Refused(_)), "a refusal", reply);
                 };
                 if !job.steps.contains(&report.step.name) {
@@ -645,7 +645,7 @@ impl Model {
     fn dead(&mut self, command: &DeadCommand, reply: &Reply) -> Check {
         let refused = matches!(reply, Reply::Refused(_));
         match command {
-            _ if self.level < LEVEL_MAX => expect(refused, "a refusal", reply),
+            _ if self.level < SECOND_RELEASE => expect(refused, "a refusal", reply),
             DeadCommand::Redrive(redrive) if self.tenant(&redrive.tenant).is_none() => {
                 expect(refused, "UnknownTenant", reply)
             }
@@ -718,7 +718,7 @@ impl Model {
     }
 
     fn cancelling(&mut self, command: &CancelCommand, reply: &Reply, known: Answer) -> Check {
-        if self.level < LEVEL_MAX {
+        if self.level < SECOND_RELEASE {
             return expect(matches!(reply, Reply::Refused(_)), "a refusal", reply);
         }
         let (CancelCommand::Jobs { tenant, grace, .. } | CancelCommand::SetGrace { tenant, grace, .. }) = command;
@@ -744,7 +744,7 @@ impl Model {
 
     fn set_defaults(&mut self, command: &SetDefaults, reply: &Reply) -> Check {
         let key = (command.tenant.clone(), command.level, command.name.clone());
-        if self.level < LEVEL_MAX || self.tenant(&key.0).is_none() || command.set.expires_in == Some(0) {
+        if self.level < SECOND_RELEASE || self.tenant(&key.0).is_none() || command.set.expires_in == Some(0) {
             return expect(matches!(reply, Reply::Refused(_)), "a refusal", reply);
         }
         // These histories always set or clear all that they use.
