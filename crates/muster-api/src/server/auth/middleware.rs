@@ -123,10 +123,15 @@ where
                     let Denied { error, record } = denied;
                     if let Some(record) = record {
                         let (mut call, tenant) = *record;
-                        if let Some((object, detail)) = door.describe(request, is_grpc).await {
-                            (call.object, call.detail) = (object.into(), detail.into());
-                        }
-                        door.guard.record(call, tenant);
+                        // A separate task records the call even if the caller disconnects.
+                        let door = door.clone();
+                        let _recorded = tokio::spawn(async move {
+                            if let Some((object, detail)) = door.describe(request, is_grpc).await {
+                                (call.object, call.detail) = (object.into(), detail.into());
+                            }
+                            door.guard.record(call, tenant);
+                        })
+                        .await;
                     } else if error.reason().code() == Code::Unauthenticated {
                         let from = door.guard.address_of(peer.as_ref(), request.headers());
                         door.guard.failures.slow_down(from).await;
