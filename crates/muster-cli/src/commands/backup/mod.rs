@@ -244,7 +244,9 @@ async fn verify(run: &Run, args: &VerifyArgs) -> Result<(), Failure> {
     let mut options = args
         .source
         .config
-        .load_if_present(&action)?
+        .load_if_present(&action)
+        // `open` has already failed if the configuration is required.
+        .unwrap_or_default()
         .map(|config| config.payloads)
         .unwrap_or_default();
     options.url = args.payloads_url.clone().or(options.url);
