@@ -99,7 +99,7 @@ impl Alarm {
         };
         raised.first = Some(failure.clone());
         let listeners = std::mem::take(&mut raised.listeners);
-        drop(raised);
+        // The lock is held until the note is written. Otherwise a second failing thread could exit the process before that.
         if damage {
             tracing::error!(%error, "stored data is corrupt; this node is exiting, and will refill its data from the other nodes on its \
                  next start");
@@ -112,6 +112,7 @@ impl Alarm {
         } else {
             tracing::error!(%error, "could not read or write stored data; this node is exiting");
         }
+        drop(raised);
         for listener in listeners {
             listener(failure.clone());
         }
