@@ -432,6 +432,8 @@ pub enum Event {
         tenant: TenantId,
         /// The job.
         job: JobId,
+        /// Its state before the replacement.
+        previous: JobState,
         /// Its state now.
         state: JobState,
         /// Attempts begun.

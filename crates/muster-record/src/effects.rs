@@ -497,18 +497,27 @@ fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &Event, caus
         }
         &Event::JobReplaced {
             job,
+            previous,
+            state,
             attempts,
             available_at,
             expires_at,
             started,
             ..
-        } => effects.push(Effect::Replaced {
-            job: job.into(),
-            attempts,
-            due: available_at,
-            expires_at,
-            started,
-        }),
+        } => {
+            let job = job.into();
+            if state != previous {
+                let until = available_at;
+                effects.extend([Effect::Entered { job, state }, Effect::Waits { job, until }]);
+            }
+            effects.push(Effect::Replaced {
+                job,
+                attempts,
+                due: available_at,
+                expires_at,
+                started,
+            });
+        }
         Event::OrderReleased { job, .. } => effects.push(Effect::Released { job: (*job).into() }),
         Event::PriorityChanged { job, .. } => {
             effects.extend(cause.priority.map(|priority| Effect::Prioritised {

@@ -145,7 +145,8 @@ impl Core {
         let renews = self.level() >= THIRD_RELEASE;
         let restart = self.restart_at(number, &spec);
         let job = &self.jobs[number];
-        let (id, lane, waited) = (job.spec.id, job.lane, job.state == JobState::Available);
+        let previous = job.state;
+        let (id, lane, waited) = (job.spec.id, job.lane, previous == JobState::Available);
         // What attempts have done was for the old payload.
         if job.rare.is_some() {
             self.notes.forget_checkpoint(id);
@@ -194,7 +195,7 @@ impl Core {
         self.after_change(lane, stood);
         self.lane_changed(id, lane, other, waited);
         self.mark_job(number);
-        self.note_changed(tenant, number, fingerprint);
+        self.note_changed(tenant, number, fingerprint, previous);
         self.share_with(id, &spec);
         self.remember_merged(tenant, spec, fingerprint, id);
         self.take_enqueue_token(tenant);
@@ -261,7 +262,7 @@ impl Core {
         self.tenants[tenant as usize].bytes += job.spec.bytes();
     }
 
-    fn note_changed(&mut self, tenant: u32, number: u32, fingerprint: u64) {
+    fn note_changed(&mut self, tenant: u32, number: u32, fingerprint: u64, previous: JobState) {
         let job = &self.jobs[number];
         let (id, state, attempts) = (job.spec.id, job.state, job.attempts);
         let detail = fingerprint ^ job.available_at;
@@ -270,6 +271,7 @@ impl Core {
         self.entry.events.push(Event::JobReplaced {
             tenant: self.tenants[tenant as usize].row.id,
             job: id,
+            previous,
             state,
             attempts,
             available_at: job.available_at,

@@ -8,7 +8,8 @@ pub(super) fn legal(from: JobState, to: JobState) -> bool {
     match from {
         Scheduled => matches!(to, Blocked | Available | Cancelled),
         Blocked => matches!(to, Scheduled | Available | Expired | Cancelled),
-        Retrying => matches!(to, Available | Cancelled),
+        // A replaced job waits for the start time of the new call instead of its backoff.
+        Retrying => matches!(to, Available | Scheduled | Cancelled),
         Available => matches!(to, Running | Expired | Cancelled),
         Running => matches!(to, Succeeded | Retrying | Dead | Available | Scheduled | Cancelled),
         Succeeded | Dead | Cancelled | Expired => false,
