@@ -21,7 +21,7 @@ pub enum Verb {
     Rotate {
         /// The keyring file
         file: PathBuf,
-        /// Also replace the digest key, after a leak; a retry of a call made before the rotation is then rejected as a conflict
+        /// Also replace the digest key (use this if it has leaked). Retries of calls made before the rotation then fail as conflicts
         #[arg(long)]
         digest: bool,
     },

@@ -125,7 +125,7 @@ impl Peer {
         let store = self.store.clone();
         let verified = blocking(move || store.state().verify()).await;
         match verified {
-            Ok(Ok(counts)) => tracing::info!(?counts, "the data of this node is intact"),
+            Ok(Ok(counts)) => tracing::info!(?counts, "this node's data is intact"),
             Ok(Err(error)) => tracing::error!(%error, "the data of this node is corrupt"),
             Err(error) => tracing::error!(%error, "could not read the data of this node"),
         }

@@ -90,13 +90,13 @@ pub struct OpenArgs {
     /// Nest the new batch in this open batch
     #[arg(long, value_name = "ID")]
     within: Option<JobId>,
-    /// Kind of the job to enqueue when all jobs have succeeded
+    /// Job kind to enqueue when all jobs have succeeded
     #[arg(long, value_name = "KIND", group = "callbacks")]
     on_success: Option<String>,
-    /// Kind of the job to enqueue when all jobs have finished, whatever their outcome
+    /// Job kind to enqueue when all jobs have finished, whatever their outcome
     #[arg(long, value_name = "KIND", group = "callbacks")]
     on_complete: Option<String>,
-    /// Kind of the job to enqueue when the first job becomes dead or expires
+    /// Job kind to enqueue the first time a job in the batch becomes dead or expires
     #[arg(long, value_name = "KIND", group = "callbacks")]
     on_failure: Option<String>,
     /// Payload of the callback jobs: JSON text, @FILE for a file, or - for standard input

@@ -294,7 +294,7 @@ pub struct EnqueueArgs {
     /// Jobs in a queue with the same ordering key run one at a time, in the order in which they were enqueued
     #[arg(long)]
     ordering_key: Option<String>,
-    /// Kind of the job to enqueue if this job is cancelled
+    /// Job kind to enqueue if this job is cancelled
     #[arg(long, value_name = "KIND")]
     on_cancel: Option<String>,
     /// Payload of the --on-cancel job, in the same form as --payload [default: none]

@@ -34,7 +34,7 @@ pub struct RunArgs {
     /// The worker's name in lists and job histories [default: worker-PID]
     #[arg(long)]
     name: Option<String>,
-    /// Time that running commands get to finish after the worker receives SIGTERM or SIGINT
+    /// How long to wait for running commands to finish after the worker receives SIGTERM or SIGINT
     #[arg(long, default_value = "25s", value_parser = parse::duration, value_name = "DURATION")]
     drain: Duration,
     /// Time between SIGTERM and SIGKILL when a job is cancelled
