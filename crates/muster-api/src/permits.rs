@@ -130,7 +130,7 @@ mod tests {
         let error = gate.enter_with_jobs(&tenant, 41).err().expect("101");
         assert_eq!(
             error.to_string(),
-            "this node has 60 bytes of jobs under way and admits 100"
+            "this node has 60 bytes of jobs in flight, and its limit is 100"
         );
         assert!(gate.enter_with_jobs(&tenant, 40).is_ok());
         drop(first);
@@ -147,7 +147,7 @@ mod tests {
         let error = enqueue(&greedy).err().expect("it has its part");
         assert_eq!((error.reason(), error.retry_after()), (Reason::Overloaded, Some(SOON)));
         let said = error.to_string();
-        assert!(said.contains("tenant greedy has 800 calls under way"), "{said}");
+        assert!(said.contains("tenant greedy has 800 calls in flight"), "{said}");
         let others: Vec<_> = (0..40).map_while(|_| enqueue(&quiet).ok()).collect();
         assert_eq!(others.len(), 40);
         let cancels: Vec<_> = (0..40).map_while(|_| gate.enter(&greedy).ok()).collect();

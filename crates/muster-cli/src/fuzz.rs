@@ -42,7 +42,7 @@ fn values(bytes: &[u8]) {
         _ => parse::size(text).err(),
     };
     // A refusal says what would be right.
-    assert!(refusal.is_none_or(|said| said.contains("like")));
+    assert!(refusal.is_none_or(|said| said.contains("like") || said.contains("such as")));
 }
 
 #[cfg(test)]

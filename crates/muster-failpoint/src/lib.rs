@@ -102,7 +102,7 @@ mod tests {
         let error = std::io::Error::from(Injected("log.group.before_write"));
         assert_eq!(
             error.to_string(),
-            "failpoint log.group.before_write: an error that a test asked for"
+            "failpoint log.group.before_write: error injected by a test"
         );
     }
 }

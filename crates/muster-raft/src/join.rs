@@ -228,7 +228,7 @@ mod tests {
         let text = JoinToken::mint(0xabc, 4).to_string();
         for (bad, wrong) in [
             (String::new(), "four or five parts"),
-            (text.replace("join-1", "join-2"), "begins"),
+            (text.replace("join-1", "join-2"), "prefix"),
             (text.replace(".4.", ".x."), "node"),
             (text[..text.len() - 1].to_owned(), "secret"),
             (format!("{text}0"), "secret"),

@@ -578,7 +578,7 @@ mod tests {
         check("[payloads]\nurl = \"ftp://a/b\"", "[payloads] url is \"ftp://a/b\"");
         check("[identity]\nrequire = true", "unknown field `require`");
         check("[dial]\n2 = \"10.0.0.2:7102\"", "[dial] 2 is 10.0.0.2:7102");
-        check("[tls]\napi_key = \"a.key\"", "needs api_certificate");
+        check("[tls]\napi_key = \"a.key\"", "requires api_certificate");
         check("[tls]\nkeys = 1", "unknown field `keys`");
         check("[dial]\ntwo = \"127.0.0.1:7102\"", "two");
     }

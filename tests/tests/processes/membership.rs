@@ -35,7 +35,7 @@ fn command(message: &str, begin: &str) -> String {
         .find(begin)
         .unwrap_or_else(|| panic!("{begin:?} is not in {message}"));
     let rest = &message[at + "muster ".len()..];
-    let end = rest.find([',', ';', '\n']).unwrap_or(rest.len());
+    let end = rest.find([',', ';', '`', '\n']).unwrap_or(rest.len());
     rest[..end].trim_end_matches('.').to_owned()
 }
 

@@ -42,7 +42,7 @@ async fn operators_start_delete_revive_and_watch_jobs_and_drain_workers() {
     assert_eq!((job.state, &*job.result), (JobState::Succeeded, &b"letter"[..]));
     run(format!("job run-now {id}"))
         .await
-        .bad(&["is succeeded", "only a job that waits"]);
+        .bad(&["is succeeded", "only a waiting job"]);
     let mut states = Vec::new();
     while states.last() != Some(&JobState::Succeeded) {
         match tokio::time::timeout(LONG, events.next())

@@ -29,7 +29,7 @@ async fn commands_set_and_show_it_and_producers_wait_for_room() {
     ran("job enqueue send --tenant docs").await.good();
     let id = ran("job enqueue send --tenant docs").await.good().stdout;
     let full = ran("job enqueue send --tenant docs --timeout 500ms").await;
-    full.bad(&["QUOTA_EXCEEDED", "jobs_max is 2", "muster tenant show"]);
+    full.bad(&["QUOTA_EXCEEDED", "jobs_max quota is 2", "muster tenant show"]);
     let shown = ran("tenant show docs").await.good().stdout;
     assert!(shown.contains("live jobs     2 of 2"), "{shown}");
     let listed = ran("tenant list").await.good().stdout;

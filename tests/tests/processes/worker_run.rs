@@ -108,8 +108,8 @@ async fn a_timeout_or_a_cancellation_kills_the_process_group() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_running_command_survives_a_failover_and_finishes_during_shutdown() {
-    let mut cluster = Cluster::start().await;
+async fn a_running_command_survives_a_leader_change_and_finishes_during_shutdown() {
+    let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let gate = cluster.path().join("gate");
     assert!(
@@ -125,9 +125,12 @@ async fn a_running_command_survives_a_failover_and_finishes_during_shutdown() {
     let has_started = async || cluster.muster(&logs).await.stdout.contains("started").then_some(());
     eventually("the command has started", LONG, has_started).await;
 
-    let leader = cluster.leader().await;
-    cluster.kill(leader);
-    let later = enqueue(&client, "after the failover", Enqueue::new()).await;
+    let successor = cluster.follower().await;
+    cluster
+        .muster(&format!("cluster transfer-leader {successor}"))
+        .await
+        .good();
+    let later = enqueue(&client, "after the leader change", Enqueue::new()).await;
     assert_eq!(client.wait(later, LONG).await.unwrap().state, JobState::Succeeded);
     worker.interrupt();
     tokio::fs::write(&gate, "released").await.unwrap();

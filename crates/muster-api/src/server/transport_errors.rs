@@ -136,7 +136,7 @@ mod tests {
             &[0, 0, 0, 0, 1, 255],
             invalid,
             "REQUEST_UNREADABLE",
-            "cannot be read",
+            "could not be decoded",
         )
         .await;
         check(
@@ -147,7 +147,7 @@ mod tests {
             "older program",
         )
         .await;
-        check("PauseKind", &EMPTY, Code::Unavailable, "STOPPING", "another one").await;
+        check("PauseKind", &EMPTY, Code::Unavailable, "STOPPING", "another node").await;
         let own = ask("ResumeKind", &EMPTY).await.expect("an error");
         assert_eq!((own.code(), own.message()), (Code::NotFound, "as it is"));
     }

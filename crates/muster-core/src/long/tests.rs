@@ -192,7 +192,10 @@ fn past_its_deadline_a_job_ends_wherever_it_stands() {
         let row = bed.ended(id);
         let error = row.error.expect("it says why");
         assert_eq!((row.state, &*error.class), (JobState::Expired, "deadline"));
-        assert_eq!(&*error.message, "not done within 60000 ms of its acceptance");
+        assert_eq!(
+            &*error.message,
+            "the job did not finish within 60000 ms of being enqueued"
+        );
         assert_eq!(row.started_at != 0, started);
     }
     // The others are told, and have some time.

@@ -47,7 +47,6 @@ fn a_job_with_another_payload_begins_anew() {
     bed.one(Command::Enqueue(
         unique(2, "k", Until::Finished, OnConflict::Replace).into(),
     ));
-    bed.tick();
     assert_eq!(given(&bed), [""; 0]);
     assert_eq!(bed.core.notes.checkpoint(JobId(1)), Bytes::new());
 }

@@ -127,7 +127,10 @@ fn a_failure_runs_its_branch_and_cancels_the_others() {
     bed.end(at(0), dead());
     assert_eq!(bed.started(), [at(3), at(4)]);
     let why = bed.ended(at(1)).error.unwrap();
-    assert_eq!((&*why.class, &*why.message), ("parent", "job0 ended as dead"));
+    assert_eq!(
+        (&*why.class, &*why.message),
+        ("parent", "parent job job0 finished in state dead")
+    );
     assert_eq!(&*bed.ended(at(2)).error.unwrap().message, "job1 ended as cancelled");
     let (states, error): (Vec<_>, Vec<_>) = {
         let parents = bed.core.parents_of(&bed.row(at(3)).spec);

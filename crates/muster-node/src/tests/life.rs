@@ -88,7 +88,7 @@ async fn a_job_too_large_for_its_worker_fails_with_the_reason_and_takes_nothing_
     let error = row
         .error
         .as_ref()
-        .map(|error| (&*error.class, error.message.contains("the limit is 65536")));
+        .map(|error| (&*error.class, error.message.contains("accepts at most 65536")));
     assert_eq!((row.state, error), (JobState::Dead, Some(("MessageTooLarge", true))));
     node.shutdown().await;
 }

@@ -142,6 +142,7 @@ async fn a_restored_cluster_lives_on_and_gives_out_no_token_twice() {
     let expected = Jobs {
         available: 15,
         running: 4,
+        blocked: Some(0),
         ..Jobs::default()
     };
     assert_eq!(restored.jobs, expected);

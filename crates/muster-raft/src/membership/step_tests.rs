@@ -69,7 +69,7 @@ fn vote(nodes: &[NodeId]) -> MembershipAction {
 
 fn gone() -> MembershipAction {
     MembershipAction::End(ChangeOutcome::Undone {
-        reason: "given up".into(),
+        reason: "aborted".into(),
     })
 }
 

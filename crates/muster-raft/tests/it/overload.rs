@@ -26,7 +26,8 @@ fn large(id: u128) -> Command {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reports_beside_refused_jobs_get_through() {
     let mut cluster = Cluster::new(3);
-    cluster.change = |options| options.jobs_memory = LIMIT;
+    // From level 4 on, `apply` limits each tenant's share, so a single tenant cannot reach the proposer's limit.
+    cluster.change = |options| (options.jobs_memory, options.level_max) = (LIMIT, muster_core::SECOND_RELEASE);
     cluster.start_all().await;
     let leader = cluster.leader().await;
     let mut taken = 0;

@@ -10,7 +10,7 @@ use tonic::{Code, Request};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whoever_asks_for_an_offset_does_not_disturb_another_sender() {
-    let cluster = Cluster::started(1).await;
+    let mut cluster = Cluster::started(1).await;
     let id = cluster.raft(1).status().cluster;
     let mut client = cluster.peer_client(1).await;
     let (parts, sent) = mpsc::channel(1);
@@ -52,4 +52,5 @@ async fn whoever_asks_for_an_offset_does_not_disturb_another_sender() {
         (0, 0),
         "now it is another one's turn"
     );
+    cluster.stop_all().await;
 }

@@ -307,7 +307,7 @@ async fn jobs_are_cancelled_and_redriven() {
     assert_eq!((again.id.as_str(), again.existed), (new_id, true));
     assert_eq!(cluster.get(new_id).await.expect("there").redriven_from, dead.id);
     assert_eq!(cluster.get(&dead.id).await.expect("there").redriven_as, new_id);
-    // Without an id of its own the new job has one that follows from the dead one's.
+    // A redrive without an id returns the earlier redrive instead of running the job a second time.
     let mut jobs = Vec::new();
     for _ in 0..2 {
         let plain = v1::RedriveJobRequest {
@@ -317,8 +317,8 @@ async fn jobs_are_cancelled_and_redriven() {
         let answer = cluster.jobs(0).redrive_job(plain).await.expect("revived").into_inner();
         jobs.push(answer.job.expect("a job"));
     }
-    assert_eq!([jobs[0].existed, jobs[1].existed], [false, true]);
-    assert_eq!(jobs[0].id, jobs[1].id);
+    assert_eq!([jobs[0].existed, jobs[1].existed], [true, true]);
+    assert_eq!([&jobs[0].id, &jobs[1].id], [new_id, new_id]);
     assert_eq!(cluster.get(&dead.id).await.expect("there").redriven_as, jobs[0].id);
     let not_dead = v1::RedriveJobRequest {
         id: new_id.to_owned(),
