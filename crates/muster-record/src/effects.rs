@@ -506,10 +506,6 @@ fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &Event, caus
             ..
         } => {
             let job = job.into();
-            if state != previous {
-                let until = available_at;
-                effects.extend([Effect::Entered { job, state }, Effect::Waits { job, until }]);
-            }
             effects.push(Effect::Replaced {
                 job,
                 attempts,
@@ -517,6 +513,10 @@ fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &Event, caus
                 expires_at,
                 started,
             });
+            if state != previous {
+                let until = available_at;
+                effects.extend([Effect::Entered { job, state }, Effect::Waits { job, until }]);
+            }
         }
         Event::OrderReleased { job, .. } => effects.push(Effect::Released { job: (*job).into() }),
         Event::PriorityChanged { job, .. } => {
