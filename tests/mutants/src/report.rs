@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use crate::campaign::{MutantOutcome, Fates};
+use crate::campaign::{Fates, MutantOutcome};
 use crate::mutate::Mutant;
 use crate::suite::Ring;
 
@@ -78,7 +78,11 @@ pub fn report(mutants: &[&Mutant], fates: &Fates) -> anyhow::Result<Report> {
         kinds.entry(mutant.kind.what()).or_default().add(fate);
         if !fate.is_found() {
             count += 1;
-            let reached = if fate == MutantOutcome::NotReached { ", not reached" } else { "" };
+            let reached = if fate == MutantOutcome::NotReached {
+                ", not reached"
+            } else {
+                ""
+            };
             let Mutant {
                 file,
                 line,

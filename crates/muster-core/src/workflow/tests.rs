@@ -131,7 +131,10 @@ fn a_failure_runs_its_branch_and_cancels_the_others() {
         (&*why.class, &*why.message),
         ("parent", "parent job job0 finished in state dead")
     );
-    assert_eq!(&*bed.ended(at(2)).error.unwrap().message, "job1 ended as cancelled");
+    assert_eq!(
+        &*bed.ended(at(2)).error.unwrap().message,
+        "parent job job1 finished in state cancelled"
+    );
     let (states, error): (Vec<_>, Vec<_>) = {
         let parents = bed.core.parents_of(&bed.row(at(3)).spec);
         parents.into_iter().map(|end| (end.state, end.error)).unzip()
