@@ -100,6 +100,31 @@ require_node() {
   has_node || die "Node.js 20 or later and npm are required"
 }
 
+# Prints the directory of the PostgreSQL server programs, if version 14 or later is installed.
+find_postgres() {
+  local dir on_path
+  on_path=$(command -v postgres) && on_path=$(dirname "$(readlink -f "$on_path")")
+  for dir in "${MUSTER_POSTGRES_BIN:-}" "$on_path" /usr/lib/postgresql/*/bin "$CACHE/postgres/bin"; do
+    if [ -x "$dir/initdb" ] && "$dir/postgres" --version 2>/dev/null | awk '{ ok = $3 + 0 >= 14 } END { exit !ok }'; then
+      echo "$dir"
+      return
+    fi
+  done
+  return 1
+}
+
+# Exports MUSTER_POSTGRES_BIN, the directory that contains initdb and postgres, installing PostgreSQL if necessary.
+# Debian's package is preferred: root must run the server as another user, who usually cannot read root's cache.
+require_postgres() {
+  find_postgres >/dev/null || install_optional postgresql
+  if ! find_postgres >/dev/null && command -v micromamba >/dev/null; then
+    say "installing PostgreSQL from conda-forge"
+    micromamba create -q -y -p "$CACHE/postgres" -c conda-forge 'postgresql>=14' >/dev/null
+  fi
+  MUSTER_POSTGRES_BIN=$(find_postgres) || die "PostgreSQL 14 or later is required; install it or set MUSTER_POSTGRES_BIN"
+  export MUSTER_POSTGRES_BIN
+}
+
 # Points cargo at the native libraries that scripts/setup prepared. Without them, the crates compile their own copies.
 #
 # Prebuilt libraries save about half of the first build, but they are a few percent slower and tie the binary to this machine.
