@@ -102,6 +102,8 @@ pub struct Core {
     pub(crate) entry: Entry,
     /// The media type last seen, to share one copy.
     pub(crate) content_type: Name,
+    /// Set only on a test server, to the same value on all of its nodes. It is not stored.
+    pub(crate) jitter_seed: Option<u64>,
 }
 
 /// The entry being applied.
@@ -205,6 +207,7 @@ impl Core {
             effects: Effects::default(),
             entry: Entry::default(),
             content_type: "".into(),
+            jitter_seed: None,
         };
         core.make_cluster_gate();
         core
@@ -220,6 +223,11 @@ impl Core {
         self.find_gate(LimitLevel::Tenant, number, &"".into());
         self.mark_tenant(number);
         number
+    }
+
+    /// Makes backoff jitter depend only on this seed and on each job's kind and payload, so that tests are repeatable.
+    pub fn seed_jitter(&mut self, seed: u64) {
+        self.jitter_seed = Some(seed);
     }
 
     /// Notes that the entry at `index` held no commands.

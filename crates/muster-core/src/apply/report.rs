@@ -1,6 +1,7 @@
 //! Ends attempts on a report, a timeout or the loss of the worker.
 
 use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::session::{crashed, node_lost, waiting};
 use crate::attempt::AttemptEnd;
@@ -259,7 +260,10 @@ impl Core {
     pub(super) fn backoff(&self, number: u32, times: u32) -> Millis {
         let spec = &self.jobs[number].spec;
         let within_cap = self.level() >= SECOND_RELEASE;
-        backoff::wait(&spec.options.backoff, times, spec.seed, within_cap)
+        let seed = self.jitter_seed.map_or(spec.seed, |seed| {
+            xxh3_64_with_seed(&spec.payload.data, xxh3_64_with_seed(spec.kind.as_bytes(), seed))
+        });
+        backoff::wait(&spec.options.backoff, times, seed, within_cap)
     }
 
     fn after_failure(&mut self, number: u32, spent: bool, wait: Millis) -> JobState {
