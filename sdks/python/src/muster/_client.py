@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 from typing_extensions import Self, Unpack
 
-from . import _producer
+from . import _producer, _tracing
 from . import _values as check
 from ._connection import Connection
 from ._errors import BulkEnqueueError, ClusterError
@@ -74,7 +74,9 @@ class Client:
 
     def _enqueue(self, job: NewJob[R]) -> Op[JobHandle[R]]:
         """Enqueues a job. When this returns, a majority of the nodes has synced the job to disk."""
-        return self._handle(job, (yield from _producer.enqueue_one(self._connection, self._connection.prepare(job))))
+        spec = self._connection.prepare(job)
+        with _tracing.send((spec,)):
+            return self._handle(job, (yield from _producer.enqueue_one(self._connection, spec)))
 
     def _enqueue_many(self, jobs: Iterable[NewJob[R]], *, atomic: bool = False) -> Op[list[JobHandle[R]]]:
         """Enqueues jobs in bulk. If some fail, raises `BulkEnqueueError` with the outcome of each job.
@@ -84,17 +86,18 @@ class Client:
         listed = check.items("jobs", jobs, 2**31)
         specs = [self._connection.prepare(job) for job in listed]
         outcomes: Sequence[pb.Enqueued | ClusterError]
-        if atomic and specs:
-            outcomes = yield from _producer.enqueue_atomically(self._connection, specs)
-        else:
-            outcomes = yield from _producer.enqueue_each(self._connection, specs)
-        results = [
-            outcome if isinstance(outcome, ClusterError) else self._handle(job, outcome)
-            for job, outcome in zip(listed, outcomes, strict=True)
-        ]
-        errors = [result for result in results if isinstance(result, ClusterError)]
-        if errors:
-            raise BulkEnqueueError(f"{len(errors)} of {len(results)} jobs failed; the first: {errors[0]}", results)
+        with _tracing.send(specs):
+            if atomic and specs:
+                outcomes = yield from _producer.enqueue_atomically(self._connection, specs)
+            else:
+                outcomes = yield from _producer.enqueue_each(self._connection, specs)
+            results = [
+                outcome if isinstance(outcome, ClusterError) else self._handle(job, outcome)
+                for job, outcome in zip(listed, outcomes, strict=True)
+            ]
+            errors = [result for result in results if isinstance(result, ClusterError)]
+            if errors:
+                raise BulkEnqueueError(f"{len(errors)} of {len(results)} jobs failed; the first: {errors[0]}", results)
         return [result for result in results if isinstance(result, JobHandle)]
 
     def _list_jobs(
@@ -144,8 +147,9 @@ class Client:
         request = workflows_pb2.RunWorkflowRequest(id=workflow_id, name=workflow.name)
         for name, (job, parents) in workflow._jobs.items():
             request.jobs.add(name=name, job=self._connection.prepare(job, f"{workflow_id}/{name}"), after=parents)
-        _producer.check_size("workflow", len(request.jobs), request.ByteSize())
-        response = yield from self._connection.call(request, workflows_pb2.RunWorkflowResponse)
+        with _tracing.send([member.job for member in request.jobs]):
+            _producer.check_size("workflow", len(request.jobs), request.ByteSize())
+            response = yield from self._connection.call(request, workflows_pb2.RunWorkflowResponse)
         # A generated id can only have matched a retry of this call.
         return WorkflowHandle(self._connection, response.id, response.existed and workflow.id is not None)
 
@@ -165,12 +169,15 @@ class Client:
             name=check.text("name", name, 128),
             parent=None if parent is None else check.identifier("parent", parent),
         )
+        callbacks = []
         for field, job in (("on_success", on_success), ("on_complete", on_complete), ("on_failure", on_failure)):
             if job is not None:
                 spec = self._connection.prepare(job, request.id)
                 forbid(field, spec, "id", "key", "run_at", "on_cancel", "unique", "batch", "wait_for")
-                getattr(request, field).CopyFrom(spec)
-        response = yield from self._connection.call(request, batches_pb2.OpenBatchResponse)
+                callbacks.append(getattr(request, field))
+                callbacks[-1].CopyFrom(spec)
+        with _tracing.send(callbacks):
+            response = yield from self._connection.call(request, batches_pb2.OpenBatchResponse)
         return BatchHandle(self._connection, response.id)
 
     def _publish(
@@ -193,7 +200,8 @@ class Client:
             keep_for=check.optional_duration("keep_for", keep_for, 0, DAY),
         )
         self._connection.codec(None, "").for_event(name).encrypt_payload(request.payload, request.id)
-        response = yield from self._connection.call(request, events_pb2.PublishEventResponse)
+        with _tracing.publish(request):
+            response = yield from self._connection.call(request, events_pb2.PublishEventResponse)
         jobs = {job.rule: job.job.id for job in response.jobs}
         return Published(response.id, response.existed, jobs, response.woken)
 

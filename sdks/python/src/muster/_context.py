@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from functools import cached_property
 from typing import Any, Literal, Protocol, TypeAlias, TypeVar
 
-from . import _json, _producer
+from . import _json, _producer, _tracing
 from . import _values as check
 from ._codec import Codec
 from ._connection import Connection
@@ -265,7 +265,8 @@ class Context:
         """Enqueues a child job atomically with this attempt's success, and not at all if the attempt fails."""
         try:
             spec = forbid("child", self._connection.prepare(job, check.new_id(), self.tenant), "id", "key")
-            _producer.check_size("children", len(self._children) + 1, self._children_bytes + spec.ByteSize())
+            with _tracing.send((spec,)):
+                _producer.check_size("children", len(self._children) + 1, self._children_bytes + spec.ByteSize())
         except InvalidArgument as error:
             raise ChildRefused(str(error)) from None
         self._children.append(spec)
@@ -276,9 +277,10 @@ class Context:
         specs = [self._connection.prepare(job, None, self.tenant) for job in jobs]
         if not specs:
             return []
-        request = batches_pb2.ExtendBatchRequest(job_id=self.id, fence=self.fence, jobs=specs)
-        _producer.check_size("jobs", len(specs), request.ByteSize())
-        response = yield from self._connection.call(request, batches_pb2.ExtendBatchResponse, self.tenant)
+        with _tracing.send(specs):
+            request = batches_pb2.ExtendBatchRequest(job_id=self.id, fence=self.fence, jobs=specs)
+            _producer.check_size("jobs", len(specs), request.ByteSize())
+            response = yield from self._connection.call(request, batches_pb2.ExtendBatchResponse, self.tenant)
         return [JobHandle(self._connection, job.id, job.existed, self.tenant) for job in response.jobs]
 
     extend_batch, aextend_batch = blocking(_extend_batch), awaitable(_extend_batch)

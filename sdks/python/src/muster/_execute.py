@@ -6,7 +6,7 @@ import contextlib
 import traceback
 from typing import Any
 
-from . import _json
+from . import _json, _tracing
 from . import _values as check
 from ._app import App
 from ._context import CURRENT, DATA_BYTES_MAX, Context
@@ -20,15 +20,20 @@ from ._proto import workers_pb2 as pb
 ERROR_CLASS = "_muster_error_class"
 
 
+def _span(context: Context) -> contextlib.AbstractContextManager[object]:
+    return _tracing.process(context._job, encrypted=context._connection.config.keyring is not None)
+
+
 def execute(app: App, handler: Handler, context: Context) -> Any:
     token = CURRENT.set(context)
     try:
-        if not app._middleware:
-            return handler.call(context)
-        with contextlib.ExitStack() as stack:
-            for middleware in app._middleware:
-                stack.enter_context(middleware(context))
-            return handler.call(context)
+        with _span(context):
+            if not app._middleware:
+                return handler.call(context)
+            with contextlib.ExitStack() as stack:
+                for middleware in app._middleware:
+                    stack.enter_context(middleware(context))
+                return handler.call(context)
     finally:
         CURRENT.reset(token)
 
@@ -36,7 +41,7 @@ def execute(app: App, handler: Handler, context: Context) -> Any:
 async def aexecute(app: App, handler: Handler, context: Context) -> Any:
     token = CURRENT.set(context)
     try:
-        with contextlib.ExitStack() as stack:
+        with _span(context), contextlib.ExitStack() as stack:
             for middleware in app._middleware:
                 stack.enter_context(middleware(context))
             return await handler.call(context)

@@ -25,6 +25,10 @@ DAY = 86_400
 MONTH = 31 * DAY
 DECADE = 3_650 * DAY
 
+#: The limits on metadata and labels.
+PAIRS_MAX = 16
+PAIRS_BYTES_MAX = 1_024
+
 _UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3_600, "d": DAY}
 _PART = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h|d) ?", re.ASCII)
 _NAME = re.compile(r"[A-Za-z0-9._-]{1,128}")
@@ -119,12 +123,12 @@ def items(field: str, value: Iterable[T], count_max: int) -> list[T]:
 
 
 def pairs(field: str, value: Mapping[str, str]) -> dict[str, str]:
-    if not isinstance(value, Mapping) or len(value) > 16:
-        raise invalid(field, value, "a mapping with at most 16 entries")
+    if not isinstance(value, Mapping) or len(value) > PAIRS_MAX:
+        raise invalid(field, value, f"a mapping with at most {PAIRS_MAX} entries")
     result = {text(field, key, 1_024, 1): text(f"{field}.{key}", item, 1_024) for key, item in value.items()}
     size = sum(len(key.encode()) + len(item.encode()) for key, item in result.items())
-    if size > 1_024:
-        raise InvalidArgument(field, f"expected at most 1024 bytes in total, got {size}")
+    if size > PAIRS_BYTES_MAX:
+        raise InvalidArgument(field, f"expected at most {PAIRS_BYTES_MAX} bytes in total, got {size}")
     return result
 
 

@@ -21,6 +21,7 @@ from collections.abc import Callable
 from multiprocessing.connection import Connection
 from typing import Any, NoReturn
 
+from .. import _tracing
 from .._app import App
 from .._context import Context, LogCapture, StopReason
 from .._execute import aexecute, execute, failure_report, success_report
@@ -67,6 +68,9 @@ def main(pipe: Connection, target: str, log_level: str, capture_logs: bool) -> N
     for stream in (sys.stdout, sys.stderr):
         with contextlib.suppress(OSError, ValueError):
             stream.flush()
+    # Last, because an unreachable collector can block this until the supervisor kills the process.
+    with contextlib.suppress(Exception):
+        _tracing.flush()
     os._exit(status)
 
 
