@@ -37,6 +37,18 @@ def test_tls_with_keys_and_client_certificates(tmp_path, monkeypatch):
         assert len(muster.Client(**connection, **files, key=key).list_jobs()) == 1
 
 
+def test_compression_precedes_encryption(app, start_worker, queue, tmp_path):
+    keyring = str(tmp_path / "keyring")
+    run_cli(tmp_path, "keyring", "create", keyring)
+    app.configure(keyring=keyring)
+    start_worker(MUSTER_KEYRING=keyring)
+    handle = app.enqueue(muster.NewJob("reverse", b"ab" * 10_000, queue=queue, compress=True))
+    job = handle.wait(TIMEOUT)
+    assert (job.payload, job.result_bytes) == (b"ab" * 10_000, b"ba" * 10_000)
+    stored = job._message.payload
+    assert "encrypted" in stored.content_type and len(stored.data) < 100
+
+
 def test_encrypted_jobs_are_opaque_to_the_cluster_and_readable_by_the_cli(app, cluster, start_worker, queue, tmp_path):
     keyring = str(tmp_path / "keyring")
     run_cli(tmp_path, "keyring", "create", keyring)

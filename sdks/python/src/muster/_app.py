@@ -52,7 +52,8 @@ class Job(Generic[P, R]):
 
     def prepare(self, /, *args: P.args, **kwargs: P.kwargs) -> NewJob[R]:
         """Validates and encodes the arguments, for a bulk enqueue, workflow, batch or schedule."""
-        payload = build_payload(self._handler.encode(args, kwargs), _json.CONTENT_TYPE)
+        data = self._handler.encode(args, kwargs)
+        payload = build_payload(data, _json.CONTENT_TYPE, bool(self._options.get("compress")))
         return NewJob._from_template(self._template, payload, self._handler.result_type)
 
     def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> JobHandle[R]:

@@ -189,12 +189,13 @@ class Client:
         id: str | None = None,
         metadata: Mapping[str, str] | None = None,
         keep_for: Duration | None = None,
+        compress: bool = False,
     ) -> Op[Published]:
         """Publishes an event, which enqueues a job per matching rule and unblocks the jobs that wait for it."""
         request = events_pb2.PublishEventRequest(
             name=check.name("name", name),
             id=check.new_id() if id is None else check.text("id", id, 128, 1),
-            payload=build_payload({} if payload is None else payload),
+            payload=build_payload({} if payload is None else payload, None, check.flag("compress", compress)),
             metadata=check.pairs("metadata", metadata or {}),
             key=check.text("key", key, 256),
             keep_for=check.optional_duration("keep_for", keep_for, 0, DAY),
@@ -209,11 +210,12 @@ class Client:
         self, name: str, *, event: str, kind: str, filter: Mapping[str, str] | None = None, **options: Unpack[Options]
     ) -> Op[None]:
         """Creates or replaces a rule that enqueues a job of `kind` with the payload of each matching event."""
+        forbidden = ("id", "key", "run_at", "on_cancel", "batch", "wait_for", "compress")
         rule = events_pb2.EventRule(
             name=check.name("name", name),
             event=check.name("event", event),
             filter=check.pairs("filter", filter or {}),
-            job=forbid("options", build_spec(kind, options), "id", "key", "run_at", "on_cancel", "batch", "wait_for"),
+            job=forbid("options", build_spec(kind, options), *forbidden),
         )
         yield from self._connection.call(events_pb2.SetEventRuleRequest(rule=rule), events_pb2.SetEventRuleResponse)
 

@@ -7,7 +7,8 @@ import contextlib
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from ._errors import DecodeError, DecryptionError
+from ._compression import decompress
+from ._errors import DecryptionError
 from ._keyring import Keyring
 from ._proto import jobs_pb2 as pb
 from ._values import truncate, truncate_middle
@@ -19,21 +20,6 @@ _TEXT = "encrypted;key="
 # The limits of the cluster, and the longest plain text whose encrypted form stays within them.
 _TEXT_BYTES_MAX, _PLAIN_TEXT_BYTES_MAX = 4 << 10, 2_900
 _DETAILS_BYTES_MAX, _PLAIN_DETAILS_BYTES_MAX = 16 << 10, 12_000
-_DECOMPRESSED_BYTES_MAX = 64 << 20
-
-
-def _decompress(data: bytes) -> bytes:
-    import zstandard
-
-    try:
-        plain = (
-            zstandard.ZstdDecompressor().stream_reader(data, read_across_frames=True).read(_DECOMPRESSED_BYTES_MAX + 1)
-        )
-    except zstandard.ZstdError as error:
-        raise DecodeError(f"payload: not valid Zstandard data: {error}") from None
-    if len(plain) > _DECOMPRESSED_BYTES_MAX:
-        raise DecodeError(f"payload: larger than {_DECOMPRESSED_BYTES_MAX} bytes after decompression")
-    return plain
 
 
 @dataclass(slots=True)
@@ -58,7 +44,7 @@ class Codec:
     def read_payload(self, payload: pb.Payload, metadata: Mapping[str, str] | None = None) -> tuple[bytes, str]:
         """Returns the decrypted and decompressed data, and its content type."""
         data, content_type = self._decrypt_payload(payload, metadata)
-        return _decompress(data) if payload.encoding == pb.ENCODING_ZSTD else data, content_type
+        return decompress(data) if payload.encoding == pb.ENCODING_ZSTD else data, content_type
 
     def _decrypt_payload(self, payload: pb.Payload, metadata: Mapping[str, str] | None) -> tuple[bytes, str]:
         if not payload.content_type.startswith(_PAYLOAD):

@@ -10,7 +10,7 @@ from typing import Any, Generic, Literal, TypeAlias, TypedDict
 
 from typing_extensions import TypeVar, Unpack
 
-from . import _json
+from . import _compression, _json
 from . import _values as check
 from ._errors import InvalidArgument
 from ._proto import jobs_pb2 as pb
@@ -134,6 +134,7 @@ class Options(TypedDict, total=False):
     on_cancel: NewJob[Any] | None
     batch: str | uuid.UUID | None
     wait_for: WaitFor | None
+    compress: bool | None
 
 
 def _limit_keys(field: str, value: Sequence[str] | Mapping[str, int]) -> list[pb.LimitKey]:
@@ -196,6 +197,8 @@ _FIELDS: dict[str, tuple[str, Callable[[str, Any], Any]]] = {
     "on_cancel": ("on_cancel", _on_cancel),
     "batch": ("batch", check.identifier),
     "wait_for": ("wait_for", _wrapped(WaitFor)),
+    # Until the payload is added, its encoding records that compression was requested.
+    "compress": ("payload", lambda field, value: {"encoding": pb.ENCODING_ZSTD} if check.flag(field, value) else None),
 }
 
 
@@ -222,14 +225,22 @@ def forbid(role: str, spec: pb.JobSpec, *options: str) -> pb.JobSpec:
     return spec
 
 
-def build_payload(value: object, content_type: str | None = None) -> pb.Payload:
+def build_payload(value: object, content_type: str | None = None, compress: bool = False) -> pb.Payload:
     raw = isinstance(value, bytes)
     data = value if isinstance(value, bytes) else _json.encode("payload", value)
+    encoding = pb.ENCODING_UNSPECIFIED
+    if compress:
+        if len(data) > _compression.DECOMPRESSED_BYTES_MAX:
+            limit = _compression.DECOMPRESSED_BYTES_MAX
+            raise InvalidArgument("payload", f"expected at most {limit} bytes before compression, got {len(data)}")
+        compressed = _compression.compress(data)
+        if len(compressed) < len(data):
+            data, encoding = compressed, pb.ENCODING_ZSTD
     if len(data) > PAYLOAD_BYTES_MAX:
         raise InvalidArgument("payload", f"expected at most {PAYLOAD_BYTES_MAX} bytes, got {len(data)}")
     if content_type is None:
-        return pb.Payload(data=data, content_type="application/octet-stream" if raw else _json.CONTENT_TYPE)
-    return pb.Payload(data=data, content_type=check.text("content_type", content_type, 128))
+        content_type = "application/octet-stream" if raw else _json.CONTENT_TYPE
+    return pb.Payload(data=data, content_type=check.text("content_type", content_type, 128), encoding=encoding)
 
 
 class NewJob(Generic[R]):
@@ -244,14 +255,15 @@ class NewJob(Generic[R]):
         self, kind: str, payload: object = None, *, content_type: str | None = None, **options: Unpack[Options]
     ) -> None:
         self._spec = build_spec(kind, options)
-        self._spec.payload.CopyFrom(build_payload(payload, content_type))
+        self._spec.payload.CopyFrom(build_payload(payload, content_type, bool(options.get("compress"))))
         self._result_type: Any = Any
 
     @classmethod
     def _from_template(cls, template: pb.JobSpec, payload: pb.Payload, result_type: Any) -> NewJob[R]:
         job = cls.__new__(cls)
-        job._spec = pb.JobSpec(payload=payload)
-        job._spec.MergeFrom(template)
+        job._spec = pb.JobSpec()
+        job._spec.CopyFrom(template)
+        job._spec.payload.CopyFrom(payload)
         job._result_type = result_type
         return job
 
