@@ -34,6 +34,7 @@ from ._info import (
 )
 from ._keyring import Keyring
 from ._options import Backoff, NewJob, Options, Priority, Unique, WaitFor
+from ._outbox import Outbox
 from ._outcomes import Permanent, Retry, Snooze, Stopped, Throttled
 from ._resource import Resource
 from ._schedule import ScheduleOptions
@@ -71,6 +72,7 @@ __all__ = [
     "NotDone",
     "NotFound",
     "Options",
+    "Outbox",
     "OutcomeUnknown",
     "Parent",
     "Permanent",

@@ -17,6 +17,7 @@ from ._handles import BatchHandle, JobHandle, WorkflowHandle, describe
 from ._info import JobInfo, JobState, Published, ScheduleInfo, schedule_info
 from ._ops import Op, awaitable, blocking
 from ._options import NewJob, Options, R, build_payload, build_spec, enum_choices, forbid
+from ._outbox import DEFAULT_TABLE, Outbox
 from ._proto import batches_pb2, events_pb2, schedules_pb2, workflows_pb2
 from ._proto import jobs_pb2 as pb
 from ._schedule import ScheduleOptions, build_schedule
@@ -68,6 +69,10 @@ class Client:
     def batch(self, id: str | uuid.UUID) -> BatchHandle:
         """Returns a handle for an existing batch, without making a call."""
         return BatchHandle(self._connection, check.identifier("id", id))
+
+    def outbox(self, connection: object, *, table: str = DEFAULT_TABLE) -> Outbox:
+        """Returns an outbox that enqueues jobs in the transaction of a psycopg, SQLAlchemy or Django connection."""
+        return Outbox(self._connection, connection, table)
 
     def _handle(self, job: NewJob[R], enqueued: pb.Enqueued) -> JobHandle[R]:
         return JobHandle(self._connection, enqueued.id, enqueued.existed, job._spec.tenant, job._result_type)

@@ -11,7 +11,7 @@ import grpc
 from . import _json, _status
 from . import _values as check
 from ._connection import Connection
-from ._errors import JobFailed, WaitTimeout
+from ._errors import JobFailed, NotFound, WaitTimeout
 from ._fork import gate
 from ._info import BatchInfo, JobInfo, JobState, WorkflowInfo, batch_info, job_info, job_state, workflow_info
 from ._nodes import backoff
@@ -35,12 +35,19 @@ def describe(connection: Connection, job: pb.Job) -> JobInfo:
 class JobHandle(Generic[R]):
     """An enqueued job. `existed` is true if the id, idempotency key or unique key matched an earlier job."""
 
-    __slots__ = ("_connection", "_result_type", "_tenant", "existed", "id")
+    __slots__ = ("_connection", "_from_outbox", "_result_type", "_tenant", "existed", "id")
 
     def __init__(
-        self, connection: Connection, id: str, existed: bool, tenant: str | None = None, result_type: Any = Any
+        self,
+        connection: Connection,
+        id: str,
+        existed: bool,
+        tenant: str | None = None,
+        result_type: Any = Any,
+        from_outbox: bool = False,
     ) -> None:
         self._connection = connection
+        self._from_outbox = from_outbox
         self._tenant = tenant
         self._result_type = result_type
         self.id = id
@@ -57,6 +64,8 @@ class JobHandle(Generic[R]):
     def _wait(self, timeout: Duration) -> Op[JobInfo]:
         """Waits until the job has finished in any state, or raises `WaitTimeout`."""
         until = time.monotonic() + check.seconds("timeout", timeout)
+        if self._from_outbox:
+            yield from self._wait_for_relay(until)
         while True:
             wait = min(until - time.monotonic(), _SLICE_SECONDS)
             if wait >= 1:
@@ -72,6 +81,22 @@ class JobHandle(Generic[R]):
                 raise WaitTimeout(f"job {self.id} is still {job.state}")
             if wait < 1:
                 yield 0.05
+
+    def _wait_for_relay(self, until: float) -> Op[None]:
+        polls = 0
+        while self._from_outbox:
+            try:
+                yield from self._get()
+                self._from_outbox = False
+            except NotFound as error:
+                if error.reason != "JOB_NOT_FOUND":
+                    raise
+                left = until - time.monotonic()
+                if left <= 0:
+                    problem = "check that its transaction committed and that the outbox relay is running"
+                    raise WaitTimeout(f"job {self.id} has not reached the cluster; {problem}") from None
+                yield min(left, backoff(polls, 0.01, 0.5))
+                polls += 1
 
     def _result(self, timeout: Duration) -> Op[R]:
         """Waits for the handler's result. Raises `JobFailed` if the job is dead, cancelled or expired."""

@@ -62,7 +62,7 @@ def run(op: Op[T]) -> T:
         while True:
             try:
                 result = _perform(step)
-            except grpc.RpcError as error:
+            except Exception as error:
                 step = op.throw(error)
             else:
                 step = op.send(result)
@@ -76,7 +76,7 @@ async def arun(op: Op[T]) -> T:
         while True:
             try:
                 result = await _aperform(step)
-            except grpc.RpcError as error:
+            except Exception as error:
                 step = op.throw(error)
             else:
                 step = op.send(result)

@@ -38,7 +38,7 @@ def enqueue_one(connection: Connection, spec: pb.JobSpec) -> Op[pb.Enqueued]:
 def enqueue_each(connection: Connection, specs: Sequence[pb.JobSpec]) -> Op[list[pb.Enqueued | ClusterError]]:
     """Enqueues any number of jobs in chunks. Each job succeeds or fails on its own."""
     results: list[pb.Enqueued | ClusterError] = []
-    for chunk in _chunks(specs):
+    for chunk in chunks(specs):
         results += yield from _enqueue_chunk(connection, chunk, atomic=False)
         last = results[-1]
         if isinstance(last, ClusterError) and last.code in ("UNAVAILABLE", "DEADLINE_EXCEEDED"):
@@ -57,7 +57,7 @@ def enqueue_atomically(connection: Connection, specs: Sequence[pb.JobSpec]) -> O
     return [result for result in results if isinstance(result, pb.Enqueued)]
 
 
-def _chunks(specs: Sequence[pb.JobSpec]) -> Iterator[Sequence[pb.JobSpec]]:
+def chunks(specs: Sequence[pb.JobSpec]) -> Iterator[Sequence[pb.JobSpec]]:
     start = size = 0
     for at, spec in enumerate(specs):
         length = spec.ByteSize()

@@ -120,6 +120,7 @@ class Config:
 
         # Without an explicit tenant, the cluster derives the tenant from the key or certificate.
         tenant = values.get("tenant")
+        self.tenant_is_explicit = tenant is not None
         identified = self.has_key or certificate is not None
         self.tenant = check.name("tenant", tenant) if tenant is not None else None if identified else "default"
         keyring = values.get("keyring")

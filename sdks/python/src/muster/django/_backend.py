@@ -8,6 +8,7 @@ from typing import Any
 
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
+from django.db import DEFAULT_DB_ALIAS, connections
 from django.tasks import Task, TaskResult, TaskResultStatus
 from django.tasks.backends.base import BaseTaskBackend
 from django.tasks.base import TaskError
@@ -23,6 +24,7 @@ from .._errors import InvalidArgument, NotFound
 from .._frameworks import kind_of, shared_client
 from .._info import ErrorInfo, JobInfo
 from .._options import NewJob, Priority, build_spec
+from .._outbox import DEFAULT_TABLE, quote_table
 
 #: The schema version of task payloads. Django workers accept only this version, so they never receive other jobs.
 VERSION = 6_000
@@ -40,7 +42,11 @@ _STATUSES = {
 
 
 class Backend(BaseTaskBackend):
-    """`OPTIONS` can have `client`, with the settings of `muster.Client`, and `job`, with options for every job."""
+    """The backend for `TASKS`.
+
+    `OPTIONS` can have `client`, with the settings of `muster.Client`, `job`, with options for every job, and
+    `outbox`, with the `database` and `table` through which tasks are enqueued.
+    """
 
     supports_defer = True
     supports_async_task = True
@@ -50,14 +56,15 @@ class Backend(BaseTaskBackend):
     def __init__(self, alias: str, params: Mapping[str, Any]) -> None:
         super().__init__(alias, params)
         try:
-            for name in self.options.keys() - {"client", "job"}:
-                raise InvalidArgument(name, "unknown option; the options are client and job")
+            for name in self.options.keys() - {"client", "job", "outbox"}:
+                raise InvalidArgument(name, "unknown option; the options are client, job and outbox")
             self.client_settings = self.options.get("client", {})
             self.client = shared_client(self.client_settings)
             self._job_options: dict[str, Any] = {**_JOB_DEFAULTS, **self.options.get("job", {})}
             for name in self._job_options.keys() & _PER_TASK:
                 raise InvalidArgument(name, "cannot be set for all jobs")
             build_spec("task", self._job_options)
+            self._outbox = _outbox_options(self.options.get("outbox"))
         except InvalidArgument as error:
             raise ImproperlyConfigured(f"TASKS[{alias!r}]['OPTIONS']: {error}") from None
 
@@ -90,7 +97,12 @@ class Backend(BaseTaskBackend):
             run_at=run_at,
             **self._job_options,
         )
-        result = self._new_result(task, self.client.enqueue(job).id, call)
+        if self._outbox:
+            database, table = self._outbox
+            handle = self.client.outbox(connections[database], table=table).enqueue(job)
+        else:
+            handle = self.client.enqueue(job)
+        result = self._new_result(task, handle.id, call)
         task_enqueued.send(type(self), task_result=result)
         return result
 
@@ -146,6 +158,18 @@ def update(result: TaskResult, **fields: Any) -> TaskResult:
     for name, value in fields.items():
         object.__setattr__(result, name, value)
     return result
+
+
+def _outbox_options(options: Mapping[str, str] | None) -> tuple[str, str] | None:
+    """Returns the database alias and the table, or `None` if tasks are enqueued directly."""
+    if options is None:
+        return None
+    if not isinstance(options, Mapping) or options.keys() - {"database", "table"}:
+        raise check.invalid("outbox", options, "a dictionary with the optional keys database and table")
+    database, table = options.get("database", DEFAULT_DB_ALIAS), options.get("table", DEFAULT_TABLE)
+    check.choice("outbox.database", database, settings.DATABASES)
+    quote_table(table)
+    return database, table
 
 
 def _priority(number: int) -> Priority:
