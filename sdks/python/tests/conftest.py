@@ -6,6 +6,8 @@ import pytest
 from harness import TIMEOUT, Cluster, WorkerProcess
 from postgres import Postgres
 
+pytest_plugins = ["pytest_muster"]
+
 for variable in ("MUSTER_ADDRESS", "MUSTER_TENANT", "MUSTER_KEY", "MUSTER_CA", "MUSTER_KEYRING"):
     os.environ.pop(variable, None)
 
@@ -55,8 +57,6 @@ def start_worker(app, cluster, queue, tmp_path):
 @pytest.fixture(scope="session")
 def postgres(cluster):
     """A database with the default outbox table and a running relay."""
-    if not os.environ.get("MUSTER_POSTGRES_BIN"):
-        pytest.skip("PostgreSQL is not installed")
     with Postgres() as postgres:
         postgres.create_outbox()
         with postgres.relay(cluster):

@@ -35,4 +35,9 @@ def test_quick_start(cluster, tmp_path):
     with WorkerProcess(tmp_path, **variables) as worker:
         worker.wait_for_log("Connected")
         assert subprocess.check_output([sys.executable, "main.py"], **options) == b"Hello, Ada!\n"
-    assert b"2 passed" in subprocess.check_output([sys.executable, "-m", "pytest", "test_jobs.py"], **options)
+    command = [sys.executable, "-m", "pytest", "-p", "pytest_muster"]
+    options["env"]["MUSTER_BIN"] = os.environ["MUSTER_BIN"]
+    if python := os.environ.get("MUSTER_INSTALLED_PYTHON"):
+        # An installed package registers its plugin itself.
+        command, options["env"]["PYTHONPATH"] = [python, "-m", "pytest"], ""
+    assert b"3 passed" in subprocess.check_output(command, **options)

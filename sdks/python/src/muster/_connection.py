@@ -37,6 +37,8 @@ class Connection:
         self.enqueue_hooks: list[Callable[[str, dict[str, str]], None]] = []
         # Set by `muster.testing` to respond in place of a cluster.
         self.intercept: Callable[[Any, str | None], Op[Any]] | None = None
+        #: The address of the test server that replaces the configured cluster.
+        self.redirected_to: str | None = None
         self._settings: Settings = {}
         self._config: Config | None = None
         self._nodes: tuple[int, Nodes] | None = None
@@ -52,6 +54,10 @@ class Connection:
         # The environment is read on first use, because applications often load it after their imports.
         self._settings, self._config = merged, None
 
+    def redirect(self, address: str | None) -> None:
+        self.close()
+        self.redirected_to, self._config = address, None
+
     def close(self) -> None:
         if self._nodes and self._nodes[0] != os.getpid():
             _inherited.append(self._nodes[1])
@@ -60,7 +66,7 @@ class Connection:
     @property
     def config(self) -> Config:
         if self._config is None:
-            self._config = Config(self._settings)
+            self._config = Config(self._settings, self.redirected_to)
         return self._config
 
     @property

@@ -84,9 +84,13 @@ def _bearer(field: str, key: str) -> str:
 class Config:
     """Validated settings, completed from the environment."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: Settings, test_server: str | None = None) -> None:
         given: dict[str, object] = {name: os.environ.get(variable) or None for name, variable in _VARIABLES.items()}
         given |= {name: value for name, value in settings.items() if value is not None}
+        if test_server:
+            # A test server has neither TLS nor authentication.
+            given |= dict.fromkeys(("key", "key_file", "ca", "certificate", "private_key"))
+            given |= {"address": test_server, "discover": True}
         values: Settings = given  # type: ignore[assignment]
 
         address = values.get("address")

@@ -13,13 +13,14 @@ import django
 import pytest
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import CommandError, call_command
+from django.db import connection, connections, transaction
 from django.tasks import TaskResultStatus, default_task_backend
 from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
 from django.test import override_settings
 from harness import SOURCE, TESTS, TIMEOUT, WorkerProcess, environment, eventually, is_alive
 
 import muster
-from muster.django import Backend
+from muster.django import Backend, worker_app
 
 os.environ["DJANGO_SETTINGS_MODULE"] = "shop_settings"
 django.setup()
@@ -119,12 +120,45 @@ def test_only_tasks_are_run(client):
             default_task_backend.get_result(result_id)
 
 
+def test_outbox_follows_the_transaction(client, postgres):
+    connections["orders"].settings_dict["PORT"] = postgres.port
+    add = shop.add.using(backend="outbox")
+    with transaction.atomic("orders"):
+        with pytest.raises(shop.Declined), transaction.atomic("orders"):
+            rolled_back = add.enqueue(1, 1)
+            raise shop.Declined
+        committed = add.enqueue(1, 2)
+        assert postgres.execute("SELECT id FROM muster_outbox") == []
+    connections["orders"].close()
+    eventually(lambda: committed.id in [job.id for job in client.list_jobs()])
+    assert finished(committed).return_value == 3
+    with pytest.raises(TaskResultDoesNotExist):
+        rolled_back.refresh()
+    assert isinstance(client.outbox(connection), muster.Outbox)
+
+
+def test_tasks_on_a_test_server(muster_server, client):
+    muster_server.work(worker_app())
+    result = shop.describe.using(run_after=muster_server.now + timedelta(days=1)).enqueue()
+    muster_server.advance("1d")
+    result.refresh()
+    assert result.return_value == [result.id, 1, "mail"]
+    with pytest.raises(muster.NotFound):
+        client.handle(result.id).get()
+
+
 def test_bad_input():
     with pytest.raises(TypeError):
         shop.add.enqueue(object(), 1)
     with pytest.raises(InvalidTask, match="not valid"):
         shop.add.using(queue_name="other")
-    for options, field in [({"address": "x"}, "address"), ({"job": {"max_attempts": 0}}, "max_attempts")]:
+    for options, field in [
+        ({"address": "x"}, "address"),
+        ({"job": {"max_attempts": 0}}, "max_attempts"),
+        ({"outbox": True}, "outbox: expected a dictionary"),
+        ({"outbox": {"database": "x"}}, "outbox.database: expected one of default, orders"),
+        ({"outbox": {"table": "a b"}}, "table: expected"),
+    ]:
         with pytest.raises(ImproperlyConfigured, match=field):
             Backend("default", {"OPTIONS": options})
     for argument, problem in [("--backend=immediate", "does not use"), ("--queue=other", "does not contain other")]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import abc
 import contextlib
 import multiprocessing
 import os
@@ -22,15 +23,43 @@ Post: TypeAlias = Callable[..., None]
 _EXIT_SECONDS = 2
 
 
-class Process:
-    """One handler process. Threads do its I/O, so that an unresponsive process never blocks the supervisor."""
+class Process(abc.ABC):
+    """A handler process, as the supervisor sees it. `muster.testing` substitutes threads for it."""
 
-    def __init__(self, arguments: tuple[str, str, bool], isolated: bool, post: Post, owner: Processes) -> None:
+    def __init__(self, isolated: bool) -> None:
+        self.pid = os.getpid()
         self.isolated = isolated
         self.ready = False
         self.killed = False
         self.fences: set[int] = set()
         self.outgoing = pb.NodeFrame()
+
+    def flush(self) -> None:
+        if self.outgoing.jobs or self.outgoing.stops:
+            self._send(self.outgoing)
+            self.outgoing = pb.NodeFrame()
+
+    @abc.abstractmethod
+    def _send(self, frame: pb.NodeFrame) -> None: ...
+
+    @abc.abstractmethod
+    def status(self) -> int: ...
+
+    @abc.abstractmethod
+    def request_exit(self) -> None: ...
+
+    @abc.abstractmethod
+    def kill(self) -> None: ...
+
+    @abc.abstractmethod
+    def join(self, timeout: float) -> None: ...
+
+
+class ChildProcess(Process):
+    """Threads do the I/O, so that an unresponsive process never blocks the supervisor."""
+
+    def __init__(self, arguments: tuple[str, str, bool], post: Post, isolated: bool, owner: Processes) -> None:
+        super().__init__(isolated)
         # gRPC's threads and the application's connections would not survive a fork, so processes are spawned.
         spawn = multiprocessing.get_context("spawn")
         self._pipe, remote = spawn.Pipe()
@@ -72,10 +101,8 @@ class Process:
         """Returns the exit status. Call it on the main loop, whose `start` calls can also reap this process."""
         return self._process.exitcode or 0
 
-    def flush(self) -> None:
-        if self.outgoing.jobs or self.outgoing.stops:
-            self._messages.put(self.outgoing.SerializeToString())
-            self.outgoing = pb.NodeFrame()
+    def _send(self, frame: pb.NodeFrame) -> None:
+        self._messages.put(frame.SerializeToString())
 
     def request_exit(self) -> None:
         self._messages.put(b"")
@@ -102,19 +129,17 @@ class Processes:
 
     def __init__(
         self,
-        arguments: tuple[str, str, bool],
-        post: Post,
+        create: Callable[[bool, Processes], Process],
         on_frame: Callable[[Process, pb.WorkerFrame], None],
         on_exit: Callable[[Process, int], None],
     ) -> None:
-        self._arguments = arguments
-        self._post = post
+        self._create = create
         self.on_frame = on_frame
         self._on_exit = on_exit
         self.all: list[Process] = []
 
     def start(self, isolated: bool) -> Process:
-        self.all.append(Process(self._arguments, isolated, self._post, self))
+        self.all.append(self._create(isolated, self))
         return self.all[-1]
 
     def select(self, isolated: bool) -> Process:

@@ -18,6 +18,7 @@ import sys
 import threading
 import traceback
 from collections.abc import Callable
+from concurrent.futures import Future, InvalidStateError
 from multiprocessing.connection import Connection
 from typing import Any, NoReturn
 
@@ -60,7 +61,7 @@ def main(pipe: Connection, target: str, log_level: str, capture_logs: bool) -> N
         configure_logging(log_level)
         if capture_logs:
             logging.getLogger().addHandler(LogCapture())
-        asyncio.run(Runner(app, pipe).serve())
+        _serve(app, pipe)
     except BaseException:
         traceback.print_exc()
         status = 1
@@ -74,15 +75,41 @@ def main(pipe: Connection, target: str, log_level: str, capture_logs: bool) -> N
     os._exit(status)
 
 
+def _serve(app: App, pipe: Connection) -> None:
+    def send(frame: pb.WorkerFrame) -> None:
+        with contextlib.suppress(OSError):  # The reader notices that the supervisor is gone.
+            pipe.send_bytes(frame.SerializeToString())
+
+    def receive() -> None:
+        try:
+            # An empty message requests an orderly exit.
+            while data := pipe.recv_bytes():
+                runner.dispatch(pb.NodeFrame.FromString(data))
+        except (EOFError, OSError):
+            os.killpg(0, signal.SIGKILL)
+        except BaseException:
+            traceback.print_exc()
+            os._exit(1)
+        runner.close()
+
+    def on_ready() -> None:
+        # The first message tells the supervisor that this process is ready.
+        pipe.send_bytes(b"")
+        threading.Thread(target=receive, name="muster-inbox", daemon=True).start()
+
+    runner = Runner(app, send)
+    asyncio.run(runner.serve(on_ready))
+
+
 class Outbox:
     """Collects reports and notes, and sends as many per message as have accumulated."""
 
-    def __init__(self, pipe: Connection) -> None:
-        self._pipe = pipe
+    def __init__(self, send: Callable[[pb.WorkerFrame], None]) -> None:
+        self._send = send
         # Reentrant, because a finalizer that logs can run while the lock is held.
         self._lock = threading.RLock()
         self._send_lock = threading.RLock()
-        self._wakeups: queue.SimpleQueue[None] = queue.SimpleQueue()
+        self._wakeups: queue.SimpleQueue[bool] = queue.SimpleQueue()
         self._awake = False
         self._reports: list[pb.AttemptReport] = []
         self._notes: dict[int, Notes] = {}
@@ -109,14 +136,16 @@ class Outbox:
             self._reports.append(report)
             self._wake()
 
+    def close(self) -> None:
+        self._wakeups.put(False)
+
     def _wake(self) -> None:
         if not self._awake:
             self._awake = True
-            self._wakeups.put(None)
+            self._wakeups.put(True)
 
     def _run(self) -> None:
-        while True:
-            self._wakeups.get()
+        while self._wakeups.get():
             self._flush()
 
     def _flush(self) -> None:
@@ -127,49 +156,43 @@ class Outbox:
                 changed, self._changed = self._changed, {}
                 notes = [notes.take(job_id, fence) for fence, (job_id, notes) in changed.items()]
             if reports or notes:
-                with contextlib.suppress(OSError):  # The reader notices that the supervisor is gone.
-                    self._pipe.send_bytes(pb.WorkerFrame(reports=reports, notes=notes).SerializeToString())
+                self._send(pb.WorkerFrame(reports=reports, notes=notes))
 
 
 class Runner:
-    def __init__(self, app: App, pipe: Connection) -> None:
+    def __init__(self, app: App, send: Callable[[pb.WorkerFrame], None]) -> None:
         self._app = app
-        self._pipe = pipe
-        self._outbox = Outbox(pipe)
-        self._queue: queue.SimpleQueue[tuple[Handler, Context]] = queue.SimpleQueue()
+        self.outbox = Outbox(send)
+        self._closed: Future[None] = Future()
+        self._queue: queue.SimpleQueue[tuple[Handler, Context] | None] = queue.SimpleQueue()
         self._threads = 0
         self._blocking: set[int] = set()
         self._tasks: dict[int, asyncio.Task[None]] = {}
         self._started: set[int] = set()
 
-    async def serve(self) -> None:
+    async def serve(self, on_ready: Callable[[], None]) -> None:
+        """Opens the application's resources, and runs the jobs that `dispatch` receives until `close`."""
         self._loop = asyncio.get_running_loop()
-        self._closed = asyncio.Event()
-        async with contextlib.AsyncExitStack() as stack:
-            for resource in self._app._resources:
-                await resource._open(stack)
-            # The first message tells the supervisor that this process is ready.
-            self._pipe.send_bytes(b"")
-            threading.Thread(target=self._receive, name="muster-inbox", daemon=True).start()
-            await self._closed.wait()
-
-    def _receive(self) -> None:
         try:
-            # An empty message requests an orderly exit.
-            while data := self._pipe.recv_bytes():
-                self._dispatch(pb.NodeFrame.FromString(data))
-        except (EOFError, OSError):
-            os.killpg(0, signal.SIGKILL)
-        except BaseException:
-            traceback.print_exc()
-            os._exit(1)
-        self._loop.call_soon_threadsafe(self._closed.set)
+            async with contextlib.AsyncExitStack() as stack:
+                for resource in self._app._resources:
+                    await resource._open(stack)
+                on_ready()
+                await asyncio.wrap_future(self._closed)
+        finally:
+            self.outbox.close()
+            for _ in range(self._threads):
+                self._queue.put(None)
 
-    def _dispatch(self, frame: pb.NodeFrame) -> None:
+    def close(self) -> None:
+        with contextlib.suppress(InvalidStateError):
+            self._closed.set_result(None)
+
+    def dispatch(self, frame: pb.NodeFrame) -> None:
         coroutines = []
         for job in frame.jobs:
             handler = self._app._find_handler(job.kind, job.schema_version)
-            context = self._outbox.running[job.fence] = Context(job, self._app._connection, self._outbox)
+            context = self.outbox.running[job.fence] = Context(job, self._app._connection, self.outbox)
             if handler is None:
                 self._fail(context, LookupError(f"the application no longer has a handler for {job.kind!r}"))
             elif handler.is_async:
@@ -183,14 +206,14 @@ class Runner:
             self._threads += 1
             threading.Thread(target=self._work, name=f"muster-handler-{self._threads}", daemon=True).start()
         for stop in frame.stops:
-            if stopped := self._outbox.running.get(stop.fence):
+            if stopped := self.outbox.running.get(stop.fence):
                 stopped._stop(_STOP_REASONS[stop.reason])
                 self._loop.call_soon_threadsafe(self._cancel_task, stop.fence)
 
     def _work(self) -> None:
-        while True:
+        while attempt := self._queue.get():
             # A fresh set of context variables keeps one job's values from leaking into the next.
-            contextvars.Context().run(self._run_blocking, *self._queue.get())
+            contextvars.Context().run(self._run_blocking, *attempt)
 
     def _run_blocking(self, handler: Handler, context: Context) -> None:
         try:
@@ -224,7 +247,7 @@ class Runner:
             del self._tasks[context.fence]
 
     def _succeed(self, context: Context, result: Any) -> None:
-        self._outbox.report(success_report(context, result))
+        self.outbox.report(success_report(context, result))
 
     def _fail(self, context: Context, error: BaseException) -> None:
         if not context.stop_reason and not isinstance(error, Snooze | Throttled):
@@ -235,4 +258,4 @@ class Runner:
         except Exception as problem:
             # For example, a subclass of Snooze whose constructor did not set the delay.
             report = failure_report(context, problem)
-        self._outbox.report(report)
+        self.outbox.report(report)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+import functools
 import logging
 import queue
 import threading
@@ -16,7 +17,7 @@ from .._errors import ClusterError, WorkerError
 from .._proto import workers_pb2 as pb
 from .._status import Failure, silent
 from .pool import Pool
-from .processes import Process, Processes
+from .processes import ChildProcess, Process, Processes
 from .session import Session, open_session
 
 log = logging.getLogger("muster")
@@ -53,8 +54,7 @@ class Supervisor:
         self._app = app
         self._plan = plan
         self._events = events
-        arguments = (plan.target, plan.log_level, plan.capture_logs)
-        self._processes = Processes(arguments, self._post, self._on_process_frame, self._on_process_exit)
+        self._processes = self._create_processes()
         self._pool = Pool(app, plan.hello.slots, plan.prefetch, self._processes)
         # The session that receives jobs is one of the open sessions. The others are on drained nodes.
         self._current: Session | None = None
@@ -67,6 +67,11 @@ class Supervisor:
         self._phase_ends = float("inf")
         self._error: Exception | None = None
         self._done = threading.Event()
+
+    def _create_processes(self) -> Processes:
+        arguments = (self._plan.target, self._plan.log_level, self._plan.capture_logs)
+        create = functools.partial(ChildProcess, arguments, self._post)
+        return Processes(create, self._on_process_frame, self._on_process_exit)
 
     def _post(self, function: Callable[..., None], *arguments: Any) -> None:
         self._events.put((function, *arguments))

@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from .. import _values as check
+from .._app import App
 from .._errors import WorkerError
 from .._nodes import MESSAGE_BYTES_MAX
 from .._proto import workers_pb2 as pb
@@ -80,17 +81,20 @@ class Worker:
         configure_logging(self._plan.log_level)
         # Invalid settings must fail here, not in a background thread.
         _ = app._connection.nodes
-        self._plan.hello.ClearField("kinds")
-        for handler in app._handlers.values():
-            low, high = handler.versions
-            self._plan.hello.kinds.add(kind=handler.kind, min_version=low, max_version=high)
         previous = {number: signal.signal(number, lambda *_: self.stop()) for number in numbers}
         try:
-            Supervisor(app, self._plan, self._events).run()
+            Supervisor(app, self._plan_for(app), self._events).run()
         finally:
             self._events = queue.SimpleQueue()
             for number, action in previous.items():
                 signal.signal(number, action)
+
+    def _plan_for(self, app: App) -> Plan:
+        self._plan.hello.ClearField("kinds")
+        for handler in app._handlers.values():
+            low, high = handler.versions
+            self._plan.hello.kinds.add(kind=handler.kind, min_version=low, max_version=high)
+        return self._plan
 
     def stop(self) -> None:
         """Starts a graceful shutdown, from any thread. A second call hands back running jobs immediately."""

@@ -4,5 +4,6 @@ Add `muster.django` to `INSTALLED_APPS`, and set the `BACKEND` in `TASKS` to `mu
 """
 
 from ._backend import Backend
+from ._worker import worker_app
 
-__all__ = ["Backend"]
+__all__ = ["Backend", "worker_app"]

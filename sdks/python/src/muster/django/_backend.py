@@ -58,8 +58,7 @@ class Backend(BaseTaskBackend):
         try:
             for name in self.options.keys() - {"client", "job", "outbox"}:
                 raise InvalidArgument(name, "unknown option; the options are client, job and outbox")
-            self.client_settings = self.options.get("client", {})
-            self.client = shared_client(self.client_settings)
+            self.client = shared_client(self.options.get("client", {}))
             self._job_options: dict[str, Any] = {**_JOB_DEFAULTS, **self.options.get("job", {})}
             for name in self._job_options.keys() & _PER_TASK:
                 raise InvalidArgument(name, "cannot be set for all jobs")

@@ -9,8 +9,9 @@ from typing import Any
 
 import django
 from django.apps import apps
+from django.core.exceptions import ImproperlyConfigured
 from django.db import close_old_connections
-from django.tasks import TaskContext, TaskResult, TaskResultStatus, task_backends
+from django.tasks import DEFAULT_TASK_BACKEND_ALIAS, TaskContext, TaskResult, TaskResultStatus, task_backends
 from django.tasks.base import TaskError
 from django.tasks.signals import task_finished, task_started
 from django.utils import timezone
@@ -30,10 +31,22 @@ ISOLATE_VARIABLE = "MUSTER_DJANGO_ISOLATE"
 def create_app() -> App:
     if not apps.ready:
         django.setup()
-    backend: Backend = task_backends[os.environ[ALIAS_VARIABLE]]
-    app = App(**backend.client_settings)
+    return _build_app(task_backends[os.environ[ALIAS_VARIABLE]], isolate=bool(os.environ[ISOLATE_VARIABLE]))
 
-    @app.raw_handler("*", versions=(VERSION, VERSION), isolate=bool(os.environ[ISOLATE_VARIABLE]))
+
+def worker_app(alias: str = DEFAULT_TASK_BACKEND_ALIAS) -> App:
+    """Returns the application that runs a backend's tasks, for `muster.testing.Server.work`."""
+    backend = task_backends[alias]
+    if not isinstance(backend, Backend):
+        raise ImproperlyConfigured(f"TASKS[{alias!r}] does not use muster.django.Backend")
+    return _build_app(backend, isolate=False)
+
+
+def _build_app(backend: Backend, isolate: bool) -> App:
+    app = App()
+    app._connection = backend.client._connection
+
+    @app.raw_handler("*", versions=(VERSION, VERSION), isolate=isolate)
     def handle(job: Context) -> Any:
         # Database connections have the same lifetime as in a request.
         close_old_connections()

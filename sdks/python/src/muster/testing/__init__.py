@@ -1,6 +1,20 @@
-"""Unit tests for jobs, without a cluster: run a handler with a test context, or record enqueues."""
+"""Tests for jobs: `run` and `record` need no cluster, and `Server` starts a temporary one."""
 
 from ._attempt import Attempt, RecordedJob
+from ._process import ServerError
 from ._recorder import RecordedEvent, Recorder, arun, record, run
+from ._server import Fault, Server, ServerStatus
 
-__all__ = ["Attempt", "RecordedEvent", "RecordedJob", "Recorder", "arun", "record", "run"]
+__all__ = [
+    "Attempt",
+    "Fault",
+    "RecordedEvent",
+    "RecordedJob",
+    "Recorder",
+    "Server",
+    "ServerError",
+    "ServerStatus",
+    "arun",
+    "record",
+    "run",
+]

@@ -136,7 +136,7 @@ class Recorder:
                 return pb.GetJobResponse(job=self._read(request))
             case _:
                 method = type(request).__name__.removesuffix("Request")
-                raise MusterError(f"muster.testing does not support {method}; test this against a real server")
+                raise MusterError(f"muster.testing does not support {method}; test this with muster.testing.Server")
         # Jobs that a running handler enqueues wait for it to finish, so that the recursion depth stays bounded.
         if self._inline:
             self._inline = False
