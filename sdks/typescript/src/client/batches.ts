@@ -1,5 +1,6 @@
 import * as check from "../core/check.js";
 import { newId } from "../core/id.js";
+import { traceSend } from "../core/tracing.js";
 import { BatchService } from "../gen/muster/v1/batches_pb.js";
 import { type BulkOptions, enqueueMany } from "./enqueue.js";
 import type { EnqueuedJob } from "./handle.js";
@@ -112,7 +113,10 @@ export async function openBatch(scope: Scope, options: BatchOptions): Promise<Ba
   );
   const name = check.optional(check.text, "name", options.name, 128);
   const parent = check.optional(check.uuid, "parent", options.parent);
-  await builder.validated;
-  await scope.call(BatchService.method.openBatch, { id, name, parent, onSuccess, onComplete, onFailure }, { id });
+  await builder.pending;
+  await traceSend(
+    [onSuccess, onComplete, onFailure].filter((spec) => spec !== undefined),
+    () => scope.call(BatchService.method.openBatch, { id, name, parent, onSuccess, onComplete, onFailure }, { id }),
+  );
   return new BatchHandle(scope, id);
 }

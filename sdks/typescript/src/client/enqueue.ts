@@ -1,5 +1,6 @@
 import * as check from "../core/check.js";
 import { InvalidArgumentError, MusterError, type RequestError } from "../core/errors.js";
+import { traceSend } from "../core/tracing.js";
 import type { JobSpecJson } from "../gen/muster/v1/jobs_pb.js";
 import { EnqueuedJob } from "./handle.js";
 import type { JobRequest } from "./job.js";
@@ -28,9 +29,10 @@ export class BulkEnqueueError extends MusterError {
 export async function enqueue<Result>(scope: Scope, request: JobRequest<Result>): Promise<EnqueuedJob<Result>> {
   const builder = new SpecBuilder(scope);
   const spec = builder.standalone(request);
-  const { validated } = builder;
-  if (validated) await validated;
-  return new EnqueuedJob(scope.withTenant(spec.tenant), await scope.backend.enqueue(spec), request.job.output);
+  const { pending } = builder;
+  if (pending) await pending;
+  const job = await traceSend([spec], () => scope.backend.enqueue(spec));
+  return new EnqueuedJob(scope.withTenant(spec.tenant), job, request.job.output);
 }
 
 /** Builds the specs of a list of jobs. An error names the position of the invalid job. */
@@ -44,7 +46,7 @@ export async function buildAll(scope: Scope, requests: readonly JobRequest[], ma
       throw new InvalidArgumentError(`jobs[${index}].${error.field}`, error.message.slice(error.field.length + 2));
     }
   });
-  await builder.validated;
+  await builder.pending;
   return specs;
 }
 
@@ -57,11 +59,14 @@ export async function enqueueMany<Result>(
   const atomic = check.boolean("atomic", check.options("options", options, ["atomic"]).atomic ?? false);
   const specs = await buildAll(scope, requests, atomic ? CALL_JOBS_MAX : BULK_JOBS_MAX);
   if (batch !== undefined) for (const spec of specs) spec.batch = batch;
-  const results = (await scope.backend.enqueueMany(specs, atomic)).map((result, index) =>
-    result.status === "fulfilled"
-      ? new EnqueuedJob(scope.withTenant(specs[index]?.tenant), result.value, requests[index]?.job.output)
-      : (result.reason as RequestError),
-  );
-  if (results.every((result) => result instanceof EnqueuedJob)) return results;
-  throw new BulkEnqueueError(results);
+  const send = async (): Promise<EnqueuedJob<Result>[]> => {
+    const results = (await scope.backend.enqueueMany(specs, atomic)).map((result, index) =>
+      result.status === "fulfilled"
+        ? new EnqueuedJob(scope.withTenant(specs[index]?.tenant), result.value, requests[index]?.job.output)
+        : (result.reason as RequestError),
+    );
+    if (results.every((result) => result instanceof EnqueuedJob)) return results;
+    throw new BulkEnqueueError(results);
+  };
+  return traceSend(specs, send, { request: atomic ? specs : undefined });
 }

@@ -1,7 +1,9 @@
 import * as check from "../core/check.js";
 import { eventOwner, toPayload } from "../core/codec.js";
 import { newId } from "../core/id.js";
+import { METADATA_BYTES_MAX } from "../core/limits.js";
 import { DAY } from "../core/time.js";
+import { traceSend } from "../core/tracing.js";
 import { EventService } from "../gen/muster/v1/events_pb.js";
 import { EnqueuedJob } from "./handle.js";
 import { type AnyJob, checkDefinition } from "./job.js";
@@ -36,7 +38,7 @@ export interface EventRule {
   job: AnyJob;
   /** Metadata that the event must have. A trailing `*` in a value matches any suffix. */
   filter?: Record<string, string>;
-  options?: Omit<JobOptions, "waitFor"> & { delay?: check.Duration };
+  options?: Omit<JobOptions, "waitFor" | "compress"> & { delay?: check.Duration };
 }
 
 /** Events, and the rules that turn them into jobs. */
@@ -52,11 +54,12 @@ export class Events {
     check.options("options", options, ["id", "key", "metadata", "keepFor"]);
     const { codec, tenant = "default" } = this.#scope;
     const id = check.text("id", options.id ?? newId(), 128, 1);
+    // The jobs that rules create inherit the event's metadata, and with it the trace context.
+    const inherited = { id, metadata: check.optional(check.pairs, "metadata", options.metadata, METADATA_BYTES_MAX) };
     const request = {
       id,
       name: check.name("name", name),
       key: check.optional(check.text, "key", options.key, 256),
-      metadata: check.optional(check.pairs, "metadata", options.metadata, 1024),
       keepFor: check.optional(check.duration, "keepFor", options.keepFor, 0, DAY),
       payload: codec.sealPayload(eventOwner(tenant, name), id, toPayload("payload", payload)),
     };
@@ -64,7 +67,11 @@ export class Events {
       existed = false,
       jobs = [],
       woken = 0,
-    } = await this.#scope.call(EventService.method.publishEvent, request, { id });
+    } = await traceSend(
+      [inherited],
+      () => this.#scope.call(EventService.method.publishEvent, { ...request, ...inherited }, { id }),
+      { event: name },
+    );
     return {
       id,
       existed,

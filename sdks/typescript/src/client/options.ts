@@ -1,6 +1,7 @@
 import * as check from "../core/check.js";
 import type { Duration } from "../core/check.js";
 import { InvalidArgumentError } from "../core/errors.js";
+import { METADATA_BYTES_MAX } from "../core/limits.js";
 import { SECOND } from "../core/time.js";
 import type { BackoffJson, EventWaitJson, JobSpecJson, LimitKeyJson, UniqueJson } from "../gen/muster/v1/jobs_pb.js";
 
@@ -71,6 +72,8 @@ export interface JobOptions {
   unique?: Unique;
   /** The job stays blocked until this event is published. */
   waitFor?: EventWait;
+  /** Compress the payload with Zstandard if that makes it smaller. Workers of release 0.2 cannot read such a payload. */
+  compress?: boolean;
 }
 
 /** Options that apply to one job only. */
@@ -181,7 +184,7 @@ const JOB_ENCODERS: Encoders<JobOptions> = {
   deadline: (value) => ({ deadline: check.duration("deadline", value, SECOND, check.DECADE) }),
   requiredLabels: (value) => ({ requiredLabels: check.pairs("requiredLabels", value) }),
   preferredLabels: (value) => ({ preferredLabels: check.pairs("preferredLabels", value) }),
-  metadata: (value) => ({ metadata: check.pairs("metadata", value, 1024) }),
+  metadata: (value) => ({ metadata: check.pairs("metadata", value, METADATA_BYTES_MAX) }),
   tags: (value) => ({ tags: check.list("tags", value, 16).map(tag) }),
   limitKeys: (value) => ({ limitKeys: check.list("limitKeys", value, 8).map(limitKey) }),
   cost: (value) => ({ cost: check.integer("cost", value, 1, COST_MAX) }),
@@ -190,6 +193,10 @@ const JOB_ENCODERS: Encoders<JobOptions> = {
   orderingPolicy: (value) => ({ orderingPolicy: check.choice("orderingPolicy", value, ORDERING_POLICIES) }),
   unique: (value) => ({ unique: unique(value) }),
   waitFor: (value) => ({ waitFor: eventWait(value) }),
+  compress: (value) => {
+    check.boolean("compress", value);
+    return {};
+  },
 };
 
 const ENCODERS: Encoders<JobOptions & InstanceOptions> = {

@@ -102,7 +102,7 @@ export class Schedules {
       catchUp: check.optional(catchUp, "catchUp", options.catchUp),
       job: builder.nested(job, "a schedule", name),
     };
-    await builder.validated;
+    await builder.pending;
     return scheduleInfo(
       (await this.#scope.call(ScheduleService.method.updateSchedule, { schedule, createMissing: true })).schedule,
     );

@@ -1,6 +1,6 @@
 import type { DescMethod } from "@bufbuild/protobuf";
 import * as check from "../core/check.js";
-import { type Codec, fromPayload, toPayload } from "../core/codec.js";
+import { type Codec, compressPayload, fromPayload, type Payload, toPayload } from "../core/codec.js";
 import { InvalidArgumentError } from "../core/errors.js";
 import { newId, newNonce } from "../core/id.js";
 import { validate } from "../core/json.js";
@@ -9,7 +9,7 @@ import type { Backend, CallOptions, Request, Response } from "../net/backend.js"
 import { checkDefinition, type EnqueueOptions, type JobRequest } from "./job.js";
 import { encodeOptions } from "./options.js";
 
-/** Runs for every job that a client describes, and may return changed options, for example with tracing metadata. */
+/** Runs for every job that a client describes, and may return changed options, for example with additional metadata. */
 export type EnqueueMiddleware = (job: {
   kind: string;
   input: unknown;
@@ -52,15 +52,15 @@ export class Scope {
   }
 }
 
-/** Validates, serialises and encrypts the jobs of one request. Await `validated` before sending them. */
+/** Validates, serialises, compresses and encrypts the jobs of one request. Await `pending` before sending them. */
 export class SpecBuilder {
-  readonly #validations: Promise<unknown>[] = [];
+  readonly #pending: Promise<unknown>[] = [];
 
   constructor(private readonly scope: Scope) {}
 
-  /** Pending checks of asynchronous schemas, if there are any. */
-  get validated(): Promise<unknown> | undefined {
-    return this.#validations.length > 0 ? Promise.all(this.#validations) : undefined;
+  /** Asynchronous schema checks and compressions, if there are any. */
+  get pending(): Promise<unknown> | undefined {
+    return this.#pending.length > 0 ? Promise.all(this.#pending) : undefined;
   }
 
   /** A job with an id and a nonce, which stay the same in all retries. */
@@ -71,6 +71,12 @@ export class SpecBuilder {
   /** A job inside another object. `call` must be the same when the caller repeats the request. */
   nested(request: JobRequest, place: Place, call: string): JobSpecJson {
     return this.#build(request, this.scope.tenant, place, call);
+  }
+
+  #defer(work: Promise<unknown>): void {
+    // Nothing awaits the work if a later job of the request is invalid.
+    work.catch(() => {});
+    this.#pending.push(work);
   }
 
   #options(request: JobRequest): EnqueueOptions {
@@ -102,16 +108,17 @@ export class SpecBuilder {
       spec.tenant ??= tenant;
     }
 
-    const payload = toPayload("input", request.input);
+    const payload = toPayload("input", request.input, options.compress);
     // The schema sees the value as the worker will, so a Date that became a string fails here and not in the worker.
     const checked = schema && validate("input", schema, fromPayload("input", payload));
-    if (checked instanceof Promise) {
-      checked.catch(() => {});
-      this.#validations.push(checked);
-    }
+    if (checked instanceof Promise) this.#defer(checked);
     const owner = { tenant: spec.tenant ?? tenant ?? "default", kind };
     const distinction = call ?? spec.idempotencyKey ?? spec.id ?? "";
-    spec.payload = this.scope.codec.sealPayload(owner, distinction, payload);
+    const seal = (plain: Payload): void => {
+      spec.payload = this.scope.codec.sealPayload(owner, distinction, plain);
+    };
+    if (options.compress) this.#defer(compressPayload("input", payload).then(seal));
+    else seal(payload);
     if (onCancel !== undefined) spec.onCancel = this.#build(onCancel, owner.tenant, "an onCancel job", call ?? spec.id);
     this.scope.backend.described?.(spec, all);
     return spec;

@@ -1,5 +1,6 @@
 import * as check from "../core/check.js";
 import { newId } from "../core/id.js";
+import { traceSend } from "../core/tracing.js";
 import {
   type WorkflowJobJson,
   type WorkflowJson,
@@ -120,7 +121,9 @@ export async function runWorkflow(scope: Scope, jobs: WorkflowJobs, options: Wor
       };
     });
   const name = check.optional(check.text, "name", options.name, 128);
-  await builder.validated;
-  await scope.call(WorkflowService.method.runWorkflow, { id, name, jobs: members }, { id });
+  await builder.pending;
+  const request = { id, name, jobs: members };
+  const specs = members.flatMap(({ job }) => job ?? []);
+  await traceSend(specs, () => scope.call(WorkflowService.method.runWorkflow, request, { id }), { request });
   return new WorkflowHandle(scope, id);
 }

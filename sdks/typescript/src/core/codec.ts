@@ -1,15 +1,14 @@
-import { Decompress } from "fzstd";
 import type { PayloadJson } from "../gen/muster/v1/jobs_pb.js";
-import { DecryptionError, InvalidArgumentError, messageOf } from "./errors.js";
+import { DecryptionError, InvalidArgumentError } from "./errors.js";
 import { decodeJson, decodeJsonOrBytes, encodeJson } from "./json.js";
 import type { Keyring, Owner, Purpose } from "./keyring.js";
 import { asBuffer, fromBase64, toBase64, truncate, truncateMiddle, utf8 } from "./text.js";
+import { compress, decompress, DECOMPRESSED_BYTES_MAX } from "./zstd.js";
 
 const PAYLOAD_PREFIX = "application/vnd.muster.encrypted;key=";
 const RESULT_PREFIX = "\0encrypted;key=";
 const TEXT_PREFIX = "encrypted;key=";
 const PAYLOAD_BYTES_MAX = 16 << 20;
-const DECOMPRESSED_BYTES_MAX = 64 << 20;
 /** The longest error message or log line whose encrypted form fits in the cluster's 4 KiB. */
 const ENCRYPTED_TEXT_BYTES_MAX = 2900;
 const DETAILS_BYTES_MAX = 16 << 10;
@@ -27,30 +26,28 @@ export function eventOwner(tenant: string, event: string): Owner {
   return { tenant, kind: `event:${event}` };
 }
 
-export function toPayload(field: string, value: unknown): Payload {
+function checkSize(field: string, payload: Payload, max: number): Payload {
+  if (payload.data.length <= max) return payload;
+  const when = payload.compressed ? " after compression" : "";
+  throw new InvalidArgumentError(field, `expected at most ${max} bytes${when}, got ${payload.data.length}`);
+}
+
+/** A payload that is going to be compressed may be larger. */
+export function toPayload(field: string, value: unknown, compressible = false): Payload {
   const payload =
     value instanceof Uint8Array
       ? { data: value, contentType: "application/octet-stream" }
       : { data: encodeJson(field, value), contentType: "application/json" };
-  if (payload.data.length > PAYLOAD_BYTES_MAX) {
-    throw new InvalidArgumentError(field, `expected at most ${PAYLOAD_BYTES_MAX} bytes, got ${payload.data.length}`);
-  }
-  return payload;
+  return checkSize(field, payload, compressible ? DECOMPRESSED_BYTES_MAX : PAYLOAD_BYTES_MAX);
 }
 
-function decompress(field: string, data: Uint8Array): Uint8Array {
-  const chunks: Uint8Array[] = [];
-  let size = 0;
-  try {
-    new Decompress((chunk) => {
-      size += chunk.length;
-      if (size > DECOMPRESSED_BYTES_MAX) throw new RangeError(`it exceeds ${DECOMPRESSED_BYTES_MAX} bytes`);
-      chunks.push(chunk);
-    }).push(data, true);
-  } catch (error) {
-    throw new InvalidArgumentError(field, `cannot be decompressed: ${messageOf(error)}`);
-  }
-  return Buffer.concat(chunks);
+/** Compresses a payload, unless that would not make it smaller. */
+export async function compressPayload(field: string, { data, contentType }: Payload): Promise<Payload> {
+  // The caller may reuse its buffer while the library loads.
+  const plain = new Uint8Array(data);
+  const packed = await compress(plain);
+  const compressed = packed.length < plain.length;
+  return checkSize(field, { data: compressed ? packed : plain, contentType, compressed }, PAYLOAD_BYTES_MAX);
 }
 
 /** The value of a decrypted payload: parsed JSON, or the bytes for any other content type. */
@@ -65,8 +62,9 @@ export class Codec {
   constructor(readonly keyring: Keyring | undefined) {}
 
   /** `call` identifies the request, so that the cluster recognises a retry by the digest. */
-  sealPayload(owner: Owner, call: string, { data, contentType }: Payload): PayloadJson {
-    if (!this.keyring) return { data: toBase64(data), contentType };
+  sealPayload(owner: Owner, call: string, { data, contentType, compressed }: Payload): PayloadJson {
+    const encoding = compressed ? ({ encoding: "ENCODING_ZSTD" } as const) : undefined;
+    if (!this.keyring) return { data: toBase64(data), contentType, ...encoding };
     const type = utf8(contentType);
     const { bytes, digest } = this.keyring.seal(
       "payload",
@@ -74,7 +72,12 @@ export class Codec {
       call,
       Buffer.concat([Uint8Array.of(type.length), type, data]),
     );
-    return { data: toBase64(bytes), contentType: PAYLOAD_PREFIX + this.keyring.current, digest: String(digest) };
+    return {
+      data: toBase64(bytes),
+      contentType: PAYLOAD_PREFIX + this.keyring.current,
+      digest: String(digest),
+      ...encoding,
+    };
   }
 
   /** `event` names the event that created the job, whose payload the job may carry. */

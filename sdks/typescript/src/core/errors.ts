@@ -1,3 +1,5 @@
+import { types } from "node:util";
+
 /** Base class of the errors that this package throws. */
 export class MusterError extends Error {
   override name = "MusterError";
@@ -72,5 +74,6 @@ export class WaitTimeoutError extends MusterError {
 }
 
 export function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
+  // In the sandbox of Jest, errors from Node.js itself are not instances of the global Error.
+  return error instanceof Error || types.isNativeError(error) ? error.message : String(error);
 }

@@ -2,6 +2,7 @@
 
 import { setImmediate } from "node:timers";
 import { InvalidArgumentError, NotDoneError } from "../core/errors.js";
+import { overheadOf, REQUEST_OVERHEAD_MAX } from "../core/limits.js";
 import { pause } from "../core/time.js";
 import {
   type EnqueuedJson,
@@ -15,8 +16,6 @@ import { CLOSED, type Http, parseDuration } from "./http.js";
 
 const REQUEST_JOBS_MAX = 1000;
 const REQUEST_BYTES_MAX = 4 << 20;
-/** A node accepts 1 MiB of JSON besides the payloads. */
-const REQUEST_OVERHEAD_MAX = 1000 << 10;
 /** While this many requests are in flight, new jobs accumulate for the next one. */
 const IN_FLIGHT_MAX = 4;
 const PENDING_JOBS_MAX = 100_000;
@@ -115,11 +114,9 @@ export class Producer {
 
   #item(spec: JobSpecJson): [Item, Promise<EnqueuedJson>] {
     const json = JSON.stringify(spec);
-    const overhead =
-      1 + Buffer.byteLength(json) - (spec.payload?.data?.length ?? 0) - (spec.onCancel?.payload?.data?.length ?? 0);
     const item: Item = {
       json,
-      overhead,
+      overhead: 1 + overheadOf(json, [spec]),
       retries: new Retries(this.http.settings.timeout, spec.id),
       resolve() {},
       reject() {},

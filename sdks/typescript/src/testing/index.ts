@@ -130,7 +130,10 @@ export async function testJob<Input, Parsed, Output, State = undefined>(
   const memory = new MemoryBackend();
   // Without its schema, the definition lets invalid input reach the worker's own validation.
   const request = { job: { ...checkDefinition(job), input: undefined }, input, options: options.enqueue ?? {} };
-  const stored = memory.add(new SpecBuilder(new Scope(memory, PLAIN, [], undefined)).standalone(request));
+  const builder = new SpecBuilder(new Scope(memory, PLAIN, [], undefined));
+  const spec = builder.standalone(request);
+  await builder.pending;
+  const stored = memory.add(spec);
   const run = (await runAttempt(worker, memory, stored, options)) as JobRun<Output>;
   const others = [...memory.jobs.values()].slice(1).map(({ recorded }) => recorded);
   return { ...run, batchJobs: others.slice(0, others.length - run.children.length) };

@@ -2,28 +2,23 @@ import { format } from "node:util";
 import { buildAll, CALL_JOBS_MAX } from "../client/enqueue.js";
 import { failure, type JobState } from "../client/info.js";
 import type { AnyJob, EnqueueOptions, JobRequest } from "../client/job.js";
-import { type Scope, SpecBuilder } from "../client/scope.js";
+import type { Scope } from "../client/scope.js";
 import * as check from "../core/check.js";
 import { eventOwner, fromPayload, type Payload } from "../core/codec.js";
 import { DecryptionError, InvalidArgumentError, messageOf, RequestError } from "../core/errors.js";
-import { newId } from "../core/id.js";
 import { decodeJson, decodeJsonOrBytes, encodeJson, validate } from "../core/json.js";
 import { NO_BYTES, toBase64, truncate } from "../core/text.js";
 import { now } from "../core/time.js";
+import { traceProcess, traceSend } from "../core/tracing.js";
 import { BatchService } from "../gen/muster/v1/batches_pb.js";
-import {
-  Encoding,
-  type JobSpecJson,
-  JobState as WireState,
-  type Payload as WirePayload,
-} from "../gen/muster/v1/jobs_pb.js";
+import { Encoding, JobState as WireState, type Payload as WirePayload } from "../gen/muster/v1/jobs_pb.js";
 import { type LeasedJob, WorkerService } from "../gen/muster/v1/workers_pb.js";
+import { Children } from "./children.js";
 import type { Handler, JobContext, Middleware, ParentResult, ReceivedEvent } from "./context.js";
 import type { Note, Outcome, Start, StopReason } from "./messages.js";
 import { failureOutcome, JobStopped, Permanent, Retry, workerError } from "./outcome.js";
 
 const RESULT_BYTES_MAX = 64 << 10;
-const CHILDREN_BYTES_MAX = 16 << 20;
 const LINE_BYTES_MAX = 4 << 10;
 /** The cluster keeps 16 KiB of an attempt's log and charges 16 bytes per line, so earlier lines would be dropped anyway. */
 const LINES_MAX = 1024;
@@ -61,7 +56,7 @@ export class Attempt<State> implements JobContext<State> {
   #stopped: JobStopped | undefined;
   #finished = false;
   #stepNames: Set<string> | undefined;
-  #children: { builder: SpecBuilder; specs: JobSpecJson[]; bytes: number } | undefined;
+  #children: Children | undefined;
   #parents: Record<string, ParentResult> | undefined;
 
   readonly id: string;
@@ -216,23 +211,17 @@ export class Attempt<State> implements JobContext<State> {
 
   readonly onSuccess = (job: AnyJob, input: unknown, options: EnqueueOptions = {}): void => {
     if (this.#finished) throw new InvalidArgumentError("onSuccess", "was called after the handler returned");
-    const children = (this.#children ??= { builder: new SpecBuilder(this.#scope), specs: [], bytes: 0 });
-    const spec = children.builder.nested({ job, input, options }, "a child job", newId());
-    // The report is binary, so base64 shrinks by a quarter.
-    const bytes =
-      children.bytes + Buffer.byteLength(JSON.stringify(spec)) - Math.floor((spec.payload?.data?.length ?? 0) / 4);
-    if (children.specs.length === CALL_JOBS_MAX || bytes > CHILDREN_BYTES_MAX) {
-      const message = `${children.specs.length + 1} children with ${bytes} bytes exceed the limit of ${CALL_JOBS_MAX} children with ${CHILDREN_BYTES_MAX} bytes`;
-      throw workerError(Permanent, "ChildRefused", message);
-    }
-    children.specs.push(spec);
-    children.bytes = bytes;
+    (this.#children ??= new Children(this.#scope, this.metadata)).add({ job, input, options });
   };
 
   readonly extendBatch = async (requests: readonly JobRequest[]): Promise<void> => {
     const jobs = await buildAll(this.#scope, requests, CALL_JOBS_MAX);
-    if (jobs.length > 0)
-      await this.#scope.call(BatchService.method.extendBatch, { jobId: this.id, fence: String(this.fence), jobs });
+    if (jobs.length === 0) return;
+    const request = { jobId: this.id, fence: String(this.fence), jobs };
+    await traceSend(jobs, () => this.#scope.call(BatchService.method.extendBatch, request), {
+      request,
+      inherited: this.metadata,
+    });
   };
 
   stop(reason: StopReason): void {
@@ -242,7 +231,22 @@ export class Attempt<State> implements JobContext<State> {
   }
 
   /** Runs the handler inside the middleware. Never rejects. */
-  async run(registration: Registration<State> | undefined, middleware: readonly Middleware<State>[]): Promise<Outcome> {
+  run(registration: Registration<State> | undefined, middleware: readonly Middleware<State>[]): Promise<Outcome> {
+    return traceProcess(
+      this,
+      () => this.#run(registration, middleware),
+      (outcome) => {
+        if (outcome.type !== "failed" || this.stopped) return undefined;
+        // The error messages of encrypted jobs are confidential.
+        return this.#scope.codec.keyring ? { class: outcome.error.class } : outcome.error;
+      },
+    );
+  }
+
+  async #run(
+    registration: Registration<State> | undefined,
+    middleware: readonly Middleware<State>[],
+  ): Promise<Outcome> {
     try {
       if (!registration)
         throw workerError(
@@ -261,10 +265,10 @@ export class Attempt<State> implements JobContext<State> {
       const plain = this.#encode("result", output);
       const schema = registration.job?.output;
       if (schema) await this.#require("Encode", async () => validate("result", schema, decodeJson("result", plain)));
-      const validated = this.#children?.builder.validated;
-      if (validated) await this.#require("ChildRefused", () => validated);
+      const added = this.#children;
+      const children = added && (await this.#require("ChildRefused", () => added.finish()));
       const result = plain.length > 0 ? this.#seal("result", plain, "ResultTooLarge") : undefined;
-      return { type: "succeeded", result, children: this.#children?.specs };
+      return { type: "succeeded", result, children };
     } catch (error) {
       this.#finished = true;
       this.thrown = error;
@@ -272,9 +276,9 @@ export class Attempt<State> implements JobContext<State> {
     }
   }
 
-  async #require(errorClass: string, condition: () => Promise<unknown>): Promise<void> {
+  async #require<T>(errorClass: string, condition: () => Promise<T>): Promise<T> {
     try {
-      await condition();
+      return await condition();
     } catch (error) {
       throw error instanceof InvalidArgumentError ? workerError(Permanent, errorClass, error) : error;
     }

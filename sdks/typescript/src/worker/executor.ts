@@ -1,7 +1,9 @@
 // The main thread's half of a running worker: it starts the attempts that the stream thread assigns.
 
+import { join } from "node:path";
 import { setImmediate } from "node:timers";
 import { MessageChannel, type MessagePort, receiveMessageOnPort, Worker as Thread } from "node:worker_threads";
+import commonjs from "../core/commonjs.cjs";
 import { MusterError, NotDoneError } from "../core/errors.js";
 import type { Attempt, Host } from "./attempt.js";
 import type { FromThread, Note, Outcome, Start, ThreadConfig, ToThread, WorkerStats } from "./messages.js";
@@ -34,7 +36,7 @@ export class Executor<State> implements Host {
     const { port1, port2 } = new MessageChannel();
     this.#port = port1;
     // The application's flags, such as loaders and --input-type, do not apply to the thread.
-    const thread = new Thread(new URL("./thread/main.js", import.meta.url), {
+    const thread = new Thread(join(commonjs.directory(), "../worker/thread/main.js"), {
       workerData: { config, port: port2 },
       transferList: [port2],
       execArgv: [],
