@@ -12,6 +12,7 @@ export {
   type JobRequest,
 } from "./client/job.js";
 export type { Backoff, EventWait, JobOptions, Priority, Unique } from "./client/options.js";
+export type { Outbox, OutboxConnection, OutboxOptions } from "./client/outbox.js";
 export type { CatchUp, ScheduleInfo, ScheduleOptions, Schedules } from "./client/schedules.js";
 export type { EnqueueMiddleware } from "./client/scope.js";
 export type { CancelOptions, WaitOptions } from "./client/wait.js";

@@ -3,6 +3,7 @@ import { type BulkOptions, enqueue, enqueueMany } from "./client/enqueue.js";
 import { Events } from "./client/events.js";
 import { type EnqueuedJob, JobHandle } from "./client/handle.js";
 import { checkDefinition, type EnqueueOptions, type JobDefinition, type JobRequest } from "./client/job.js";
+import { Outbox, type OutboxConnection, type OutboxOptions } from "./client/outbox.js";
 import { Schedules } from "./client/schedules.js";
 import { type EnqueueMiddleware, Scope } from "./client/scope.js";
 import { runWorkflow, WorkflowHandle, type WorkflowJobs, type WorkflowOptions } from "./client/workflows.js";
@@ -83,6 +84,11 @@ export class Muster {
   /** Enqueues many jobs. If some fail, it throws a `BulkEnqueueError` with the result of each. */
   enqueueMany<Result>(jobs: readonly JobRequest<Result>[], options: BulkOptions = {}): Promise<EnqueuedJob<Result>[]> {
     return enqueueMany(this.#scope, jobs, options);
+  }
+
+  /** Enqueues jobs inside the transaction of a PostgreSQL connection. It makes no request to the cluster. */
+  outbox(connection: OutboxConnection, options: OutboxOptions = {}): Outbox {
+    return new Outbox(this.#scope, connection, options);
   }
 
   /** A reference to an existing job. Its definition gives the result a type and a schema. */

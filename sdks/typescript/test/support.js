@@ -11,7 +11,8 @@ import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
-const MUSTER = process.env.MUSTER_BIN;
+export const MUSTER = process.env.MUSTER_BIN;
+export const POSTGRES_BIN = process.env.MUSTER_POSTGRES_BIN;
 for (const name of Object.keys(process.env)) if (name.startsWith("MUSTER_")) delete process.env[name];
 
 export const WAIT = { timeout: "90s" };
@@ -46,8 +47,12 @@ export async function freePort() {
   }
 }
 
-export function start(command, args, env = {}) {
-  const child = spawn(command, args, { env: { ...process.env, ...env }, stdio: ["ignore", "pipe", "pipe"] });
+export function start(command, args, env = {}, options = {}) {
+  const child = spawn(command, args, {
+    env: { ...process.env, ...env },
+    stdio: ["ignore", "pipe", "pipe"],
+    ...options,
+  });
   children.add(child);
   child.output = "";
   for (const stream of [child.stdout, child.stderr]) stream.on("data", (data) => (child.output += data));

@@ -26,5 +26,7 @@ export interface Backend {
   addNode(address: string): void;
   /** Lets a test double see the options from which a spec was built. */
   described?(spec: JobSpecJson, options: object): void;
+  /** Lets a test double record the jobs that an outbox would insert. */
+  replaceOutbox?(specs: JobSpecJson[]): Promise<unknown>;
   close(): Promise<void>;
 }

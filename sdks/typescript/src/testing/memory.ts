@@ -64,6 +64,10 @@ export class MemoryBackend implements Backend {
     return (await this.#enqueue(specs)).map((value) => ({ status: "fulfilled", value }));
   }
 
+  replaceOutbox(specs: JobSpecJson[]): Promise<unknown> {
+    return this.#enqueue(specs);
+  }
+
   async call<M extends DescMethod>(method: M, request: Request<M>): Promise<Response<M>> {
     const {
       id = "",
