@@ -13,13 +13,7 @@ import { InvalidArgumentError } from "./core/errors.js";
 import { Keyring } from "./core/keyring.js";
 import type { Backend } from "./net/backend.js";
 import { Cluster } from "./net/cluster.js";
-import {
-  CONNECTION_OPTIONS,
-  type ConnectionOptions,
-  environment,
-  resolveSettings,
-  type Settings,
-} from "./net/settings.js";
+import { CONNECTION_OPTIONS, type ConnectionOptions, environment, resolveSettings } from "./net/settings.js";
 import type { WorkerOptions } from "./worker/options.js";
 import { Worker } from "./worker/worker.js";
 
@@ -42,16 +36,14 @@ function resolveKeyring(keyring: Keyring | null | undefined): Keyring | undefine
 
 /** A client of a Muster cluster. It connects on first use; create one and share it. */
 export class Muster {
-  /** Undefined in a test double, which has no cluster. */
-  readonly #settings: Settings | undefined;
   readonly #scope: Scope;
   readonly schedules: Schedules;
   readonly events: Events;
 
   constructor(options?: MusterOptions);
   /** @internal */
-  constructor(options: MusterOptions, backend: Backend);
-  constructor(options: MusterOptions = {}, backend?: Backend) {
+  constructor(options: MusterOptions, connect: (tenant: string | undefined) => Backend);
+  constructor(options: MusterOptions = {}, connect?: (tenant: string | undefined) => Backend) {
     check.options("options", options, [...CONNECTION_OPTIONS, "tenant", "keyring", "middleware"]);
     const keyring = resolveKeyring(options.keyring);
     // Ciphertext is bound to its tenant, so a client that encrypts cannot let the cluster choose one.
@@ -63,13 +55,15 @@ export class Muster {
     const middleware = check
       .list("middleware", options.middleware ?? [], 100)
       .map((item) => check.callable("middleware", item));
-    if (!backend) {
-      this.#settings = resolveSettings(options);
-      backend = new Cluster(this.#settings, tenant);
-    }
+    const backend = connect?.(tenant) ?? new Cluster(resolveSettings(options), tenant);
     this.#scope = new Scope(backend, new Codec(keyring), middleware, tenant);
     this.schedules = new Schedules(this.#scope);
     this.events = new Events(this.#scope);
+  }
+
+  /** @internal */
+  get scope(): Scope {
+    return this.#scope;
   }
 
   /** Enqueues a job. It resolves once a majority of the nodes have stored the job. Concurrent calls share requests. */
@@ -118,7 +112,7 @@ export class Muster {
 
   /** Creates a worker. Register its handlers, then call `run`. */
   worker<State = undefined>(options: WorkerOptions<State> = {}): Worker<State> {
-    return new Worker(this.#scope, this.#settings, options);
+    return new Worker(this.#scope, options);
   }
 
   /** Waits for pending enqueues, then aborts all other requests. A process can also exit without calling it. */

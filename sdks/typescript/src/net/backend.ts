@@ -1,5 +1,6 @@
 import type { DescMethod, MessageJsonType } from "@bufbuild/protobuf";
 import type { EnqueuedJson, JobJson, JobSpecJson } from "../gen/muster/v1/jobs_pb.js";
+import type { Settings } from "./settings.js";
 
 export interface CallOptions {
   tenant: string | undefined;
@@ -15,6 +16,8 @@ export type Response<M extends DescMethod> = MessageJsonType<M["output"]>;
 
 /** The operations that a client needs from a cluster. `muster-jobs/testing` implements them in memory. */
 export interface Backend {
+  /** Where workers connect. A test double has no cluster. */
+  readonly settings?: Settings;
   call<M extends DescMethod>(method: M, request: Request<M>, options: CallOptions): Promise<Response<M>>;
   /** Enqueues one job. Concurrent calls share requests. */
   enqueue(spec: JobSpecJson): Promise<EnqueuedJson>;

@@ -1,4 +1,5 @@
 import type { DescMethod } from "@bufbuild/protobuf";
+import { MusterError } from "../core/errors.js";
 import {
   type EnqueuedJson,
   type JobJson,
@@ -17,12 +18,38 @@ export function isFinished(job: JobJson): boolean {
 
 /** The backend that talks to a real cluster. */
 export class Cluster implements Backend {
-  readonly #http: Http;
-  readonly #producer: Producer;
+  #http: Http;
+  #producer: Producer;
+  #redirected = false;
 
-  constructor(settings: Settings, tenant: string | undefined) {
+  constructor(
+    settings: Settings,
+    private readonly tenant: string | undefined,
+  ) {
     this.#http = new Http(settings);
     this.#producer = new Producer(this.#http, tenant);
+  }
+
+  get settings(): Settings {
+    return this.#http.settings;
+  }
+
+  /** Sends all further requests to a test server. Returns a function that restores the original cluster. */
+  redirect(settings: Settings): () => Promise<void> {
+    if (this.#redirected) {
+      throw new MusterError(
+        "The client is already redirected to a test server; concurrent tests need separate clients",
+      );
+    }
+    const original = [this.#http, this.#producer] as const;
+    const target = new Cluster(settings, this.tenant);
+    [this.#http, this.#producer] = [target.#http, target.#producer];
+    this.#redirected = true;
+    return () => {
+      [this.#http, this.#producer] = original;
+      this.#redirected = false;
+      return target.close();
+    };
   }
 
   async call<M extends DescMethod>(method: M, request: Request<M>, options: CallOptions): Promise<Response<M>> {

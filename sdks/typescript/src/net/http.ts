@@ -126,7 +126,8 @@ export class Http {
         { ...headers(this.settings, options.tenant), ...extra },
         timeout,
       );
-      const message: unknown = await response.json();
+      // Under Jest, `response.json()` returns objects of another realm, which fail strict equality checks.
+      const message: unknown = JSON.parse(await response.text());
       this.nodes.succeeded(address);
       void this.nodes.refresh(address);
       return message;

@@ -1,4 +1,4 @@
-// Unit tests of handlers and producers, without a server.
+// Unit tests of handlers and producers without a server, and integration tests with one.
 
 import { AssertionError } from "node:assert";
 import { inspect, isDeepStrictEqual } from "node:util";
@@ -13,6 +13,14 @@ import { MemoryBackend, PLAIN, type RecordedJob } from "./memory.js";
 import { type AttemptOptions, type JobRun, runAttempt } from "./run.js";
 
 export type { AttemptOptions, JobRun, RecordedJob };
+export {
+  type DrainOptions,
+  type Fault,
+  TestServer,
+  type TestServerOptions,
+  type TestServerStatus,
+  withTestServer,
+} from "./server.js";
 
 /** Stops jobs that enqueue each other without end. */
 const RUNS_MAX = 10_000;
@@ -33,7 +41,7 @@ export class TestMuster extends Muster {
 
   constructor(options: Pick<MusterOptions, "tenant" | "middleware"> = {}) {
     const memory = new MemoryBackend();
-    super({ ...check.options("options", options, ["tenant", "middleware"]), keyring: null }, memory);
+    super({ ...check.options("options", options, ["tenant", "middleware"]), keyring: null }, () => memory);
     this.#memory = memory;
   }
 

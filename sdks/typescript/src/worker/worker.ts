@@ -1,8 +1,8 @@
 import { checkDefinition, type JobDefinition, VERSION_MAX } from "../client/job.js";
-import type { Scope } from "../client/scope.js";
+import { Scope } from "../client/scope.js";
 import * as check from "../core/check.js";
 import { InvalidArgumentError, MusterError } from "../core/errors.js";
-import type { Settings } from "../net/settings.js";
+import type { Backend } from "../net/backend.js";
 import { Attempt, type Registration } from "./attempt.js";
 import { captureConsole } from "./console.js";
 import type { Handler, Middleware } from "./context.js";
@@ -38,17 +38,15 @@ function versionRange<State>(kind: string, routes: Route<State>[]): ThreadConfig
 export class Worker<State = undefined> {
   /** @internal */
   readonly scope: Scope;
-  readonly #settings: Settings | undefined;
   readonly #options: WorkerOptions<State>;
   readonly #routes = new Map<string, Route<State>[]>();
   readonly #middleware: Middleware<State>[] = [];
   #executor: Executor<State> | undefined;
 
   /** @internal */
-  constructor(scope: Scope, settings: Settings | undefined, options: WorkerOptions<State>) {
+  constructor(scope: Scope, options: WorkerOptions<State>) {
     resolveOptions(options);
     this.scope = scope;
-    this.#settings = settings;
     this.#options = { ...options };
   }
 
@@ -92,7 +90,8 @@ export class Worker<State = undefined> {
    */
   async run(options: RunOptions = {}): Promise<WorkerStats> {
     this.#requireStopped();
-    if (!this.#settings)
+    const { settings } = this.scope.backend;
+    if (!settings)
       throw new MusterError("A TestMuster has no cluster; use its drain() or runInline() instead of run()");
     check.options("options", options, ["concurrency", "queues", "handleSignals"]);
     const { concurrency = this.#options.concurrency, queues = this.#options.queues, handleSignals = true } = options;
@@ -103,7 +102,7 @@ export class Worker<State = undefined> {
     const config = {
       ...resolveOptions({ ...this.#options, concurrency, queues }),
       kinds,
-      settings: this.#settings,
+      settings,
       tenant: this.scope.tenant,
     };
 
@@ -128,6 +127,18 @@ export class Worker<State = undefined> {
     this.#executor?.shutdown(immediate);
     // `run` reports the error.
     await this.#executor?.done.catch(() => {});
+  }
+
+  /**
+   * A stopped worker with the same handlers and middleware that uses another backend.
+   * @internal
+   */
+  copy(backend: Backend, options: WorkerOptions<State>): Worker<State> {
+    const { codec, middleware, tenant } = this.scope;
+    const copy = new Worker(new Scope(backend, codec, middleware, tenant), { ...this.#options, ...options });
+    for (const [kind, routes] of this.#routes) copy.#routes.set(kind, routes);
+    copy.#middleware.push(...this.#middleware);
+    return copy;
   }
 
   /** @internal */
