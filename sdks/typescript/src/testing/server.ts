@@ -33,7 +33,7 @@ export interface DrainOptions {
   timeout?: Duration;
   /** How long to wait for a missing worker, and in `advance` for a running attempt. Default: 5 s. */
   patience?: Duration;
-  /** The number of workers to wait for. Default: those that `work` has started. */
+  /** The workers to wait for. Default: the number that `work` has started. */
   workers?: number;
 }
 
