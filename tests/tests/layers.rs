@@ -86,12 +86,17 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     ("muster-client", &["muster-link", "muster-proto"]),
     (
+        "muster-outbox",
+        &["muster-net", "muster-proto", "muster-text", "muster-tls"],
+    ),
+    (
         "muster-cli",
         &[
             "muster-object-storage",
             "muster-client",
             "muster-cron",
             "muster-oidc",
+            "muster-outbox",
             "muster-print",
             "muster-server",
             "muster-store",
@@ -99,7 +104,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "muster-tls",
         ],
     ),
-    ("muster-bench", &["muster-client", "muster-print"]),
+    ("muster-bench", &["muster-client", "muster-outbox", "muster-print"]),
     (
         "muster-server",
         &[
@@ -146,6 +151,7 @@ const FENCES: &[(&str, &str)] = &[
     ("object_store", "muster-object-storage"),
     ("fail", "muster-failpoint"),
     ("memmap2", "muster-paging"),
+    ("tokio-postgres", "muster-outbox"),
 ];
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -17,6 +17,7 @@ pub(crate) mod limits;
 mod login;
 mod names;
 pub(crate) mod offline;
+mod outbox;
 pub(crate) mod queues;
 pub(crate) mod schedules;
 mod stats;
@@ -58,6 +59,8 @@ pub enum Command {
     Batch(BatchArgs),
     /// Publish events and manage the rules that enqueue jobs from them
     Event(EventArgs),
+    /// Enqueue jobs from a transactional outbox in PostgreSQL
+    Outbox(OutboxArgs),
     /// Manage tenants and their weights, quotas and guaranteed slots
     Tenant(TenantArgs),
     /// Manage rate and concurrency limits for the cluster, tenants, queues, kinds and keys
@@ -151,6 +154,11 @@ noun!(
     events
 );
 noun!(
+    /// `muster outbox …`
+    OutboxArgs,
+    outbox
+);
+noun!(
     /// `muster tenant …`
     TenantArgs,
     tenants
@@ -242,6 +250,7 @@ pub(crate) async fn run(command: Command, mut root: clap::Command) -> u8 {
         Command::Workflow(args) => args.global.clone(),
         Command::Batch(args) => args.global.clone(),
         Command::Event(args) => args.global.clone(),
+        Command::Outbox(args) => args.global.clone(),
         Command::Tenant(args) => args.global.clone(),
         Command::Limit(args) => args.global.clone(),
         Command::Key(args) => args.global.clone(),
@@ -281,6 +290,7 @@ async fn call(command: Command, global: Global) -> Result<(), Failure> {
         Command::Login(args) => return Box::pin(login::run(args)).await,
         Command::Logout(args) => return Box::pin(login::end(args)).await,
         Command::Admin(args) => return admin::run(global, args.verb).await,
+        Command::Outbox(args) => return Box::pin(outbox::run(global, args.verb)).await,
         other => other,
     };
     let access = global.access()?.renewed().await?;
@@ -316,6 +326,7 @@ async fn call(command: Command, global: Global) -> Result<(), Failure> {
         | Command::Keyring(_)
         | Command::Login(_)
         | Command::Logout(_)
+        | Command::Outbox(_)
         | Command::Tls(_) => Ok(()),
     }
 }
@@ -511,6 +522,9 @@ mod tests {
             "tls issue 2 --host 10.0.0.2,jobs.example --host localhost --days 30",
             "tls issue --client billing",
             "tls show tls/ca.pem tls/node-1.pem -o json",
+            "outbox schema --table app.outbox --tenant shop",
+            "outbox relay --database postgres://app@db/shop --metrics 127.0.0.1:7301",
+            "outbox retry --database postgres://app@db/shop --reason OUTCOME_UNKNOWN",
             "completion fish",
         ];
         for line in lines {
@@ -606,6 +620,8 @@ mod tests {
             "key create --grant shop",
             "key create --role viewer --grant shop=viewer",
             "key revoke",
+            "outbox schema --table a;b",
+            "outbox discard --database postgres://app@db/shop",
             "completion tcsh",
             "top --every 0s",
             "context set",

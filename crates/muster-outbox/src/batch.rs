@@ -1,0 +1,168 @@
+//! Batches of claimed rows, and the conversion of a row to a job.
+
+use std::sync::LazyLock;
+use std::time::{Duration, Instant, SystemTime};
+
+use bytes::Bytes;
+use muster_proto::v1;
+use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor};
+use serde::de::DeserializeSeed;
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+/// The error reason of a row that was unconfirmed for longer than the cluster remembers job ids.
+pub(crate) const OUTCOME_UNKNOWN: &str = "OUTCOME_UNKNOWN";
+/// The error reason of a row whose `options` are not a job.
+const OPTIONS_INVALID: &str = "OPTIONS_INVALID";
+/// How long a claim permits sending. A relay that was frozen must not send rows whose ids the cluster may have forgotten.
+const CLAIM_LIFETIME: Duration = Duration::from_mins(1);
+
+static JOB_SPEC: LazyLock<Option<MessageDescriptor>> = LazyLock::new(|| {
+    let pool = DescriptorPool::decode(muster_proto::DESCRIPTORS).ok()?;
+    pool.get_message_by_name("muster.v1.JobSpec")
+});
+
+/// The reason why a row was not turned into a job.
+#[derive(Clone, Debug)]
+pub(crate) struct Failure {
+    pub reason: String,
+    pub message: String,
+}
+
+impl Failure {
+    pub(crate) fn new(reason: &str, message: impl Into<String>) -> Self {
+        Self {
+            reason: reason.to_owned(),
+            // PostgreSQL cannot store this character.
+            message: message.into().replace('\0', "\\0"),
+        }
+    }
+}
+
+/// The result of relaying one row.
+#[derive(Clone, Debug)]
+pub(crate) enum Outcome {
+    /// The job exists. The row is deleted.
+    Confirmed,
+    /// The row can never succeed unchanged. It is set aside.
+    Rejected(Failure),
+    /// The cluster did not accept the job, but may do so later.
+    Deferred(Failure),
+    /// The job may exist. The row is sent again.
+    Unknown(Failure),
+    /// The row was not sent.
+    Skipped,
+}
+
+impl Outcome {
+    /// Returns true if later rows no longer have to wait for this one.
+    pub(crate) fn is_final(&self) -> bool {
+        matches!(self, Self::Confirmed | Self::Rejected(_))
+    }
+}
+
+/// A claimed row.
+pub(crate) struct Entry {
+    pub seq: i64,
+    pub tenant: String,
+    pub job: Result<v1::JobSpec, Failure>,
+}
+
+/// The time just before a claim, on both clocks: the monotonic clock stops while the machine is suspended, and the wall clock can be
+/// set back.
+#[derive(Clone, Copy)]
+pub(crate) struct ClaimTime(Instant, SystemTime);
+
+impl ClaimTime {
+    pub(crate) fn now() -> Self {
+        Self(Instant::now(), SystemTime::now())
+    }
+
+    pub(crate) fn has_expired(self) -> bool {
+        self.0.elapsed().max(self.1.elapsed().unwrap_or_default()) > CLAIM_LIFETIME
+    }
+}
+
+/// The rows of one claim, grouped by tenant and in insertion order within each tenant.
+pub(crate) struct Batch {
+    pub claim: i64,
+    pub claimed_at: ClaimTime,
+    pub entries: Vec<Entry>,
+}
+
+impl Batch {
+    /// Converts the result of `claim.sql`. Returns `None` if there are no rows.
+    pub(crate) fn decode(rows: &[Row], claimed_at: ClaimTime) -> Result<Option<Self>, tokio_postgres::Error> {
+        let Some(first) = rows.first() else { return Ok(None) };
+        // Consecutive rows often have the same options.
+        let mut parsed = (None, Ok(v1::JobSpec::default()));
+        let mut entries = Vec::with_capacity(rows.len());
+        for row in rows {
+            let options: Option<&str> = row.try_get(8)?;
+            if options != parsed.0 {
+                parsed = (options, parse_options(options.unwrap_or("{}")));
+            }
+            let tenant: &str = row.try_get(2)?;
+            let job = match parsed.1.clone() {
+                _ if row.try_get(9)? => Err(Failure::new(
+                    OUTCOME_UNKNOWN,
+                    "the row was sent 24 hours ago or more without a confirmation, so sending it again could create a second job",
+                )),
+                Ok(job) if !job.tenant.is_empty() && job.tenant != tenant => Err(Failure::new(
+                    OPTIONS_INVALID,
+                    format!("options.tenant differs from the tenant column, which is {tenant:?}"),
+                )),
+                Ok(job) => Ok(with_columns(job, row)?),
+                Err(message) => Err(Failure::new(OPTIONS_INVALID, message)),
+            };
+            entries.push(Entry {
+                seq: row.try_get(1)?,
+                tenant: tenant.to_owned(),
+                job,
+            });
+        }
+        Ok(Some(Self {
+            claim: first.try_get(0)?,
+            claimed_at,
+            entries,
+        }))
+    }
+
+    /// Returns the entries of each tenant.
+    pub(crate) fn by_tenant(&self) -> impl Iterator<Item = &[Entry]> {
+        self.entries.chunk_by(|a, b| a.tenant == b.tenant)
+    }
+}
+
+fn with_columns(mut job: v1::JobSpec, row: &Row) -> Result<v1::JobSpec, tokio_postgres::Error> {
+    job.id = row.try_get::<_, Uuid>(3)?.to_string();
+    job.kind = row.try_get(4)?;
+    if let Some(queue) = row.try_get(5)? {
+        job.queue = queue;
+    }
+    if let Some(key) = row.try_get(6)? {
+        job.ordering_key = key;
+    }
+    if let Some(json) = row.try_get::<_, Option<&str>>(7)? {
+        job.payload = Some(v1::Payload {
+            data: Bytes::copy_from_slice(json.as_bytes()),
+            content_type: "application/json".to_owned(),
+            ..v1::Payload::default()
+        });
+    }
+    Ok(job)
+}
+
+/// Parses a job in the API's JSON form.
+fn parse_options(json: &str) -> Result<v1::JobSpec, String> {
+    let descriptor = JOB_SPEC.clone().ok_or("this build has no descriptor for JobSpec")?;
+    let mut track = serde_path_to_error::Track::new();
+    let mut input = serde_json::Deserializer::from_str(json);
+    let parsed = descriptor.deserialize(serde_path_to_error::Deserializer::new(&mut input, &mut track));
+    let message: DynamicMessage = parsed.map_err(|error| {
+        let path = track.path().to_string();
+        let separator = if path == "." { "" } else { "." };
+        format!("options{separator}{}: {error}", path.trim_matches('.'))
+    })?;
+    message.transcode_to().map_err(|error| format!("options: {error}"))
+}

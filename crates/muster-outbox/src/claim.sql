@@ -1,0 +1,23 @@
+-- Selects the next batch and records it as a claim. It follows tenants.sql.
+-- $1: tenants to skip. $2: rows that are being sent. $3: maximum number of rows. $4: size at which the batch is full.
+, ready AS (
+    SELECT tenant, random() AS turn FROM tenants WHERE tenant <> ALL ($1::text[]) ORDER BY turn LIMIT 256
+), candidates AS (
+    SELECT turn, oldest.*, sum(bytes) OVER (ORDER BY turn, oldest.tenant, seq ROWS UNBOUNDED PRECEDING) - bytes AS bytes_before
+    FROM ready, LATERAL (
+        -- With an equality, the planner could use the primary key and scan the backlogs of other tenants.
+        SELECT * FROM {table}
+        WHERE tenant BETWEEN ready.tenant AND ready.tenant AND error_reason IS NULL AND seq <> ALL ($2::bigint[])
+        ORDER BY tenant, seq
+        LIMIT (SELECT $3::bigint / count(*) FROM ready)
+    ) oldest
+), batch AS (
+    SELECT * FROM candidates WHERE bytes_before < $4::bigint
+), claim AS (
+    INSERT INTO {claims} (seqs) SELECT array_agg(seq) FROM batch HAVING count(*) > 0 RETURNING claim
+)
+SELECT (SELECT claim FROM claim), seq, tenant, id, kind, queue, ordering_key, payload::text, options::text,
+    -- The margin covers the lifetime of the claim and differences between clocks.
+    coalesce(sent_at < now() - interval '23 hours 55 minutes', false)
+FROM batch
+ORDER BY turn, tenant, seq

@@ -1,0 +1,83 @@
+//! Lists, retries and discards the rows that were set aside.
+
+use std::time::SystemTime;
+
+use uuid::Uuid;
+
+use crate::batch::OUTCOME_UNKNOWN;
+use crate::database::with_timeout;
+use crate::{Connection, Error, Table};
+
+const SELECTED: &str = "error_reason IS NOT NULL AND (cardinality($1::uuid[]) = 0 OR id = ANY ($1))
+    AND ($2::text IS NULL OR tenant = $2) AND ($3::text IS NULL OR error_reason = $3)";
+
+/// Selects among the rows that were set aside. An empty field matches every row.
+#[derive(Debug, Default)]
+pub struct Selection {
+    /// The job ids of the rows.
+    pub ids: Vec<Uuid>,
+    /// The tenant of the rows.
+    pub tenant: Option<String>,
+    /// The error reason of the rows.
+    pub reason: Option<String>,
+}
+
+/// A row that was set aside.
+#[derive(Debug)]
+pub struct FailedRow {
+    /// The job id.
+    pub id: Uuid,
+    /// The job's tenant.
+    pub tenant: String,
+    /// The job's kind.
+    pub kind: String,
+    /// When the row was inserted.
+    pub created_at: SystemTime,
+    /// The machine-readable error reason.
+    pub reason: String,
+    /// The error message.
+    pub error: String,
+}
+
+impl Connection {
+    /// Returns up to `limit` of the selected rows, oldest first.
+    pub async fn list(&self, table: &Table, rows: &Selection, limit: u32) -> Result<Vec<FailedRow>, Error> {
+        let sql = table.sql(&format!(
+            "SELECT id, tenant, kind, created_at, error_reason, coalesce(error, '') FROM {{table}}
+            WHERE {SELECTED} ORDER BY seq LIMIT {limit}"
+        ));
+        let found = with_timeout(self.client.query(&sql, &[&rows.ids, &rows.tenant, &rows.reason])).await?;
+        let convert = |row: tokio_postgres::Row| {
+            Ok(FailedRow {
+                id: row.try_get(0)?,
+                tenant: row.try_get(1)?,
+                kind: row.try_get(2)?,
+                created_at: row.try_get(3)?,
+                reason: row.try_get(4)?,
+                error: row.try_get(5)?,
+            })
+        };
+        found.into_iter().map(convert).collect()
+    }
+
+    /// Makes the selected rows pending again and returns their number. A row with an unknown outcome could become a second job, so it
+    /// must be selected by its id or reason.
+    pub async fn retry(&self, table: &Table, rows: &Selection) -> Result<u64, Error> {
+        let sql = format!(
+            "UPDATE {{table}} SET error_reason = NULL, error = NULL,
+                sent_at = CASE WHEN error_reason <> '{OUTCOME_UNKNOWN}' THEN sent_at END
+            WHERE {SELECTED} AND (error_reason <> '{OUTCOME_UNKNOWN}' OR cardinality($1) > 0 OR $3 IS NOT NULL)"
+        );
+        self.change(&table.sql(&sql), rows).await
+    }
+
+    /// Deletes the selected rows and returns their number.
+    pub async fn discard(&self, table: &Table, rows: &Selection) -> Result<u64, Error> {
+        let sql = format!("DELETE FROM {{table}} WHERE {SELECTED}");
+        self.change(&table.sql(&sql), rows).await
+    }
+
+    async fn change(&self, sql: &str, rows: &Selection) -> Result<u64, Error> {
+        with_timeout(self.client.execute(sql, &[&rows.ids, &rows.tenant, &rows.reason])).await
+    }
+}

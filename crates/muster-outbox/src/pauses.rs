@@ -1,0 +1,63 @@
+//! Backoff for tenants whose rows met a temporary error.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::batch::Outcome;
+use crate::metrics;
+
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// The time after its end at which a pause is forgotten.
+const MEMORY: Duration = Duration::from_mins(1);
+
+struct Pause {
+    until: Instant,
+    length: Duration,
+    reason: String,
+}
+
+/// The tenants whose rows are waiting for a retry.
+#[derive(Default)]
+pub(crate) struct Pauses(HashMap<String, Pause>);
+
+impl Pauses {
+    /// Updates a tenant's pause from the outcomes of its rows. The pause doubles while no row succeeds.
+    pub(crate) fn record(&mut self, tenant: &str, outcomes: &[Outcome]) {
+        let failure = outcomes.iter().find_map(|outcome| match outcome {
+            Outcome::Deferred(failure) | Outcome::Unknown(failure) => Some(failure),
+            _ => None,
+        });
+        let Some(failure) = failure else { return };
+        metrics::count_retry(&failure.reason);
+        let previous = self.0.remove(tenant).filter(|pause| pause.reason == failure.reason);
+        if previous.is_none() {
+            let (reason, error) = (&failure.reason, &failure.message);
+            tracing::warn!(tenant, reason, error, "could not enqueue the tenant's rows; retrying");
+        }
+        let length = previous
+            .filter(|_| !outcomes.iter().any(Outcome::is_final))
+            .map_or(PAUSE_MIN, |pause| (pause.length * 2).min(PAUSE_MAX));
+        let pause = Pause {
+            until: Instant::now() + length,
+            length,
+            reason: failure.reason.clone(),
+        };
+        self.0.insert(tenant.to_owned(), pause);
+    }
+
+    /// Returns the tenants that are paused at `now`.
+    pub(crate) fn tenants(&mut self, now: Instant) -> Vec<String> {
+        self.0.retain(|_, pause| pause.until + MEMORY > now);
+        let paused = self.0.iter().filter(|(_, pause)| pause.until > now);
+        paused.map(|(tenant, _)| tenant.clone()).collect()
+    }
+
+    /// Returns the earliest end of a pause after `now`.
+    pub(crate) fn next_end(&self, now: Instant) -> Option<Instant> {
+        let ends = self.0.values().map(|pause| pause.until);
+        ends.filter(|until| *until > now).min()
+    }
+}

@@ -1,0 +1,190 @@
+//! The relay's main loop.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::{Instant, sleep, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+use crate::batch::{Batch, Entry, Outcome};
+use crate::cluster::{Cluster, Node};
+use crate::pauses::Pauses;
+use crate::send::send;
+use crate::session::Session;
+use crate::{ClusterOptions, Database, Error, Table, metrics};
+
+/// The interval between attempts to connect or to become the active relay.
+const RETRY: Duration = Duration::from_millis(500);
+/// The interval for finding rows that arrived without a notification.
+const POLL: Duration = Duration::from_secs(1);
+/// The time that the batch in flight gets to finish at shutdown.
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
+/// A batch of this size suggests a backlog, so the next batch is claimed while it is being sent.
+const PREFETCH_ROWS: usize = 500;
+/// The interval at which a persistent error is logged again.
+const REMINDER: Duration = Duration::from_mins(1);
+
+/// Relays rows until `shutdown` completes. It survives outages, and fails only if the database settings are wrong at startup.
+pub async fn run_relay(
+    database: Database,
+    table: Table,
+    cluster: ClusterOptions,
+    shutdown: impl Future<Output = ()>,
+) -> Result<(), Error> {
+    let stop = CancellationToken::new();
+    let mut relay = Relay {
+        cluster: Cluster::new(cluster),
+        pauses: Pauses::default(),
+        stop: stop.clone(),
+        has_started: false,
+        last_warning: None,
+    };
+    let grace = async {
+        shutdown.await;
+        stop.cancel();
+        sleep(SHUTDOWN_GRACE).await;
+    };
+    tokio::select! {
+        result = relay.run(&database, &table) => result,
+        () = grace => Ok(()),
+    }
+}
+
+struct Relay {
+    cluster: Cluster,
+    pauses: Pauses,
+    stop: CancellationToken,
+    /// True once the database settings are known to work.
+    has_started: bool,
+    last_warning: Option<(String, Instant)>,
+}
+
+impl Relay {
+    async fn run(&mut self, database: &Database, table: &Table) -> Result<(), Error> {
+        while !self.stop.is_cancelled() {
+            metrics::set_disconnected();
+            let result = async {
+                let session = Session::open(database, table).await?;
+                // If the session fails, the lock is lost and the calls in flight are cancelled.
+                tokio::select! {
+                    result = self.serve(&session) => result,
+                    Err(error) = session.keep_alive() => Err(error),
+                }
+            };
+            match result.await {
+                Ok(()) => {}
+                Err(error) if !self.has_started && error.is_misconfiguration() => return Err(error),
+                Err(error) => {
+                    metrics::set_disconnected();
+                    self.warn("the database is unavailable; retrying", error.to_string());
+                    sleep(RETRY).await;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits for the lock, and then relays rows until shutdown.
+    async fn serve(&mut self, session: &Session) -> Result<(), Error> {
+        if !session.try_activate().await? {
+            tracing::info!("another relay is active; standing by");
+            self.has_started = true;
+            while !session.try_activate().await? {
+                if self.stop.run_until_cancelled(sleep(RETRY)).await.is_none() {
+                    return Ok(());
+                }
+            }
+        }
+        tracing::info!("this relay is active");
+        metrics::set_active();
+        while !self.stop.is_cancelled() {
+            // Rows are not claimed during an outage of the cluster, so their outcome remains known however long it lasts.
+            match self.cluster.connect().await {
+                Ok(node) => self.relay_to(session, &node).await?,
+                Err(error) => {
+                    self.warn("the cluster is unavailable; retrying", error);
+                    sleep(RETRY).await;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Relays rows until the node fails or the relay shuts down.
+    async fn relay_to(&mut self, session: &Session, node: &Node) -> Result<(), Error> {
+        while !self.stop.is_cancelled() && !node.has_failed() {
+            let now = Instant::now();
+            let batch = session.claim(&self.pauses.tenants(now), None).await?;
+            self.has_started = true;
+            if let Some(batch) = batch {
+                self.drain(session, node, batch).await?;
+                continue;
+            }
+            let poll = now + POLL;
+            tokio::select! {
+                () = session.notified() => {}
+                () = sleep_until(self.pauses.next_end(now).map_or(poll, |end| end.min(poll))) => {}
+                () = self.stop.cancelled() => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends a batch and any backlog behind it. While one batch is being sent, the previous one is settled and the next is claimed.
+    async fn drain(&mut self, session: &Session, node: &Node, mut batch: Batch) -> Result<(), Error> {
+        let mut previous: Option<(Batch, Vec<Outcome>)> = None;
+        // The tenants with rows left over from the previous batch. Their rows in this batch and the next would overtake those.
+        let mut held = HashSet::new();
+        loop {
+            let mut skipped = self.pauses.tenants(Instant::now());
+            skipped.extend(held.iter().cloned());
+            let database = async {
+                if let Some((batch, outcomes)) = previous.take() {
+                    session.settle(&batch, &outcomes).await?;
+                }
+                if batch.entries.len() < PREFETCH_ROWS {
+                    return Ok(None);
+                }
+                session.claim(&skipped, Some(&batch)).await
+            };
+            let sends = batch
+                .by_tenant()
+                .map(|entries| send_unless_held(node, &batch, entries, &held));
+            let (next, results) = tokio::try_join!(database, async { Ok(join_all(sends).await) })?;
+            held.clear();
+            for (entries, outcomes) in batch.by_tenant().zip(&results) {
+                self.pauses.record(&entries[0].tenant, outcomes);
+                if !outcomes.iter().all(Outcome::is_final) {
+                    held.insert(entries[0].tenant.clone());
+                }
+            }
+            let outcomes: Vec<_> = results.into_iter().flatten().collect();
+            match next {
+                Some(next) if !self.stop.is_cancelled() && !node.has_failed() => {
+                    previous = Some((std::mem::replace(&mut batch, next), outcomes));
+                }
+                Some(unsent) => {
+                    session.settle(&batch, &outcomes).await?;
+                    return session.settle(&unsent, &[]).await;
+                }
+                None => return session.settle(&batch, &outcomes).await,
+            }
+        }
+    }
+
+    /// Logs a warning unless it repeats a recent one.
+    fn warn(&mut self, message: &str, error: String) {
+        if !matches!(&self.last_warning, Some((last, at)) if *last == error && at.elapsed() < REMINDER) {
+            tracing::warn!(error, "{message}");
+            self.last_warning = Some((error, Instant::now()));
+        }
+    }
+}
+
+async fn send_unless_held(node: &Node, batch: &Batch, entries: &[Entry], held: &HashSet<String>) -> Vec<Outcome> {
+    if held.contains(&entries[0].tenant) {
+        return vec![Outcome::Skipped; entries.len()];
+    }
+    send(node, batch.claimed_at, entries).await
+}
