@@ -41,6 +41,8 @@ pub enum Scenario {
     Retention,
     /// Search latency for each type of filter over --jobs finished jobs
     Search,
+    /// Latency from commit to start, and relay throughput compared with the batch scenario (requires --spawn and an installed PostgreSQL)
+    Outbox,
 }
 
 impl Scenario {

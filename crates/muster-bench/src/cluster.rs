@@ -117,6 +117,18 @@ impl Cluster {
         }
     }
 
+    /// Returns a `muster` command that connects to this cluster.
+    pub(crate) fn client_command(&self) -> Command {
+        let mut command = Command::new(&self.server);
+        command.env("MUSTER_ADDRESS", self.addresses.join(","));
+        command.env_remove("MUSTER_CONTEXT").env_remove("MUSTER_KEY");
+        if let Some(key) = &self.key {
+            command.env("MUSTER_CA", self.path().join("tls/ca.pem"));
+            command.env("MUSTER_KEY", key);
+        }
+        command
+    }
+
     /// What a command of the nodes' program prints in the cluster's directory.
     fn command(&self, line: &str) -> Result<String> {
         let mut command = Command::new(&self.server);

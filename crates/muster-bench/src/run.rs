@@ -13,7 +13,8 @@ use crate::process;
 use crate::report::Report;
 use crate::scenario::others::make_tenants;
 use crate::scenario::{
-    Bench, batch, deep, drain, enqueue, history, idle, leader_kill, life, neighbour, read, start, upkeep, worker_kill,
+    Bench, batch, deep, drain, enqueue, history, idle, leader_kill, life, neighbour, outbox, read, start, upkeep,
+    worker_kill,
 };
 
 /// Measures and prints to standard output.
@@ -168,6 +169,11 @@ async fn scenarios(
             Scenario::Idle => operations.extend(idle::run(bench).await?),
             Scenario::Retention => figures.extend(history::retention(bench).await?),
             Scenario::Search => operations.extend(history::search(bench).await?),
+            Scenario::Outbox => {
+                let (measured, ratio) = outbox::run(bench, cluster.as_deref()).await?;
+                figures.extend(measured);
+                operations.push(ratio);
+            }
             Scenario::Restart => operations.extend(upkeep::restart::run(bench, cluster.as_deref_mut()).await?),
             Scenario::Snapshot => operations.extend(upkeep::snapshot::run(bench, cluster.as_deref_mut()).await?),
             Scenario::Backup => operations.extend(upkeep::backup::run(bench, cluster.as_deref_mut()).await?),

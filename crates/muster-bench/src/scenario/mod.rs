@@ -11,6 +11,7 @@ mod leftover;
 pub(crate) mod life;
 pub(crate) mod neighbour;
 pub(crate) mod others;
+pub(crate) mod outbox;
 mod pace;
 pub(crate) mod read;
 pub(crate) mod start;
