@@ -1,0 +1,227 @@
+//! Crashes of the relay, the database and the leader.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use muster_outbox::{Connection, Database};
+use muster_tests::eventually;
+
+use crate::harness::{Outbox, WAIT, all_jobs, assert_ordered};
+
+/// Commits orders together with their outbox rows, and rolls back every fifth transaction. It reconnects after errors.
+async fn write_orders(url: String, writer: u32, stop: Arc<AtomicBool>) {
+    let database = Database::parse(&url).unwrap();
+    let mut pace = tokio::time::interval(Duration::from_millis(25));
+    pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut connection: Option<Connection> = None;
+    for round in (0..).take_while(|_| !stop.load(Ordering::Relaxed)) {
+        pace.tick().await;
+        let Some(open) = &connection else {
+            connection = database.connect().await.ok();
+            continue;
+        };
+        let end = if round % 5 == 0 { "ROLLBACK" } else { "COMMIT" };
+        let transaction = format!(
+            "BEGIN;
+            WITH jobs AS (
+                INSERT INTO muster_outbox (kind, ordering_key, options)
+                SELECT 'step', {writer}, jsonb_build_object('metadata', jsonb_build_object('n', ({round} * 5 + n)::text))
+                FROM generate_series(0, 4) n RETURNING id
+            ) INSERT INTO orders SELECT id FROM jobs;
+            {end}"
+        );
+        let result = open.client.batch_execute(&transaction).await;
+        if result.is_err() {
+            connection = None;
+        }
+    }
+}
+
+/// Waits until the relay has sent some rows that are committed after this call.
+async fn progress(outbox: &Outbox) {
+    let target = outbox.count("orders").await + 50;
+    let relayed = "orders WHERE id NOT IN (SELECT id FROM muster_outbox)";
+    let has_progressed = || async { (outbox.count(relayed).await >= target).then_some(()) };
+    eventually("rows are relayed", WAIT, has_progressed).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_committed_row_becomes_one_job_while_everything_is_killed() {
+    let mut outbox = Outbox::start().await;
+    outbox.sql("CREATE TABLE orders (id uuid PRIMARY KEY)").await;
+    let mut relays = vec![outbox.relay(), outbox.relay()];
+    let stop = Arc::new(AtomicBool::new(false));
+    let url = outbox.postgres.url("postgres");
+    let writers = [1, 2, 3].map(|writer| tokio::spawn(write_orders(url.clone(), writer, Arc::clone(&stop))));
+    for _ in 0..2 {
+        progress(&outbox).await;
+        let active = [relays[0].is_active().await, relays[1].is_active().await];
+        assert_ne!(active[0], active[1], "exactly one relay is active");
+        relays[usize::from(active[1])] = outbox.relay();
+
+        progress(&outbox).await;
+        let leader = outbox.cluster.leader().await;
+        outbox.cluster.kill(leader);
+        progress(&outbox).await;
+        outbox.cluster.start_node(leader);
+
+        outbox.postgres.crash();
+        outbox.postgres.start().await.unwrap();
+        outbox.database = outbox.postgres.connect().await.unwrap();
+    }
+    progress(&outbox).await;
+    stop.store(true, Ordering::Relaxed);
+    for writer in writers {
+        writer.await.unwrap();
+    }
+    outbox.relayed("true").await;
+
+    let orders = outbox.database.client.query("SELECT id::text FROM orders", &[]).await;
+    let committed: BTreeSet<String> = orders.unwrap().iter().map(|row| row.get(0)).collect();
+    let jobs = all_jobs(&outbox.cluster.client().await).await;
+    assert_eq!(jobs.len(), committed.len());
+    assert_eq!(BTreeSet::from_iter(jobs.iter().map(|job| job.id.clone())), committed);
+    assert_ordered(&jobs);
+    assert_eq!(outbox.count("muster_outbox").await, 0);
+}
+
+#[tokio::test]
+async fn a_frozen_relay_is_replaced_and_does_no_harm_when_it_resumes() {
+    freeze_relay_during_claim(0).await;
+}
+
+#[tokio::test]
+async fn a_frozen_relay_is_replaced_while_postgres_is_blocked_sending_to_it() {
+    freeze_relay_during_claim(250_000).await;
+}
+
+async fn freeze_relay_during_claim(payload_bytes: u32) {
+    let outbox = Outbox::start().await;
+    let client = outbox.cluster.client().await;
+    let old = outbox.relay();
+    outbox.insert_ordered("default", 1, 10, 2).await;
+    outbox.relayed("true").await;
+
+    let payload = format!("ALTER TABLE muster_outbox ALTER payload SET DEFAULT to_json(repeat('x', {payload_bytes}))");
+    outbox.sql(&payload).await;
+    // The relay is frozen while its claim is blocked, so the batch reaches it only after it has been deposed.
+    let blocker = outbox.postgres.connect().await.unwrap();
+    let lock = "BEGIN; LOCK muster_outbox_claims";
+    blocker.client.batch_execute(lock).await.unwrap();
+    outbox.insert_ordered("default", 11, 50, 2).await;
+    let blocked = || async { (outbox.count("pg_locks WHERE NOT granted").await > 0).then_some(()) };
+    eventually("the claim is blocked", WAIT, blocked).await;
+    old.signal("STOP");
+    blocker.client.batch_execute("COMMIT").await.unwrap();
+
+    let new = outbox.relay();
+    new.logged("standing by").await;
+    outbox.insert_ordered("default", 51, 55, 2).await;
+    outbox.relayed("true").await;
+    old.signal("CONT");
+    outbox.insert_ordered("default", 56, 60, 2).await;
+    old.logged("standing by").await;
+    outbox.relayed("true").await;
+    assert!(new.is_active().await && !old.is_active().await);
+    assert_eq!(assert_ordered(&all_jobs(&client).await), Vec::from_iter(1..=60));
+}
+
+#[tokio::test]
+async fn a_delayed_duplicate_of_a_batch_changes_nothing() {
+    let outbox = Outbox::start().await;
+    let client = outbox.cluster.client().await;
+    outbox.insert_ordered("default", 1, 20, 2).await;
+    let replace = |payload: u32| {
+        format!(
+            r#"INSERT INTO muster_outbox (kind, payload, options)
+            VALUES ('sync', '{payload}', '{{"unique": {{"key": "k", "onConflict": "ON_CONFLICT_REPLACE"}}}}');"#
+        )
+    };
+    outbox.sql(&(replace(1) + &replace(2))).await;
+    outbox.sql("CREATE TABLE copy AS TABLE muster_outbox").await;
+    let _relay = outbox.relay();
+    outbox.insert_ordered("default", 21, 40, 2).await;
+    outbox.sql(&replace(3)).await;
+    outbox.relayed("true").await;
+
+    // The cluster receives what a deposed relay would send: the old rows, after newer ones.
+    let columns = "id, kind, payload, ordering_key, options";
+    let resend = format!("INSERT INTO muster_outbox ({columns}) SELECT {columns} FROM copy ORDER BY seq");
+    outbox.sql(&resend).await;
+    outbox.relayed("true").await;
+    assert_eq!(outbox.count("muster_outbox").await, 0);
+    let (unique, ordered): (Vec<_>, Vec<_>) = all_jobs(&client).await.into_iter().partition(|job| job.kind == "sync");
+    assert_eq!(assert_ordered(&ordered), Vec::from_iter(1..=40));
+    assert_eq!(unique.len(), 1);
+    assert_eq!(client.get(unique[0].id.parse().unwrap()).await.unwrap().payload, "3");
+}
+
+#[tokio::test]
+async fn a_row_that_is_unconfirmed_for_a_day_is_set_aside() {
+    let outbox = Outbox::start().await;
+    let client = outbox.cluster.client().await;
+    let insert = |kind: &str| format!("INSERT INTO muster_outbox (kind) VALUES ('{kind}')");
+    // The relay is killed after its jobs are accepted, while a row lock keeps it from deleting the rows.
+    let blocker = outbox.postgres.connect().await.unwrap();
+    outbox.sql(&insert("old")).await;
+    outbox.sql(&insert("recent")).await;
+    let lock = "BEGIN; SELECT FROM muster_outbox FOR UPDATE";
+    blocker.client.batch_execute(lock).await.unwrap();
+    let relay = outbox.relay();
+    let blocked = || async { (outbox.count("pg_locks WHERE NOT granted").await > 0).then_some(()) };
+    eventually("the deletion is blocked", WAIT, blocked).await;
+    drop(relay);
+    let terminate = "SELECT pg_terminate_backend(pid, 30000) FROM pg_locks WHERE NOT granted";
+    outbox.sql(terminate).await;
+    blocker.client.batch_execute("COMMIT").await.unwrap();
+    assert_eq!(all_jobs(&client).await.len(), 2);
+
+    // The claim that the relay left behind becomes 23 hours old, and one of its rows was also sent 2 hours before that.
+    assert_eq!(outbox.count("muster_outbox_claims WHERE seqs = '{1,2}'").await, 1);
+    outbox.sql(&insert("never-sent")).await;
+    outbox
+        .sql(
+            "UPDATE muster_outbox_claims SET sent_at = now() - interval '23 hours';
+            INSERT INTO muster_outbox_claims (seqs, sent_at) VALUES ('{1}', now() - interval '25 hours');
+            UPDATE muster_outbox SET created_at = now() - interval '3 days'",
+        )
+        .await;
+    let _relay = outbox.relay();
+    outbox.relayed("true").await;
+    let listed = outbox.command("list -o json").await.json();
+    assert_eq!(listed.as_array().unwrap().len(), 1);
+    assert!(
+        listed[0]["kind"] == "old" && listed[0]["reason"] == "OUTCOME_UNKNOWN",
+        "{listed}"
+    );
+
+    assert_eq!(outbox.command("retry --all -o json").await.json()["retried"], 0);
+    outbox
+        .command(&format!("retry {}", listed[0]["id"].as_str().unwrap()))
+        .await
+        .good();
+    outbox.relayed("true").await;
+    assert_eq!(outbox.count("muster_outbox").await, 0);
+    assert_eq!(all_jobs(&client).await.len(), 3);
+}
+
+#[tokio::test]
+async fn only_the_rows_in_flight_become_uncertain_during_a_cluster_outage() {
+    let mut outbox = Outbox::start().await;
+    let relay = outbox.relay();
+    outbox.insert_ordered("default", 1, 5, 1).await;
+    outbox.relayed("true").await;
+    outbox.cluster.kill_all();
+    outbox.insert_ordered("default", 6, 10, 1).await;
+    relay.logged("the cluster is unavailable").await;
+    outbox.insert_ordered("default", 11, 15, 1).await;
+    relay.metric_reaches("muster_outbox_lag_seconds", |lag| lag > 1.0).await;
+    assert_eq!(outbox.count("muster_outbox WHERE sent_at IS NOT NULL").await, 5);
+
+    outbox.cluster.start_all();
+    outbox.relayed("true").await;
+    let jobs = all_jobs(&outbox.cluster.client().await).await;
+    assert_eq!(assert_ordered(&jobs), Vec::from_iter(1..=15));
+}
