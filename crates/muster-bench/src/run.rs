@@ -170,7 +170,7 @@ async fn scenarios(
             Scenario::Retention => figures.extend(history::retention(bench).await?),
             Scenario::Search => operations.extend(history::search(bench).await?),
             Scenario::Outbox => {
-                let (measured, ratio) = outbox::run(bench, cluster.as_deref()).await?;
+                let (measured, ratio) = Box::pin(outbox::run(bench, cluster.as_deref())).await?;
                 figures.extend(measured);
                 operations.push(ratio);
             }

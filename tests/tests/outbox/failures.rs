@@ -51,7 +51,7 @@ async fn progress(outbox: &Outbox) {
 async fn each_committed_row_becomes_one_job_while_everything_is_killed() {
     let mut outbox = Outbox::start().await;
     outbox.sql("CREATE TABLE orders (id uuid PRIMARY KEY)").await;
-    let mut relays = vec![outbox.relay(), outbox.relay()];
+    let mut relays = [outbox.relay(), outbox.relay()];
     let stop = Arc::new(AtomicBool::new(false));
     let url = outbox.postgres.url("postgres");
     let writers = [1, 2, 3].map(|writer| tokio::spawn(write_orders(url.clone(), writer, Arc::clone(&stop))));
@@ -82,7 +82,10 @@ async fn each_committed_row_becomes_one_job_while_everything_is_killed() {
     let committed: BTreeSet<String> = orders.unwrap().iter().map(|row| row.get(0)).collect();
     let jobs = all_jobs(&outbox.cluster.client().await).await;
     assert_eq!(jobs.len(), committed.len());
-    assert_eq!(BTreeSet::from_iter(jobs.iter().map(|job| job.id.clone())), committed);
+    assert_eq!(
+        jobs.iter().map(|job| job.id.clone()).collect::<BTreeSet<_>>(),
+        committed
+    );
     assert_ordered(&jobs);
     assert_eq!(outbox.count("muster_outbox").await, 0);
 }
@@ -125,7 +128,7 @@ async fn freeze_relay_during_claim(payload_bytes: u32) {
     old.logged("standing by").await;
     outbox.relayed("true").await;
     assert!(new.is_active().await && !old.is_active().await);
-    assert_eq!(assert_ordered(&all_jobs(&client).await), Vec::from_iter(1..=60));
+    assert_eq!(assert_ordered(&all_jobs(&client).await), (1..=60).collect::<Vec<_>>());
 }
 
 #[tokio::test]
@@ -153,7 +156,7 @@ async fn a_delayed_duplicate_of_a_batch_changes_nothing() {
     outbox.relayed("true").await;
     assert_eq!(outbox.count("muster_outbox").await, 0);
     let (unique, ordered): (Vec<_>, Vec<_>) = all_jobs(&client).await.into_iter().partition(|job| job.kind == "sync");
-    assert_eq!(assert_ordered(&ordered), Vec::from_iter(1..=40));
+    assert_eq!(assert_ordered(&ordered), (1..=40).collect::<Vec<_>>());
     assert_eq!(unique.len(), 1);
     assert_eq!(client.get(unique[0].id.parse().unwrap()).await.unwrap().payload, "3");
 }
@@ -223,5 +226,5 @@ async fn only_the_rows_in_flight_become_uncertain_during_a_cluster_outage() {
     outbox.cluster.start_all();
     outbox.relayed("true").await;
     let jobs = all_jobs(&outbox.cluster.client().await).await;
-    assert_eq!(assert_ordered(&jobs), Vec::from_iter(1..=15));
+    assert_eq!(assert_ordered(&jobs), (1..=15).collect::<Vec<_>>());
 }

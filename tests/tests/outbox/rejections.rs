@@ -30,7 +30,7 @@ async fn rejected_rows_are_set_aside_and_block_no_others() {
     outbox.insert_ordered("default", 51, 100, 1).await;
     let relay = outbox.relay();
     outbox.relayed("true").await;
-    assert_eq!(assert_ordered(&all_jobs(&client).await), Vec::from_iter(1..=100));
+    assert_eq!(assert_ordered(&all_jobs(&client).await), (1..=100).collect::<Vec<_>>());
 
     let listed = outbox.command("list -o json").await.json();
     let text = |value: &serde_json::Value| value.as_str().unwrap().to_owned();
@@ -114,7 +114,7 @@ async fn temporary_errors_delay_one_tenant_and_preserve_its_order() {
     outbox.cluster.muster("tenant resume unpaid").await.good();
     outbox.relayed("true").await;
     for (tenant, last) in [("default", 10), ("full", 10), ("slow", 4_000), ("unpaid", 6_000)] {
-        assert_eq!(numbers(tenant).await, Vec::from_iter(1..=last), "{tenant}");
+        assert_eq!(numbers(tenant).await, (1..=last).collect::<Vec<_>>(), "{tenant}");
     }
     relay
         .metric_reaches("muster_outbox_lag_seconds", |lag| lag <= 0.0)

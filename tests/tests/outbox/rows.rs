@@ -18,7 +18,13 @@ async fn committed_rows_become_jobs_even_if_they_commit_out_of_order() {
     outbox.sql(&(insert("rolled-back") + "ROLLBACK")).await;
     outbox.sql(&(insert("fast") + "COMMIT")).await;
     outbox.relayed("true").await;
-    let kinds = async || Vec::from_iter(all_jobs(&client).await.into_iter().map(|job| job.kind));
+    let kinds = async || {
+        all_jobs(&client)
+            .await
+            .into_iter()
+            .map(|job| job.kind)
+            .collect::<Vec<_>>()
+    };
     assert_eq!(kinds().await, ["fast"]);
 
     slow.client.batch_execute("COMMIT").await.unwrap();

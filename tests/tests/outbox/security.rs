@@ -21,7 +21,7 @@ async fn the_relay_uses_tls_and_least_privilege_and_never_prints_secrets() {
         "tls issue 3 --host 127.0.0.1",
         "tls issue --client relay",
     ] {
-        cluster.muster_beside(&Vec::from_iter(line.split(' '))).await.good();
+        cluster.muster_beside(&line.split(' ').collect::<Vec<_>>()).await.good();
     }
     let dir = cluster.path().to_owned();
     let path = |name: &str| dir.join(name).display().to_string();
@@ -54,7 +54,7 @@ async fn the_relay_uses_tls_and_least_privilege_and_never_prints_secrets() {
     .await;
     let (address, ca) = (format!("https://{}", outbox.cluster.api(1)), path("tls/ca.pem"));
     let environment = |key| [("MUSTER_ADDRESS", &*address), ("MUSTER_CA", &*ca), ("MUSTER_KEY", key)];
-    let as_admin = async |line: &str| muster(&Vec::from_iter(line.split(' ')), &environment(admin.trim())).await;
+    let as_admin = async |line: &str| muster(&line.split(' ').collect::<Vec<_>>(), &environment(admin.trim())).await;
     as_admin("tenant create other").await.good();
     let key = as_admin("key create --tenant default --role producer")
         .await
