@@ -23,6 +23,7 @@ use crate::hub::NodeHub;
 use crate::local::HandlerRegistry;
 use crate::notes::{NoteRecipient, Notes, say};
 use crate::options::NodeOptions;
+use crate::scheduler::SchedulerMsg;
 use crate::session::{SessionEnd, SessionHandle, SessionHello, SharedSession};
 use crate::sessions::SessionsMsg;
 use crate::supervisor::{NodeSupervisor, SupervisorMsg};
@@ -137,6 +138,11 @@ impl Node {
     /// Takes the end of an attempt, wherever its lease was given.
     pub async fn report(&self, report: AttemptReport, deadline: Instant) -> Result<ReportReply, ProposeError> {
         report_attempt(&self.inner.context, report, deadline).await
+    }
+
+    /// Makes the scheduler check its timers now. A test server calls this after it has moved the clock.
+    pub fn wake_scheduler(&self) {
+        self.inner.context.hub.scheduler.cast(SchedulerMsg::Wake);
     }
 
     /// Whether this node is drained: it takes no new worker sessions.

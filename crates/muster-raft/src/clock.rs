@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use crate::clocks::Clocks;
 use crate::environment::{WallClock, millis};
+use crate::test_hooks::ManualClock;
 
 /// Clocks that are kept right differ by less, with the error of reading them over a network.
 pub(crate) const CLOSE: Millis = 1_000;
@@ -29,6 +30,8 @@ const STAYS: Duration = Duration::from_secs(10);
 /// An estimate of replicated time on this node.
 pub(crate) struct ReplicatedClock {
     wall: WallClock,
+    /// On a test server, the only source of replicated time.
+    manual: Option<ManualClock>,
     state: Mutex<State>,
 }
 
@@ -168,7 +171,15 @@ impl State {
 impl ReplicatedClock {
     pub(crate) fn new(node: NodeId, wall: WallClock) -> Self {
         let state = Mutex::new(State::new(node, Instant::now()));
-        Self { wall, state }
+        Self {
+            wall,
+            manual: None,
+            state,
+        }
+    }
+
+    pub(crate) fn with_manual(self, manual: Option<ManualClock>) -> Self {
+        Self { manual, ..self }
     }
 
     fn ask<R>(&self, question: impl FnOnce(&mut State, Timestamp, Instant) -> R) -> R {
@@ -204,24 +215,33 @@ impl ReplicatedClock {
 
     /// Milliseconds since the Unix epoch, not before what was applied here.
     pub(crate) fn now(&self) -> Timestamp {
-        self.ask(State::now)
+        self.manual
+            .as_ref()
+            .map_or_else(|| self.ask(State::now), ManualClock::now)
     }
 
     /// A stamp for the next entry, not before the last one.
     pub(crate) fn stamp(&self) -> Timestamp {
-        self.ask(State::stamp)
+        self.manual
+            .as_ref()
+            .map_or_else(|| self.ask(State::stamp), ManualClock::now)
     }
 
     /// False: this node's clock is far ahead of the last entry, as after a stop of the whole cluster, and it is not known yet
     /// whether the other clocks are, too. A leader waits for that before it stamps: what it lets begin at the old time would be
     /// over at once when time follows the clocks.
     pub(crate) fn is_settled(&self) -> bool {
-        self.ask(State::is_settled)
+        self.manual.is_some() || self.ask(State::is_settled)
     }
 
     /// How the clocks of these nodes and replicated time stand.
     pub(crate) fn compare(&self, nodes: &[NodeId]) -> ClockStatus {
-        self.ask(|state, wall, at| state.compare(nodes, wall, at))
+        let mut status = self.ask(|state, wall, at| state.compare(nodes, wall, at));
+        if self.manual.is_some() {
+            // A manual clock is meant to differ from the wall clocks.
+            status.cluster = Some(0);
+        }
+        status
     }
 }
 

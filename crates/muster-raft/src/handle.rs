@@ -171,8 +171,22 @@ impl Raft {
 
     /// Proposes commands, in order but not necessarily in one entry; one reply each. An error means that none, some or
     /// all may have taken effect, except those errors that say so: none.
-    pub async fn propose_many(&self, commands: Vec<Command>, deadline: Instant) -> Result<Vec<Reply>, ProposeError> {
+    pub async fn propose_many(
+        &self,
+        mut commands: Vec<Command>,
+        deadline: Instant,
+    ) -> Result<Vec<Reply>, ProposeError> {
+        if let Some(hooks) = &self.0.options.test_hooks {
+            for command in &mut commands {
+                hooks.interceptor.intercept(self, command, deadline).await?;
+            }
+        }
         self.0.parts.submitter.submit(commands, deadline).await
+    }
+
+    /// Proposes a command without showing it to a test server's [`crate::Interceptor`].
+    pub async fn propose_directly(&self, command: Command, deadline: Instant) -> Result<(), ProposeError> {
+        self.0.parts.submitter.submit(vec![command], deadline).await.map(drop)
     }
 
     /// Proposes commands that have nothing to do with each other. What befalls one befalls no other.

@@ -49,6 +49,7 @@ mod sink;
 mod storage;
 mod succession;
 mod survey;
+mod test_hooks;
 mod tick_driver;
 mod types;
 
@@ -69,3 +70,4 @@ pub use crate::shares::{SHARE, Shareholder, Shares, beyond_share};
 pub use crate::sink::{AppliedEntry, ApplyObserver, ApplySink, ObservedEntry};
 pub use crate::storage::{PinnedState, StateFacts};
 pub use crate::survey::{PeerAnswer, survey};
+pub use crate::test_hooks::{Interceptor, ManualClock, TestHooks};

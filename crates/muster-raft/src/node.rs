@@ -195,7 +195,11 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
     let received_before_start = logged.map_or(LogIndex::MAX, |last| last.index);
     let changed = watch::Sender::new(0);
     let watch_changes = changed.subscribe();
-    let clock = Arc::new(ReplicatedClock::new(options.node, wall_clock));
+    if let Some(hooks) = &options.test_hooks {
+        state.lock().core.seed_jitter(hooks.jitter_seed);
+    }
+    let manual_clock = options.test_hooks.as_ref().map(|hooks| hooks.clock.clone());
+    let clock = Arc::new(ReplicatedClock::new(options.node, wall_clock).with_manual(manual_clock));
     let proposed = Proposed::default();
     let memory = Memory::new(options.jobs_memory);
     let book = StateHashes::new(options.state_hash_every);

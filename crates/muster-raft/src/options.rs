@@ -10,6 +10,7 @@ use crate::error::Error;
 use crate::join::JoinToken;
 use crate::memory::LIMIT_MIN;
 use crate::proposer::for_jobs;
+use crate::test_hooks::TestHooks;
 
 /// A node of the cluster as the configuration names it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -81,6 +82,8 @@ pub struct RaftOptions {
     pub lag_max: Duration,
     /// Memory that live jobs may take, in bytes; the least of all members counts. At least 16 MiB; 0: not bounded. Default 0.
     pub jobs_memory: u64,
+    /// Set only by `muster test-server`. Default: none.
+    pub test_hooks: Option<TestHooks>,
 }
 
 impl RaftOptions {
@@ -110,6 +113,7 @@ impl RaftOptions {
             waiting_bytes_max: 128 << 20,
             lag_max: Duration::from_secs(1),
             jobs_memory: 0,
+            test_hooks: None,
         }
     }
 

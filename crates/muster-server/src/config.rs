@@ -8,7 +8,7 @@ use std::time::Duration;
 use muster_api::{ApiOptions, IdentityOptions};
 use muster_node::NodeOptions;
 use muster_object_storage::{BackupOptions, PayloadOptions};
-use muster_raft::{MemberConfig, RaftOptions};
+use muster_raft::{MemberConfig, RaftOptions, TestHooks};
 use muster_store::StoreOptions;
 use muster_text::address::Address;
 use muster_text::{duration, size};
@@ -70,6 +70,9 @@ pub struct ServerConfig {
     /// Serves any caller without a key, under any host name. Only `muster dev --insecure-public` sets it.
     #[serde(skip)]
     pub insecure: bool,
+    /// The manual clock and the fault injector. Only `muster test-server` sets them.
+    #[serde(skip)]
+    pub test_hooks: Option<TestHooks>,
 }
 
 /// One `[[node]]`.
@@ -315,6 +318,7 @@ impl ServerConfig {
             tls: self.certificates.clone(),
             state_hash_every: self.raft.state_hash_every,
             level_max: self.level_max.unwrap_or(muster_core::LEVEL_MAX),
+            test_hooks: self.test_hooks.clone(),
             ..RaftOptions::new(id, members.collect())
         }
     }

@@ -91,6 +91,9 @@ pub enum Error {
         /// How many there may be.
         limit: u64,
     },
+    /// The test server could not start or serve its controls.
+    #[error("test server: {0}")]
+    TestServer(String),
     /// An actor, a checkpoint or a listener failed for good.
     #[error("node {node}: {reason}")]
     Node {
@@ -132,7 +135,7 @@ impl Error {
                 | muster_raft::Error::Stopped => 5,
                 _ => 4,
             },
-            Self::Node { .. } => 5,
+            Self::Node { .. } | Self::TestServer(_) => 5,
             Self::OpenFiles { .. } => 6,
         }
     }

@@ -31,6 +31,7 @@ mod recover;
 mod restore;
 mod run;
 mod series;
+mod test_server;
 
 pub use args::{DevArgs, LogFormat, OutputFormat, ServerArgs};
 pub use config::{MetricsTable, NodeConfig, RaftTable, ServerConfig, StoreTable};
@@ -46,3 +47,4 @@ pub use recording_sink::RECORD_APPLIED;
 pub use recover::{Inspected, RecoverError, RecoverRequest, Recovered, inspect, recover};
 pub use restore::{members, restore_nodes};
 pub use run::{ADMIN_SOCKET, Entry, Running, RunningNode, server, start_node};
+pub use test_server::{TestServerArgs, test_server};

@@ -166,6 +166,18 @@ pub async fn start_node(
     let api = listen(node.id, node.api_binding())?;
     let peer = listen(node.id, node.peer_binding())?;
     notify_started();
+    start_on(config, node, entry, handlers, api, peer).await
+}
+
+/// Starts a node on listeners that are already bound to its addresses.
+pub(crate) async fn start_on(
+    config: &ServerConfig,
+    node: &NodeConfig,
+    entry: Entry,
+    handlers: HandlerRegistry,
+    api: TcpListener,
+    peer: TcpListener,
+) -> Result<RunningNode, Error> {
     let (raft_options, files) = (config.raft_options(node.id), config.files());
     let store = open::open(node, config.store_options(node), &raft_options).await?;
     let is_founder = store.identity().is_none() && entry.token.is_none();
@@ -216,7 +228,8 @@ pub async fn start_node(
     let api = tokio::net::TcpListener::from_std(api).map_err(|error| failed(error.to_string()))?;
     let (stop_api, stopped) = watch::channel(false);
     let options = ApiOptions {
-        socket: Some(node.data.join(ADMIN_SOCKET)),
+        // A test server needs no keys, and its temporary directory may be too long for a socket's path.
+        socket: config.test_hooks.is_none().then(|| node.data.join(ADMIN_SOCKET)),
         payloads,
         ..config.api_options()
     };

@@ -31,6 +31,8 @@ enum Command {
     Server(muster_server::ServerArgs),
     /// Run a three-node development cluster in this process
     Dev(muster_server::DevArgs),
+    /// Run a temporary cluster for tests, with a clock that the test advances
+    TestServer(muster_server::TestServerArgs),
     /// Repair a stopped node
     #[command(subcommand)]
     Node(NodeCommand),
@@ -74,6 +76,11 @@ pub(crate) fn main() -> ExitCode {
         match command {
             Command::Server(args) => served(muster_server::server(args).await),
             Command::Dev(args) => served(muster_server::dev(args).await),
+            Command::TestServer(args) => {
+                // Its data has been removed, so its nodes must not shut down in order.
+                let code = served(muster_server::test_server(args).await);
+                signal_hook::low_level::exit(i32::from(code))
+            }
             Command::Node(NodeCommand::Rebuild(args)) => served(muster_server::rebuild(&args)),
             Command::Fsck(args) => muster_server::fsck(&args),
             Command::Log(LogCommand::Dump(args)) => muster_server::dump(&args),

@@ -1,0 +1,297 @@
+//! Injects faults between workers and the log, so that they behave identically for every SDK.
+//!
+//! A fault uses only commands that a production node also proposes. It is triggered by a worker's own step or report,
+//! so its effect does not depend on timing.
+
+use std::collections::{HashMap, HashSet};
+
+use futures::future::BoxFuture;
+use muster_core::{AttemptOutcome, AttemptReport, Command, Core, JobId, LeaseId, SessionId, Timestamp};
+use muster_raft::{Interceptor, ProposeError, Raft};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use super::error::ControlError;
+
+const FAULTS_MAX: usize = 100;
+const TIMES_MAX: usize = 1_000;
+/// The longest name of a kind or step.
+const NAME_BYTES_MAX: usize = 128;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum FaultType {
+    DuplicateDelivery,
+    LostCompletion,
+    WorkerCrash,
+}
+
+/// The body of `POST /faults`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Fault {
+    r#type: FaultType,
+    kind: Option<String>,
+    times: Option<usize>,
+    step: Option<String>,
+    stored: Option<bool>,
+    /// The jobs that the fault has affected.
+    #[serde(skip)]
+    jobs: Vec<JobId>,
+}
+
+impl Fault {
+    fn validate(&self) -> Result<(), String> {
+        if let Some(times) = self.times.filter(|times| !(1..=TIMES_MAX).contains(times)) {
+            return Err(format!("times is {times}; expected 1 to {TIMES_MAX}"));
+        }
+        for (field, name) in [("kind", &self.kind), ("step", &self.step)] {
+            let length = name.as_ref().map(String::len);
+            if let Some(length) = length.filter(|length| !(1..=NAME_BYTES_MAX).contains(length)) {
+                return Err(format!(
+                    "{field} is {length} bytes long; expected 1 to {NAME_BYTES_MAX} bytes"
+                ));
+            }
+        }
+        let is_crash = self.r#type == FaultType::WorkerCrash;
+        if is_crash && self.step.is_none() {
+            return Err("step is required for the type worker_crash".to_owned());
+        }
+        if !is_crash && (self.step.is_some() || self.stored.is_some()) {
+            return Err("step and stored are valid only for the type worker_crash".to_owned());
+        }
+        Ok(())
+    }
+
+    fn remaining(&self) -> usize {
+        self.times.unwrap_or(1) - self.jobs.len()
+    }
+}
+
+/// An attempt that holds its job's lease.
+struct Attempt {
+    job: JobId,
+    kind: muster_core::Name,
+    lease: LeaseId,
+    session: SessionId,
+}
+
+impl Attempt {
+    fn find(raft: &Raft, job: JobId, lease: LeaseId) -> Option<Self> {
+        let row = raft.read(|core| core.job(job))?;
+        let session = row.lease.filter(|held| held.id == lease)?.session;
+        let kind = row.spec.kind.clone();
+        Some(Self {
+            job,
+            kind,
+            lease,
+            session,
+        })
+    }
+}
+
+/// The armed faults of a test server.
+#[derive(Debug, Default)]
+pub(super) struct Faults(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    faults: Vec<Fault>,
+    /// The attempts whose outcome must not be recorded.
+    discarded: HashSet<LeaseId>,
+    /// The number of sessions that a fault has ended and that have not been replaced, by worker name.
+    disconnected: HashMap<muster_core::Name, usize>,
+    notes_at: Timestamp,
+}
+
+impl State {
+    /// Uses up the first matching fault. A fault affects each job at most once, so that the job can finish.
+    fn trigger(&mut self, r#type: FaultType, attempt: &Attempt, step: Option<&str>) -> Option<&Fault> {
+        let fault = self.faults.iter_mut().find(|fault| {
+            fault.r#type == r#type
+                && fault.remaining() > 0
+                && fault.kind.as_deref().is_none_or(|kind| kind == &*attempt.kind)
+                && fault.step.as_deref() == step
+                && !fault.jobs.contains(&attempt.job)
+        })?;
+        fault.jobs.push(attempt.job);
+        Some(fault)
+    }
+
+    /// Whether the attempt is discarded, either already or by a fault of this type.
+    fn discards(&mut self, r#type: FaultType, attempt: &Attempt) -> bool {
+        if !self.discarded.contains(&attempt.lease) && self.trigger(r#type, attempt, None).is_some() {
+            self.discarded.insert(attempt.lease);
+        }
+        self.discarded.contains(&attempt.lease)
+    }
+}
+
+impl Faults {
+    pub(super) fn arm(&self, fault: Fault) -> Result<(), ControlError> {
+        fault.validate().map_err(ControlError::Invalid)?;
+        let faults = &mut self.0.lock().faults;
+        if faults.len() >= FAULTS_MAX {
+            let message = format!("the limit of {FAULTS_MAX} faults has been reached; remove them with DELETE /faults");
+            return Err(ControlError::Invalid(message));
+        }
+        faults.push(fault);
+        Ok(())
+    }
+
+    pub(super) fn clear(&self) {
+        self.0.lock().faults.clear();
+    }
+
+    /// The `faults` field of the status.
+    pub(super) fn describe(&self) -> Value {
+        let describe = |fault: &Fault| {
+            let jobs: Vec<_> = fault.jobs.iter().map(JobId::to_string).collect();
+            json!({"type": fault.r#type, "kind": fault.kind, "step": fault.step, "remaining": fault.remaining(), "jobs": jobs})
+        };
+        self.0.lock().faults.iter().map(describe).collect()
+    }
+
+    /// Records that a session is about to be ended, so that [`Self::awaits_reconnection`] waits for its successor.
+    pub(super) fn expect_reconnection(&self, raft: &Raft, session: SessionId) {
+        let worker = raft.read(|core| {
+            let row = core.session(session).filter(|view| !view.row.detached)?.row;
+            Some((sessions_of(core, &row.spec.worker), row.spec.worker))
+        });
+        if let Some((sessions, name)) = worker {
+            let mut state = self.0.lock();
+            let expected = state.disconnected.entry(name).or_default();
+            *expected = sessions.max(*expected);
+        }
+    }
+
+    /// Whether a worker that a fault disconnected has not reconnected yet.
+    pub(super) fn awaits_reconnection(&self, core: &Core) -> bool {
+        let state = self.0.lock();
+        let mut expected = state.disconnected.iter();
+        expected.any(|(name, sessions)| sessions_of(core, name) < *sessions)
+    }
+
+    pub(super) fn forget_disconnections(&self) {
+        self.0.lock().disconnected.clear();
+    }
+
+    async fn inject(&self, raft: &Raft, command: &mut Command, deadline: Instant) -> Result<(), ProposeError> {
+        if let Command::Notes { said_at, .. } = command {
+            // Notes are ordered by each node's clock, which does not advance here.
+            let mut state = self.0.lock();
+            state.notes_at = (*said_at).max(state.notes_at + 1);
+            *said_at = state.notes_at;
+        }
+        let is_from_worker = matches!(
+            command,
+            Command::Notes { .. } | Command::KeepStep(_) | Command::Report { .. }
+        );
+        if !is_from_worker || self.is_inactive() {
+            return Ok(());
+        }
+        // The worker may have received its lease through another node.
+        let caught_up = raft.linearize(deadline).await;
+        caught_up.map_err(|error| ProposeError::NotDone {
+            reason: error.to_string(),
+        })?;
+        match command {
+            Command::Notes { notes, .. } => {
+                for note in notes {
+                    let attempt = Attempt::find(raft, note.job, note.lease);
+                    if attempt.is_some_and(|attempt| self.discards(FaultType::DuplicateDelivery, &attempt)) {
+                        (note.checkpoint, note.progress) = (None, None);
+                    }
+                }
+            }
+            Command::KeepStep(report) => {
+                let Some(attempt) = Attempt::find(raft, report.job, report.lease) else {
+                    return Ok(());
+                };
+                if self.discards(FaultType::DuplicateDelivery, &attempt) {
+                    // Succeeds and changes nothing.
+                    *command = Command::Vouch { sessions: Vec::new() };
+                } else if let Some(is_stored) = self.crashes(&attempt, &report.step.name) {
+                    if is_stored {
+                        raft.propose_directly(command.clone(), deadline).await?;
+                    }
+                    // The step is then rejected because its lease is lost, which stops the handler.
+                    let session = attempt.session;
+                    self.expect_reconnection(raft, session);
+                    raft.propose_directly(Command::LoseSession { session }, deadline)
+                        .await?;
+                }
+            }
+            Command::Report { session, results, .. } => {
+                let discarded = results.iter().filter(|report| self.discards_report(raft, report));
+                let returned = discarded.map(|report| AttemptReport {
+                    outcome: AttemptOutcome::Preempted,
+                    ..*report
+                });
+                let results: Vec<_> = returned.collect();
+                if !results.is_empty() {
+                    // The jobs become available again, and the worker's own reports then find their leases lost.
+                    let (session, credit_total) = (*session, 0);
+                    raft.propose_directly(
+                        Command::Report {
+                            session,
+                            results,
+                            credit_total,
+                        },
+                        deadline,
+                    )
+                    .await?;
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn is_inactive(&self) -> bool {
+        let state = self.0.lock();
+        state.faults.is_empty() && state.discarded.is_empty()
+    }
+
+    fn discards(&self, r#type: FaultType, attempt: &Attempt) -> bool {
+        self.0.lock().discards(r#type, attempt)
+    }
+
+    fn discards_report(&self, raft: &Raft, report: &AttemptReport) -> bool {
+        let is_success = matches!(
+            report.outcome,
+            AttemptOutcome::Succeeded { .. } | AttemptOutcome::SucceededWith { .. }
+        );
+        Attempt::find(raft, report.job, report.lease).is_some_and(|attempt| {
+            self.discards(FaultType::DuplicateDelivery, &attempt)
+                || (is_success && self.discards(FaultType::LostCompletion, &attempt))
+        })
+    }
+
+    /// If the worker crashes after this step, returns whether the step is stored first.
+    fn crashes(&self, attempt: &Attempt, step: &str) -> Option<bool> {
+        let mut state = self.0.lock();
+        let fault = state.trigger(FaultType::WorkerCrash, attempt, Some(step))?;
+        Some(fault.stored.unwrap_or(true))
+    }
+}
+
+/// Workers in one process have the same default name.
+fn sessions_of(core: &Core, worker: &str) -> usize {
+    core.attached_sessions()
+        .filter(|row| &*row.spec.worker == worker)
+        .count()
+}
+
+impl Interceptor for Faults {
+    fn intercept<'a>(
+        &'a self,
+        raft: &'a Raft,
+        command: &'a mut Command,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<(), ProposeError>> {
+        Box::pin(self.inject(raft, command, deadline))
+    }
+}
