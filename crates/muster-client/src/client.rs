@@ -13,6 +13,7 @@ use tonic::transport::{Channel, Endpoint};
 
 use crate::connection::address;
 use crate::connection::connector::Connector;
+use crate::connection::interceptor::Interceptor;
 use crate::connection::members::{Members, Timing};
 use crate::connection::metadata::{Caller, Key};
 use crate::connection::tls::Tls;
@@ -59,6 +60,7 @@ struct Shared {
     codec: Codec,
     deadline: Duration,
     producers: Mutex<Producers>,
+    interceptor: Option<Arc<dyn Interceptor>>,
 }
 
 impl std::fmt::Debug for Client {
@@ -94,6 +96,7 @@ impl Client {
                 codec: self.shared.codec.clone(),
                 deadline: self.shared.deadline,
                 producers: Mutex::default(),
+                interceptor: self.shared.interceptor.clone(),
             }),
         })
     }
@@ -118,6 +121,10 @@ impl Client {
 
     pub(crate) fn caller(&self) -> &Caller {
         &self.shared.caller
+    }
+
+    pub(crate) fn interceptor(&self) -> Option<&dyn Interceptor> {
+        self.shared.interceptor.as_deref()
     }
 
     /// Returns the producer that batches enqueues for the current runtime.
@@ -157,6 +164,8 @@ pub struct ClientBuilder {
     key: Option<std::result::Result<Key, String>>,
     keyring: Option<Keyring>,
     discovery: bool,
+    /// Whether `MUSTER_KEY` is the default key.
+    pub(crate) reads_key_variable: bool,
 }
 
 impl Default for ClientBuilder {
@@ -172,6 +181,7 @@ impl Default for ClientBuilder {
             key: None,
             keyring: None,
             discovery: true,
+            reads_key_variable: true,
         }
     }
 }
@@ -294,6 +304,10 @@ impl ClientBuilder {
 
     /// Validates the settings and creates the client without connecting. The first call establishes a connection.
     pub fn connect_lazy(self) -> Result<Client> {
+        self.build(None)
+    }
+
+    pub(crate) fn build(self, interceptor: Option<Arc<dyn Interceptor>>) -> Result<Client> {
         let mut seeds: Vec<String> = Vec::new();
         for given in &self.addresses {
             let invalid = |why: &str| Error::Invalid {
@@ -314,7 +328,10 @@ impl ClientBuilder {
         let connector = self
             .connector_to(&seeds)
             .map_err(|message| Error::Invalid { field: "tls", message })?;
-        let key = self.key.or_else(Key::of_environment).transpose();
+        let key = self
+            .key
+            .or_else(|| Key::of_environment().filter(|_| self.reads_key_variable))
+            .transpose();
         let key = key.map_err(|message| Error::Invalid { field: "key", message })?;
         if let Some(address) = seeds.iter().find(|seed| key.is_some() && address::is_exposed(seed)) {
             tracing::warn!(address, "the key goes over the network in plain text; use https://");
@@ -337,6 +354,7 @@ impl ClientBuilder {
             codec,
             deadline: self.deadline.unwrap_or(DEFAULT_DEADLINE),
             producers: Mutex::default(),
+            interceptor,
         };
         Ok(Client {
             shared: Arc::new(shared),

@@ -53,7 +53,7 @@
 //!
 //! All features are enabled by default.
 //!
-//! - `worker`: the worker runtime. Without it, the crate can only enqueue and manage jobs.
+//! - `worker`: the worker runtime and the `testing` module. Without it, the crate can only enqueue and manage jobs.
 //! - `log-layer`: `LogLayer`, which stores a handler's `tracing` events in the log of its attempt.
 //! - `secrets`: `Keyring`, for client-side payload encryption.
 //! - `tls`: support for `https://` addresses. A producer that connects only to its own machine does not need it.
@@ -80,6 +80,8 @@ mod schedules;
 mod secret_file;
 mod stats;
 mod tenants;
+#[cfg(feature = "worker")]
+pub mod testing;
 mod truncate;
 #[cfg(feature = "worker")]
 mod worker;

@@ -3,6 +3,7 @@
 pub(crate) mod address;
 pub(crate) mod call;
 pub(crate) mod connector;
+pub(crate) mod interceptor;
 pub(crate) mod members;
 pub(crate) mod metadata;
 pub(crate) mod outage;

@@ -33,7 +33,7 @@ impl<A, F: Future<Output = std::result::Result<Response<A>, Status>>> Sent<A> fo
 
 impl Client {
     /// A read of the latest state.
-    pub(crate) async fn ask<Q: Clone, A, F: Sent<A>>(
+    pub(crate) async fn ask<Q: Clone + Send + 'static, A: 'static, F: Sent<A>>(
         &self,
         rpc: impl Fn(Channel, Request<Q>) -> F,
         message: Q,
@@ -42,12 +42,15 @@ impl Client {
     }
 
     /// A read, of the leader or of any node.
-    pub(crate) async fn read<Q: Clone, A, F: Sent<A>>(
+    pub(crate) async fn read<Q: Clone + Send + 'static, A: 'static, F: Sent<A>>(
         &self,
         consistency: Consistency,
         rpc: impl Fn(Channel, Request<Q>) -> F,
         message: Q,
     ) -> Result<A> {
+        if let Some(interceptor) = self.interceptor() {
+            return interceptor.call(self.tenant(), message).await;
+        }
         let prefer = match consistency {
             Consistency::Linearizable => Prefer::Leader,
             Consistency::Stale => Prefer::Any,
@@ -61,45 +64,60 @@ impl Client {
     }
 
     /// A change whose repeats the cluster knows by a request id.
-    pub(crate) async fn change<Q: Clone, A, F: Sent<A>>(
+    pub(crate) async fn change<Q: Clone + Send + 'static, A: 'static, F: Sent<A>>(
         &self,
         rpc: impl Fn(Channel, Request<Q>) -> F,
         message: Q,
     ) -> Result<A> {
+        if let Some(interceptor) = self.interceptor() {
+            return interceptor.call(self.tenant(), message).await;
+        }
         let id = RequestId::new();
         let send = move |channel, envelope: Envelope| rpc(channel, envelope.wrap_as(id, message.clone()));
         self.send(Prefer::Leader, send).await
     }
 
     /// A change that is safe to repeat by what it carries, such as the id of a job.
-    pub(crate) async fn call<Q: Clone, A, F: Sent<A>>(
+    pub(crate) async fn call<Q: Clone + Send + 'static, A: 'static, F: Sent<A>>(
         &self,
         rpc: impl Fn(Channel, Request<Q>) -> F,
         message: Q,
     ) -> Result<A> {
+        if let Some(interceptor) = self.interceptor() {
+            return interceptor.call(self.tenant(), message).await;
+        }
         let send = move |channel, envelope: Envelope| rpc(channel, envelope.wrap(message.clone()));
         self.send(Prefer::Leader, send).await
     }
 
     /// The same under a deadline of its own, with so much time for each attempt. Also tells whether an earlier attempt went
     /// unanswered and may have had its effect.
-    pub(crate) async fn call_until<Q: Clone, A, F: Sent<A>>(
+    pub(crate) async fn call_until<Q: Clone + Send + 'static, A: 'static, F: Sent<A>>(
         &self,
         deadline: Instant,
         attempt_time: Duration,
         rpc: impl Fn(Channel, Request<Q>) -> F,
         message: Q,
     ) -> Result<(A, bool)> {
+        if let Some(interceptor) = self.interceptor() {
+            return interceptor
+                .call(self.tenant(), message)
+                .await
+                .map(|response| (response, false));
+        }
         let send = move |channel, envelope: Envelope| rpc(channel, envelope.wrap(message.clone()));
         self.send_until(Prefer::Leader, deadline, attempt_time, send).await
     }
 
     /// Opens a stream of answers. It has no time limit once it is open.
-    pub(crate) async fn open<Q: Clone, A, F: Sent<A>>(
+    pub(crate) async fn open<Q: Clone + Send + 'static, A: 'static, F: Sent<A>>(
         &self,
         rpc: impl Fn(Channel, Request<Q>) -> F,
         message: Q,
     ) -> Result<A> {
+        if let Some(interceptor) = self.interceptor() {
+            return interceptor.call(self.tenant(), message).await;
+        }
         let send = move |channel, envelope: Envelope| rpc(channel, envelope.caller.request(message.clone()));
         self.send(Prefer::Leader, send).await
     }

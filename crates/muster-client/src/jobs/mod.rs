@@ -171,7 +171,7 @@ impl Client {
         let (id, spec) = options.typed(&job)?;
         drop(job);
         let owner = self.owner(&spec)?;
-        let enqueued = self.producer().enqueue(self.entry(id, spec)?, deadline).await?;
+        let enqueued = self.submit(self.entry(id, spec)?, deadline).await?;
         Ok(JobHandle::new(owner, enqueued))
     }
 
@@ -195,6 +195,24 @@ impl Client {
         Ok(Entry::new(id, spec))
     }
 
+    async fn submit(&self, entry: Entry, deadline: Instant) -> Result<Enqueued> {
+        match self.interceptor() {
+            None => self.producer().enqueue(entry, deadline).await,
+            Some(interceptor) => interceptor.enqueue(self.tenant(), entry.into_spec()).await,
+        }
+    }
+
+    async fn submit_many(&self, entries: Vec<Entry>) -> Vec<Result<Enqueued>> {
+        let Some(interceptor) = self.interceptor() else {
+            return self.producer().enqueue_many(entries, self.deadline_of(None)).await;
+        };
+        let mut results = Vec::with_capacity(entries.len());
+        for entry in entries {
+            results.push(interceptor.enqueue(self.tenant(), entry.into_spec()).await);
+        }
+        results
+    }
+
     /// The client of the tenant that a job is for.
     fn owner(&self, spec: &v1::JobSpec) -> Result<Client> {
         if spec.tenant.is_empty() {
@@ -208,7 +226,7 @@ impl Client {
     pub async fn enqueue_raw(&self, job: RawJob, options: Enqueue) -> Result<Enqueued> {
         let deadline = self.deadline_of(options.call_deadline());
         let (id, spec) = options.raw(job)?;
-        self.producer().enqueue(self.entry(id, spec)?, deadline).await
+        self.submit(self.entry(id, spec)?, deadline).await
     }
 
     /// Enqueues multiple jobs and returns one result per job, in input order. The jobs share frames with those of other
@@ -220,7 +238,7 @@ impl Client {
             owners.push(self.owner(&spec)?);
             entries.push(self.entry(id, spec)?);
         }
-        let results = self.producer().enqueue_many(entries, self.deadline_of(None)).await;
+        let results = self.submit_many(entries).await;
         Ok(results
             .into_iter()
             .zip(owners)
@@ -243,7 +261,7 @@ impl Client {
                 },
             )
             .collect();
-        let sent = self.producer().enqueue_many(entries, self.deadline_of(None)).await;
+        let sent = self.submit_many(entries).await;
         let mut sent = sent.into_iter();
         let result = |invalid: Option<Error>| invalid.map_or_else(|| sent.next(), |error| Some(Err(error)));
         invalid.into_iter().filter_map(result).collect()

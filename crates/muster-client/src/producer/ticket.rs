@@ -39,6 +39,10 @@ impl Entry {
         }
     }
 
+    pub(crate) fn into_spec(self) -> v1::JobSpec {
+        self.spec
+    }
+
     pub(crate) fn bytes(&self) -> usize {
         OVERHEAD + self.spec.payload.as_ref().map_or(0, |payload| payload.data.len())
     }

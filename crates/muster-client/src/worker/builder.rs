@@ -38,6 +38,13 @@ pub(super) const EVERY: &str = "*";
 /// By kind.
 pub(super) type Handlers = HashMap<String, Arc<Registered>>;
 
+/// Returns the handler of the job's kind and schema version, or else the fallback handler.
+pub(super) fn find_handler(handlers: &Handlers, context: &Context) -> Option<Arc<Registered>> {
+    let own = handlers.get(context.kind());
+    let fits = own.filter(|handler| handler.takes(context.schema_version()));
+    fits.or_else(|| handlers.get(EVERY)).or(own).cloned()
+}
+
 /// A worker that runs the job kinds for which it has handlers. Create one with [`Worker::builder`].
 pub struct Worker {
     pub(super) client: Client,

@@ -308,9 +308,7 @@ impl Context {
             message: message.into(),
             at: None,
         };
-        self.inner
-            .notes
-            .say(self.fence(), |note| note.progress = Some(progress));
+        self.inner.notes.report_progress(self.fence(), progress);
     }
 
     /// Appends a line to the attempt's log, which is stored in the cluster.

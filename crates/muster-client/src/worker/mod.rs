@@ -23,6 +23,7 @@ mod failure;
 mod fetch;
 mod group;
 mod handler;
+mod inline;
 mod journal;
 #[cfg(feature = "log-layer")]
 mod layer;
@@ -37,6 +38,7 @@ mod signal;
 mod state;
 mod stats;
 mod step;
+mod test_context;
 
 pub use builder::{Worker, WorkerBuilder};
 pub use context::{Context, StopReason};
@@ -44,7 +46,9 @@ pub use failure::JobError;
 pub use fetch::{FetchJobs, FetchedJob};
 pub use group::GroupedJob;
 pub use handler::{RawPayload, Run};
+pub(crate) use inline::InlineWorker;
 #[cfg(feature = "log-layer")]
 pub use layer::LogLayer;
 pub use signal::shutdown_signal;
 pub use stats::WorkerStats;
+pub use test_context::TestContext;

@@ -27,6 +27,8 @@ const OTHERS: usize = 1 << 10;
 pub(super) struct Notes {
     said: Mutex<PendingNotes>,
     some: Notify,
+    /// Every progress report, for a test context. A worker sends only the latest one.
+    history: Option<Mutex<Vec<v1::Progress>>>,
 }
 
 #[derive(Debug, Default)]
@@ -56,6 +58,31 @@ pub(super) fn check_checkpoint(bytes: usize) -> Result<(), JobError> {
 }
 
 impl Notes {
+    pub(super) fn with_history() -> Self {
+        Self {
+            history: Some(Mutex::default()),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn report_progress(&self, fence: u64, progress: v1::Progress) {
+        if let Some(history) = &self.history {
+            history.lock().push(progress.clone());
+        }
+        self.say(fence, |note| note.progress = Some(progress));
+    }
+
+    pub(super) fn progress_history(&self) -> Vec<v1::Progress> {
+        self.history
+            .as_ref()
+            .map(|history| history.lock().clone())
+            .unwrap_or_default()
+    }
+
+    pub(super) fn unsent_checkpoint(&self, fence: u64) -> Option<bytes::Bytes> {
+        self.said.lock().notes.get(&fence)?.checkpoint.clone()
+    }
+
     /// Sends rounds often enough to keep a lease with this heartbeat timeout.
     pub(super) fn keep_up_with(&self, heartbeat_timeout: Duration) {
         let mut said = self.said.lock();

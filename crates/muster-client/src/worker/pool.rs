@@ -11,11 +11,11 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use super::attempt::{self, Ended};
-use super::builder::{EVERY, Handlers};
+use super::builder::{Handlers, find_handler};
 use super::children::spec_bytes;
 use super::context::{Context, StopReason};
 use super::failure::JobError;
-use super::handler::{RawPayload, Registered};
+use super::handler::RawPayload;
 use super::notes::Notes;
 use super::state::State;
 use super::stats::{Counters, add};
@@ -390,16 +390,9 @@ impl Pool {
         }
     }
 
-    /// That of the job's kind, or else the one for all others.
-    fn handler(&self, context: &Context) -> Option<Arc<Registered>> {
-        let own = self.handlers.get(context.kind());
-        let fits = own.filter(|handler| handler.takes(context.schema_version()));
-        fits.or_else(|| self.handlers.get(EVERY)).or(own).cloned()
-    }
-
     fn start(&mut self, next: Waiting) {
         let (context, slots) = (next.context, next.slots);
-        let Some(handler) = self.handler(&context) else {
+        let Some(handler) = find_handler(&self.handlers, &context) else {
             // Cannot happen with a server that keeps to the protocol.
             let error = JobError::retry(format!("no handler for kind {:?}", context.kind())).with_class("NoHandler");
             self.credits += slots;

@@ -33,6 +33,10 @@ impl Steps {
         }
     }
 
+    pub(super) fn results(&self) -> HashMap<String, Bytes> {
+        self.done.lock().clone()
+    }
+
     pub(super) fn client(&self) -> &Client {
         &self.client
     }
