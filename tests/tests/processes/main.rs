@@ -41,6 +41,7 @@ mod stale;
 mod stats;
 mod story;
 mod tenants;
+mod test_server;
 mod unique;
 mod upgrade;
 mod worker_run;

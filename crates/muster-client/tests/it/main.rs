@@ -10,5 +10,6 @@ mod producer;
 mod release_0_2;
 mod runtimes;
 mod secrets;
+mod testing;
 mod tls;
 mod worker;
