@@ -21,7 +21,7 @@ pub(crate) trait Interceptor: Send + Sync {
 impl dyn Interceptor + '_ {
     pub(crate) async fn call<Q: Send + 'static, A: 'static>(&self, tenant: &str, request: Q) -> Result<A> {
         let response = self.respond(tenant, Box::new(request)).await?;
-        match response.map(|response| response.downcast()) {
+        match response.map(Message::downcast) {
             Some(Ok(response)) => Ok(*response),
             _ => Err(unsupported(type_name::<Q>())),
         }

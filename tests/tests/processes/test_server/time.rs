@@ -196,12 +196,15 @@ async fn a_rate_limited_bulk_redrive_follows_the_clock() {
     });
     server.client().enqueue_many((0..3).map(Task)).await.unwrap();
     server.advance(HOUR).await.unwrap();
-    let mut redrive = NewRedrive::default();
-    redrive.rate = Some(RateLimit {
+    let rate = Some(RateLimit {
         count: 1,
         period: MINUTE,
         burst: 1,
     });
+    let redrive = NewRedrive {
+        rate,
+        ..NewRedrive::default()
+    };
     server.client().start_redrive(&redrive).await.unwrap();
     server.advance(HOUR).await.unwrap();
     let jobs = all_jobs(&server).await;
