@@ -130,7 +130,7 @@ pub struct Status {
     pub workers: u64,
     /// The number of running jobs.
     pub running: u64,
-    /// The number of available jobs, including those that a limit or a pause holds back.
+    /// The number of available jobs, including rate-limited and paused jobs.
     pub available: u64,
     /// The faults, in the order in which they were injected.
     pub faults: Vec<FaultStatus>,
