@@ -219,6 +219,7 @@ mod tests {
         let id = Id;
         let accepted = |job| {
             Effect::Accepted(Box::new(AcceptedJob {
+                extras: Default::default(),
                 job,
                 tenant: "t".into(),
                 queue: "q".into(),

@@ -208,6 +208,18 @@ pub enum OperationKind {
     SetEventRule,
     /// An event published; the call names its id.
     Publish,
+    /// Waiting jobs made available immediately.
+    RunNow,
+    /// A group of dead jobs redriven.
+    RedriveGroup,
+    /// A workflow retried.
+    RetryWorkflow,
+    /// A batch retried.
+    RetryBatch,
+    /// The defaults of a queue or kind changed.
+    SetDefaults,
+    /// A worker drained.
+    DrainWorker,
 }
 
 impl Operation {

@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use muster_core::{
     Applied, Assignment, AttemptEnd, AttemptOutcome, AttemptReport, Command, Core, Event, HistoryCommand, JobId,
-    JobRow, JobSpec, JobState, LeaseCommand, LogIndex, Name, NoteReply, OperateCommand, Priority, Reply, ReportReply,
-    RequestId, SessionSpec, Start, Step, TenantSettings, TickOutcome, Ticked, Timestamp,
+    JobRow, JobSpec, JobState, LeaseCommand, LogIndex, Name, NoteReply, OperateCommand, OptionSet, Priority, Reply,
+    ReportReply, RequestId, SessionSpec, Start, Step, TenantSettings, TickOutcome, Ticked, Timestamp, WorkflowCommand,
 };
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
-    AcceptedJob, Claims, Counts, Effect, Enqueued, EventWait, Given, How, Id, Member, Noted, Purge, ReportVerdict,
-    batches_and_events,
+    AcceptedJob, Claims, Counts, Defaults, Effect, Enqueued, EventWait, Extras, Given, How, Id, Member, Noted, Purge,
+    ReportVerdict, batches_and_events,
 };
 
 /// What a report says.
@@ -73,8 +73,8 @@ pub fn effects(
         };
         match command {
             Command::Once { request, .. } if repeat(position, *request) => {}
-            Command::Once { command, .. } => command_effects(&mut effects, core, command, reply),
-            _ => command_effects(&mut effects, core, command, reply),
+            Command::Once { command, .. } => command_effects(&mut effects, &rows, command, reply),
+            _ => command_effects(&mut effects, &rows, command, reply),
         }
         let cause = Cause::of(command);
         let events = applied.events.get(from..to).unwrap_or_default();
@@ -87,6 +87,7 @@ pub fn effects(
                 Effect::Credits { session, total },
             ]);
         }
+        let first = effects.len();
         for event in events {
             if let (Some((spec, lease_for)), Event::SessionClosed { .. }) = (fetch, event) {
                 let session = spec.session.into();
@@ -94,6 +95,7 @@ pub fn effects(
             }
             event_effects(&mut effects, &rows, event, cause);
         }
+        mark_retried_steps(&mut effects[first..], command);
         from = to;
     }
     for event in applied.events.get(from..).unwrap_or_default() {
@@ -116,6 +118,32 @@ pub fn effects(
         }
     }
     effects
+}
+
+/// Links the steps that a workflow retry created to the steps that they replace.
+fn mark_retried_steps(effects: &mut [Effect], command: &Command) {
+    let retry = match command {
+        Command::Once { command, .. } => return mark_retried_steps(effects, command),
+        Command::Workflow(command) => match &**command {
+            WorkflowCommand::Retry(retry) => retry,
+            _ => return,
+        },
+        _ => return,
+    };
+    let revives: BTreeMap<Id, _> = retry
+        .jobs
+        .iter()
+        .map(|spec| spec.id.into())
+        .zip(&retry.revives)
+        .collect();
+    for effect in effects {
+        if let Effect::Accepted(job) = effect
+            && let Some(from) = revives.get(&job.job)
+        {
+            job.redrives = from.map(Id::from);
+            job.extras.retry = digest(format!("{} {}", retry.id, retry.retries).as_bytes());
+        }
+    }
 }
 
 /// The session and lease duration of a fetch.
@@ -211,11 +239,12 @@ fn tenant_set(effects: &mut Vec<Effect>, name: &Name, settings: &TenantSettings)
     });
 }
 
-fn command_effects(effects: &mut Vec<Effect>, core: &Core, command: &Command, reply: &Reply) {
+fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, command: &Command, reply: &Reply) {
+    let core = rows.core;
     let now = core.meta().now;
     match (command, reply) {
-        (Command::Enqueue(spec), Reply::Enqueued(reply)) => accepted(effects, now, spec, None, reply),
-        (Command::Redrive { spec, from, .. }, Reply::Enqueued(reply)) => {
+        (Command::Enqueue(spec), Reply::Enqueued(reply)) => requested(effects, rows, spec, reply),
+        (Command::Redrive { spec, from, by }, Reply::Enqueued(reply)) => {
             let mut spec = JobSpec::clone(spec);
             // The job may have left its unique key to a job behind it.
             if let Some(extras) = &mut spec.extras
@@ -223,12 +252,14 @@ fn command_effects(effects: &mut Vec<Effect>, core: &Core, command: &Command, re
             {
                 extras.unique = None;
             }
-            accepted(effects, now, &spec, Some(*from), reply);
+            if let Some(job) = accepted(effects, now, &spec, reply) {
+                (job.redrives, job.extras.retry) = (Some((*from).into()), *by);
+            }
         }
         (Command::EnqueueMany { jobs, .. }, Reply::EnqueuedMany(replies)) => {
             for (spec, reply) in jobs.iter().zip(replies) {
                 if let Ok(reply) = reply {
-                    accepted(effects, now, spec, None, reply);
+                    requested(effects, rows, spec, reply);
                 }
             }
         }
@@ -241,6 +272,7 @@ fn command_effects(effects: &mut Vec<Effect>, core: &Core, command: &Command, re
             Reply::Reported(replies),
         ) => {
             for (report, reply) in results.iter().zip(replies) {
+                effects.extend(rejected_children(rows, report, *reply));
                 effects.push(reported(report, *reply));
                 if let (AttemptOutcome::SucceededWith { children, .. }, ReportReply::Accepted(_)) =
                     (&report.outcome, reply)
@@ -314,6 +346,30 @@ fn command_effects(effects: &mut Vec<Effect>, core: &Core, command: &Command, re
         }
         (Command::Batch(command), Reply::Done) => effects.extend(batches_and_events::batch_asked(command)),
         (Command::Event(command), _) => effects.extend(batches_and_events::event_asked(command, reply)),
+        (Command::SetDefaults(command), Reply::DefaultsSet(defaults)) => {
+            effects.push(Effect::Defaults(Box::new(Defaults {
+                tenant: command.tenant.clone(),
+                level: command.level,
+                name: command.name.clone(),
+                max_attempts: defaults.max_attempts,
+                backoff: defaults.backoff.clone(),
+            })))
+        }
+        (Command::Operate(command), Reply::RunNow(states)) => {
+            if let OperateCommand::RunNow { jobs, .. } = &**command {
+                let waiting = jobs
+                    .iter()
+                    .zip(states)
+                    .filter(|(_, state)| matches!(state, Some(JobState::Scheduled | JobState::Retrying)));
+                effects.extend(waiting.filter_map(|(job, _)| rows.of(*job)).map(|row| Effect::RanNow {
+                    job: row.spec.id.into(),
+                    expires_at: match row.spec.options.expires_in {
+                        0 => 0,
+                        time => row.spec.available_at.saturating_add(time),
+                    },
+                }));
+            }
+        }
         (Command::Operate(command), Reply::Done) => {
             if let OperateCommand::DrainWorker { session } = &**command {
                 effects.push(Effect::SessionQuiet {
@@ -371,23 +427,46 @@ fn granted(effects: &mut Vec<Effect>, assignment: &Assignment) {
     });
 }
 
-fn accepted(
-    effects: &mut Vec<Effect>,
+/// Records a job that a client enqueued. The command does not contain the defaults that the job received.
+fn requested(effects: &mut Vec<Effect>, rows: &Rows<'_>, spec: &JobSpec, reply: &muster_core::Enqueued) {
+    let Some(job) = accepted(effects, rows.core.meta().now, spec, reply) else {
+        return;
+    };
+    let Some(row) = rows.of(reply.job) else { return };
+    let open = spec.open_options();
+    let (attempts, backoff) = (open.has(OptionSet::MAX_ATTEMPTS), open.has(OptionSet::BACKOFF));
+    if attempts {
+        job.max_attempts = row.spec.options.max_attempts;
+    }
+    if backoff {
+        job.backoff = row.spec.options.backoff.clone();
+    }
+    job.extras.uses_defaults = attempts && backoff;
+}
+
+fn deadline(spec: &JobSpec) -> Option<Effect> {
+    let (job, after) = (spec.id.into(), spec.deadline());
+    (after != 0).then_some(Effect::Deadline { job, after })
+}
+
+/// Records a new job, and returns the record for the caller to complete.
+fn accepted<'e>(
+    effects: &'e mut Vec<Effect>,
     now: Timestamp,
     spec: &JobSpec,
-    from: Option<JobId>,
     reply: &muster_core::Enqueued,
-) {
+) -> Option<&'e mut AcceptedJob> {
     if reply.existed {
-        return;
+        return None;
     }
+    effects.extend(deadline(spec));
     effects.push(Effect::Accepted(Box::new(AcceptedJob {
         job: reply.job.into(),
         tenant: spec.tenant.clone(),
         queue: spec.queue.clone(),
         kind: spec.kind.clone(),
         claims: Claims::of(spec),
-        redrives: from.map(Id::from),
+        redrives: None,
         returns: spec.first_sequence() != 0,
         state: reply.state,
         due: match spec.start {
@@ -418,7 +497,38 @@ fn accepted(
             position: member.position,
             parents: member.parents.clone(),
         }),
+        extras: Extras {
+            on_cancel: spec
+                .extras
+                .as_ref()
+                .and_then(|extras| Some(extras.on_cancel.as_ref()?.id.into())),
+            large_payload: spec.blob().is_some(),
+            ..Extras::default()
+        },
     })));
+    match effects.last_mut() {
+        Some(Effect::Accepted(job)) => Some(job),
+        _ => None,
+    }
+}
+
+fn rejected_children(rows: &Rows<'_>, report: &AttemptReport, reply: ReportReply) -> Option<Effect> {
+    let (AttemptOutcome::SucceededWith { children, .. }, ReportReply::Accepted(state)) = (&report.outcome, reply)
+    else {
+        return None;
+    };
+    let how = match (state, rows.of(report.job)?.past.last().map(|attempt| attempt.end)) {
+        (JobState::Succeeded, _) => return None,
+        (JobState::Dead, _) => How::FailedForGood,
+        (_, Some(AttemptEnd::Snoozed)) => How::Snoozed,
+        _ => How::Failed { retry_after_ms: 0 },
+    };
+    Some(Effect::ChildrenRejected {
+        job: report.job.into(),
+        fence: report.lease.fence(),
+        how,
+        names_batch: children.iter().any(|child| child.batch().is_some()),
+    })
 }
 
 fn reported(report: &AttemptReport, reply: ReportReply) -> Effect {
@@ -493,7 +603,7 @@ fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &Event, caus
                 state: *state,
                 existed: false,
             };
-            accepted(effects, core.meta().now, spec, None, &made);
+            accepted(effects, core.meta().now, spec, &made);
         }
         &Event::JobReplaced {
             job,
@@ -505,6 +615,7 @@ fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &Event, caus
             started,
             ..
         } => {
+            let deadline = rows.of(job).and_then(|row| deadline(&row.spec));
             let job = job.into();
             effects.push(Effect::Replaced {
                 job,
@@ -513,11 +624,15 @@ fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &Event, caus
                 expires_at,
                 started,
             });
+            effects.extend(deadline);
             if state != previous {
                 let until = available_at;
                 effects.extend([Effect::Entered { job, state }, Effect::Waits { job, until }]);
             }
         }
+        Event::WorkerDrained { session } => effects.push(Effect::WorkerDrained {
+            session: (*session).into(),
+        }),
         Event::OrderReleased { job, .. } => effects.push(Effect::Released { job: (*job).into() }),
         Event::PriorityChanged { job, .. } => {
             effects.extend(cause.priority.map(|priority| Effect::Prioritised {
@@ -537,7 +652,6 @@ fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &Event, caus
         | Event::MembershipChange
         | Event::ProgressMade { .. }
         | Event::HistoryRemoved(_)
-        | Event::WorkerDrained { .. }
         | Event::Published(_)
         | Event::CallMerged(_) => {}
         Event::BatchChanged(changed) => effects.extend(batches_and_events::batch_changed(changed)),
@@ -553,7 +667,7 @@ fn ticked_effects(effects: &mut Vec<Effect>, core: &Core, ticked: &Ticked) {
             state: *state,
             existed: false,
         };
-        accepted(effects, core.meta().now, spec, None, &reply);
+        accepted(effects, core.meta().now, spec, &reply);
     }
     let tick = &ticked.tick;
     effects.push(Effect::Ticked {

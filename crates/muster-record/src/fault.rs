@@ -63,6 +63,10 @@ pub enum FaultKind {
     DoubleReport,
     /// A worker reported long after its attempt.
     LateReport,
+    /// The cluster has no quorum for longer than a lease or a session lasts.
+    Outage,
+    /// The clocks of all nodes advance by days and stay there.
+    Days,
     /// Anything else.
     Other,
 }

@@ -2,7 +2,7 @@
 //! checked.
 
 use muster_core::{
-    Backoff, JobState, Keep, LimitRule, LimitSelector, Name, Origin, Parent, Priority, Quota, WorkerClass,
+    Backoff, JobState, Keep, LimitLevel, LimitRule, LimitSelector, Name, Origin, Parent, Priority, Quota, WorkerClass,
 };
 use serde::{Deserialize, Serialize};
 
@@ -278,6 +278,38 @@ pub enum Effect {
         /// The others.
         children: Vec<Id>,
     },
+    /// The children of a successful report were rejected, so the attempt did not succeed. Precedes its `Reported`.
+    ChildrenRejected {
+        /// The parent.
+        job: Id,
+        /// The fencing token of the report.
+        fence: u64,
+        /// How the attempt ended instead.
+        how: How,
+        /// Whether a child names a batch.
+        names_batch: bool,
+    },
+    /// A job that was just accepted or replaced has a deadline.
+    Deadline {
+        /// The job.
+        job: Id,
+        /// Milliseconds from this entry.
+        after: u64,
+    },
+    /// An operator ended a job's delay or backoff.
+    RanNow {
+        /// The job.
+        job: Id,
+        /// When its `expires_in` is over; 0 means never.
+        expires_at: u64,
+    },
+    /// The defaults of a queue or kind from now on.
+    Defaults(Box<Defaults>),
+    /// An operator drained a worker.
+    WorkerDrained {
+        /// Its session.
+        session: Id,
+    },
     /// The node's own count of a tenant's live jobs after this entry.
     Counted {
         /// The tenant.
@@ -406,6 +438,43 @@ pub struct AcceptedJob {
     /// The event that it waits for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait: Option<EventWait>,
+    /// Properties that few jobs have.
+    #[serde(default, skip_serializing_if = "Extras::is_empty")]
+    pub extras: Extras,
+}
+
+/// Properties that few jobs have.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Extras {
+    /// The job that is enqueued if this job is cancelled.
+    pub on_cancel: Option<Id>,
+    /// Whether the request specified neither `max_attempts` nor `backoff`.
+    pub uses_defaults: bool,
+    /// Whether the payload is in the object store.
+    pub large_payload: bool,
+    /// Identifies the bulk redrive or workflow retry that created the job; 0 if none did.
+    pub retry: u64,
+}
+
+impl Extras {
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// The defaults of a queue or kind. Test runs set no other defaults.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Defaults {
+    /// The tenant.
+    pub tenant: Name,
+    /// Whether `name` is a queue or a kind.
+    pub level: LimitLevel,
+    /// The queue or kind.
+    pub name: Name,
+    /// The default for `max_attempts`.
+    pub max_attempts: Option<u32>,
+    /// The default for `backoff`.
+    pub backoff: Option<Backoff>,
 }
 
 fn one() -> u32 {

@@ -4,13 +4,14 @@
 //!
 //! [`history`] is the record of a run: calls, attempts, faults, the final scan and optionally the applied log.
 //! [`facts`] indexes the records, and [`check`] has one checker per invariant. [`sim`] runs the core on a simulated log
-//! with seeded faults and checks the result.
+//! with seeded faults and checks the result. [`workload`] generates the calls of both the simulator and the chaos test.
 
 pub mod check;
 pub mod facts;
 pub mod generate;
 pub mod sim;
 mod tally;
+pub mod workload;
 
 pub use crate::tally::{Tally, judge_file};
 pub use muster_record as history;

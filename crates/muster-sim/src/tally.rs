@@ -10,6 +10,7 @@ use serde::Serialize;
 use crate::check::{Verdict, judge};
 use crate::facts::Facts;
 use crate::history::{Header, Malformed, Reader};
+use crate::workload::{Coverage, coverage};
 
 /// All verdicts on one history.
 #[derive(Debug, Serialize)]
@@ -22,6 +23,8 @@ pub struct Tally {
     pub calls: u64,
     /// One per checker.
     pub verdicts: Vec<Verdict>,
+    /// How often each feature of the workload took effect.
+    pub coverage: Coverage,
 }
 
 impl Tally {
@@ -32,6 +35,7 @@ impl Tally {
             records: facts.records,
             calls: facts.calls.len() as u64,
             verdicts: judge(facts),
+            coverage: coverage(facts),
         }
     }
 

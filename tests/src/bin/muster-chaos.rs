@@ -24,7 +24,7 @@ struct Args {
     #[arg(long)]
     seed: Option<u64>,
     /// Faults to choose from, e.g. kill,pause,partition. Default: all but disk-full, power-cut (these need root), sync-fail,
-    /// clock-jump and clock-year (some checkers stand aside).
+    /// kill-full (lowers the memory limit), clock-jump and clock-year (these disable some checks).
     #[arg(long, value_delimiter = ',')]
     faults: Vec<Fault>,
     /// Calls per second of all clients together.

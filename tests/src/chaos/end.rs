@@ -1,12 +1,13 @@
 //! Ends a run: waits for all work to finish and records the final state.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use muster_client::{Client, Error, JobInfo, JobState, ListJobs};
 use muster_sim::history::{Answer, FinalNode, Operation, OperationKind, Process, Record, Scanned};
 use tokio::time::Instant;
 
-use crate::chaos::load::{TENANTS, id, state};
+use crate::chaos::load::{self, PROFILE, TENANTS, id, state};
 use crate::chaos::observer::Observer;
 use crate::chaos::scan::jobs_and_tenants;
 use crate::chaos::world::World;
@@ -16,7 +17,7 @@ use crate::chaos::world::World;
 pub(crate) const DRAIN: Duration = Duration::from_mins(4);
 
 /// Waits until no job is live. False: some still are.
-pub(crate) async fn drain(world: &World) -> bool {
+pub(crate) async fn drain(world: &Arc<World>) -> bool {
     let client = world.client(0);
     let mut end = Instant::now() + DRAIN;
     let mut process = world.recorder.process();
@@ -37,6 +38,13 @@ pub(crate) async fn drain(world: &World) -> bool {
             world.settle(OperationKind::Cancel, call, None, answer);
         }
         release_orders(world, &mut process).await;
+        // A pause with an unknown outcome may still arrive, so this is repeated.
+        load::perform(
+            world,
+            TENANTS.iter().flat_map(|tenant| PROFILE.resume(tenant.name)).collect(),
+        )
+        .await;
+        let redrives_finished = redrives_finished(&client).await.unwrap_or(false);
         if let Ok(tenants) = client.tenants().await {
             let count = tenants
                 .iter()
@@ -45,7 +53,7 @@ pub(crate) async fn drain(world: &World) -> bool {
             if live.is_none_or(|fewest| count < fewest) {
                 (live, end) = (Some(count), Instant::now() + DRAIN);
             }
-            if count == 0 {
+            if count == 0 && redrives_finished {
                 return true;
             }
         }
@@ -75,6 +83,17 @@ async fn release_orders(world: &World, process: &mut Process) {
             }
         }
     }
+}
+
+/// Whether no bulk redrive can create more jobs.
+async fn redrives_finished(client: &Client) -> Result<bool, Error> {
+    for tenant in &TENANTS {
+        let redrives = client.with_tenant(tenant.name)?.redrives().await?;
+        if redrives.iter().any(|redrive| redrive.ended_at.is_none()) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 async fn probes(client: &Client) -> Result<Vec<JobInfo>, Error> {

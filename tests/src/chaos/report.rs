@@ -39,6 +39,8 @@ pub struct Report {
     pub compared: u64,
     /// Entries that nodes recorded as applied.
     pub recorded: u64,
+    /// The highest resident memory of any node, in bytes.
+    pub peak_memory: u64,
     /// What the checkers say.
     pub tally: Tally,
     /// What else is wrong.
@@ -78,6 +80,12 @@ impl fmt::Display for Report {
             all.iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
         }
         writeln!(f, "{:16} {:>10} {:>12} {:>10}\n", "all", all[0], all[1], all[2])?;
+
+        writeln!(f, "{:24} {:>12}", "feature", "took effect")?;
+        for (feature, count) in &self.tally.coverage {
+            writeln!(f, "{feature:24} {count:>12}")?;
+        }
+        writeln!(f, "\npeak resident memory of a node: {} MiB\n", self.peak_memory >> 20)?;
 
         write!(f, "{}", self.tally)?;
         for complaint in &self.complaints {

@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use crate::chaos::applied::AppliedLogs;
 use crate::chaos::end::{self, DRAIN};
 use crate::chaos::failpoints;
-use crate::chaos::faults::{Injector, Log, Machines};
+use crate::chaos::faults::{Injector, Log, Machines, memory_limit};
 use crate::chaos::load;
 use crate::chaos::net::Net;
 use crate::chaos::observer::Observer;
@@ -34,6 +34,8 @@ const PROGRESS: Duration = Duration::from_secs(5);
 const START: Duration = Duration::from_mins(1);
 /// Workers that do not go when a node is drained are made to soon.
 const TABLES: &str = "\n[server]\nsession_drain = \"4s\"\n";
+/// In a run of this length, every feature of the workload must take effect.
+const ALL_FEATURES: Duration = Duration::from_mins(5);
 /// A fault comes at least so often.
 const FAULT_EVERY: Duration = Duration::from_secs(4);
 
@@ -133,6 +135,13 @@ impl Running {
             eprintln!("judging");
         }
         let tally = judge_file(&history, |_| {}).expect("a history that this process wrote");
+        if time >= ALL_FEATURES && !options.failpoints {
+            for (feature, _) in tally.coverage.iter().filter(|(_, count)| **count == 0) {
+                world
+                    .complaints
+                    .add(format!("the feature \"{feature}\" never took effect"));
+            }
+        }
         let counts = injector
             .log
             .counts()
@@ -150,6 +159,7 @@ impl Running {
             drained_after,
             leaders: injector.observer.leaders(),
             compared: injector.observer.compared(),
+            peak_memory: injector.peak_memory.load(Ordering::Relaxed),
             recorded,
             tally,
             complaints: world.complaints.all(),
@@ -206,7 +216,11 @@ async fn start(options: &Options, path: &Path, history: &Path) -> (Arc<World>, A
         unreachable!("one port was asked for")
     };
     let net = Net::start(port, &peers).await.expect("ports for proxies");
-    let mut tables = TABLES.to_owned();
+    let payloads = path.join("payloads");
+    std::fs::create_dir(&payloads).expect("the directory is writable");
+    let (url, limit) = (payloads.display(), memory_limit(&options.faults) >> 20);
+    // The failpoint settings continue the last table.
+    let mut tables = format!("{TABLES}\n[payloads]\nurl = \"{url}\"\n\n[raft]\nmemory_limit = \"{limit}MiB\"\n");
     if options.failpoints {
         tables.push_str(&failpoints::tables(path));
     }
@@ -247,6 +261,7 @@ async fn start(options: &Options, path: &Path, history: &Path) -> (Arc<World>, A
         log: Log::default(),
         exceptions: Mutex::default(),
         data: tokio::sync::Mutex::default(),
+        peak_memory: AtomicU64::default(),
         next_id: AtomicU64::new(nodes.len() as u64 + 1),
     });
     (world, injector, applied)
@@ -285,7 +300,7 @@ fn header(options: &Options) -> Header {
                 (OperationKind::Watch, seconds / 10),
                 (OperationKind::Wait, seconds / 20),
                 (OperationKind::SetKindPaused, seconds / 60),
-                (OperationKind::SetPriority, seconds / 20),
+                (OperationKind::SetPriority, seconds / 30),
                 (OperationKind::RunWorkflow, seconds / 20),
                 (OperationKind::SealBatch, seconds / 30),
                 (OperationKind::Publish, seconds / 20),
@@ -307,6 +322,7 @@ async fn progress(injector: Arc<Injector>, options: Options) {
     loop {
         tokio::time::sleep(Duration::from_millis(300)).await;
         injector.look_after();
+        injector.check_memory(memory_limit(&options.faults));
         if options.progress && said.elapsed() >= PROGRESS {
             said = Instant::now();
             say(&injector, &options, began.elapsed());

@@ -1,5 +1,6 @@
 //! The state shared by all parts of a chaos run.
 
+use std::borrow::Borrow;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant};
@@ -69,11 +70,11 @@ impl World {
         kind: OperationKind,
         call: CallLog,
         index: Option<u64>,
-        result: Result<Answer, Error>,
+        result: impl Borrow<Result<Answer, Error>>,
     ) -> bool {
-        match result {
+        match result.borrow() {
             Ok(answer) => {
-                call.ok(answer, index);
+                call.ok(answer.clone(), index);
                 self.calls.count(kind, 0);
                 true
             }

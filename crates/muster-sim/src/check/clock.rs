@@ -30,6 +30,17 @@ impl Clock {
         self.known_for(instant, entry.at)
     }
 
+    /// The replicated time of the first entry that is long past `instant`. A timer for `instant` has fired by then.
+    pub(super) fn after_slack(&self, instant: u64) -> u64 {
+        let first = self.times.partition_point(|(time, _)| *time < instant);
+        let mut waited = 0;
+        let late = self.times[first..].windows(2).find(|pair| {
+            waited += pair[1].1.saturating_sub(pair[0].1).min(PAUSE_MAX);
+            waited > self.slack
+        });
+        late.map_or(u64::MAX, |pair| pair[1].0)
+    }
+
     /// The same at the last entry.
     pub(super) fn over_at_last(&self, instant: u64) -> bool {
         let last = self.times.iter().map(|(_, at)| *at).max();

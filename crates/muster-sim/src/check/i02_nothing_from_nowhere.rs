@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 use crate::check::Findings;
 use crate::facts::{Ask, End, Facts, Fast, JobNo, Line};
-use crate::history::{BatchEffect, Effect, Id, Micros};
+use crate::history::{BatchEffect, Effect, Id, Micros, OperationKind};
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     from_nowhere(facts, findings);
@@ -45,9 +45,18 @@ fn in_part(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// Jobs that a tick, a batch, an event or a parent asked for. I17, I20, I40 and I41 say whether they had to.
+/// Jobs that a tick, a batch, an event, a parent, a cancellation or a bulk retry created. Other checkers decide whether they were due.
 fn made(facts: &Facts) -> HashSet<Id, Fast> {
     let mut made = HashSet::default();
+    let kinds = [
+        OperationKind::RedriveGroup,
+        OperationKind::RetryBatch,
+        OperationKind::RetryWorkflow,
+    ];
+    let retried = facts
+        .calls
+        .iter()
+        .any(|call| kinds.contains(&call.kind) && call.end != End::Fail);
     for effect in facts.entries.values().flat_map(|entry| &entry.effects) {
         match effect {
             Effect::Ticked { job, .. } => {
@@ -59,6 +68,10 @@ fn made(facts: &Facts) -> HashSet<Id, Fast> {
                 }
             }
             Effect::Published(event) => made.extend(event.jobs.iter().flatten().map(|(_, job)| *job)),
+            Effect::Accepted(job) => {
+                made.extend(job.extras.on_cancel);
+                made.extend((retried && job.extras.retry != 0).then_some(job.job));
+            }
             Effect::Children { children, .. } => made.extend(children),
             _ => {}
         }
@@ -74,11 +87,17 @@ fn from_nowhere(facts: &Facts, findings: &mut Findings) {
         *first = Some(first.map_or(at, |first| first.min(at)));
     }
     let made = made(facts);
+    let redriven = facts.jobs_with(|effect| match effect {
+        Effect::Accepted(job) if job.extras.retry != 0 => Some(job.job),
+        _ => None,
+    });
     let mut nowhere = Vec::new();
     let mut seen = |job: JobNo, at: Micros, line: Line, how: &str| {
         findings.judge(1);
         match asked[job as usize] {
             None if made.contains(&facts.id(job)) => {}
+            // A bulk redrive can create the job that a client requests later.
+            Some(_) if redriven.contains(&facts.id(job)) => {}
             None => findings.refuse([line], || {
                 format!("job {} was {how}, but no call that could have made it", facts.id(job))
             }),

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use crate::check::deadlines::Deadlines;
 use crate::check::{Findings, lifecycle};
 use crate::facts::{Facts, Fast, Line};
 use crate::history::{Effect, Id, JobState};
@@ -11,9 +12,16 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
         return;
     }
     let mut states: HashMap<Id, (JobState, Line), Fast> = HashMap::default();
+    let mut deadlines = Deadlines::default();
     for (index, entry) in &facts.entries {
+        let mut replaced = None;
         for effect in &entry.effects {
+            deadlines.see(effect, entry.now);
             let (job, state) = match effect {
+                Effect::Replaced { job, .. } => {
+                    replaced = Some(*job);
+                    continue;
+                }
                 Effect::Accepted(job) => {
                     findings.judge(1);
                     let known = states.insert(job.job, (job.state, entry.line));
@@ -31,11 +39,17 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 _ => continue,
             };
             findings.judge(1);
+            let is_legal = |from: JobState| match (from, state) {
+                // Debouncing postpones an available job.
+                (JobState::Available, JobState::Scheduled) => replaced == Some(job),
+                (_, JobState::Expired) if deadlines.has_passed(job, entry.now) => !from.is_terminal(),
+                _ => lifecycle::legal(from, state),
+            };
             match states.insert(job, (state, entry.line)) {
                 None => findings.refuse([entry.line], || {
                     format!("job {job} became {state:?} at index {index} and was never accepted")
                 }),
-                Some((from, line)) if !lifecycle::legal(from, state) => findings.refuse([line, entry.line], || {
+                Some((from, line)) if !is_legal(from) => findings.refuse([line, entry.line], || {
                     format!("job {job} went from {from:?} to {state:?} at index {index}")
                 }),
                 Some(_) => {}

@@ -46,6 +46,7 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
         }
     }
     if findings.needs_scan(facts) {
+        let with_deadline = facts.with_deadline();
         for row in facts
             .last
             .jobs
@@ -53,21 +54,23 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
             .filter(|row| !replaced.contains(&facts.id(row.job)))
         {
             findings.judge(1);
-            if let Err(why) = row_adds_up(row, told[row.job as usize]) {
+            if let Err(why) = row_adds_up(row, told[row.job as usize], with_deadline.contains(&facts.id(row.job))) {
                 findings.refuse([row.line], || format!("job {}: {why}", facts.id(row.job)));
             }
         }
     }
 }
 
-fn row_adds_up(row: &LastJob, told: Told) -> Result<(), String> {
+fn row_adds_up(row: &LastJob, told: Told, has_deadline: bool) -> Result<(), String> {
+    // A deadline stops a running attempt in the same way as a cancellation.
+    let stopped = row.state == JobState::Cancelled || (row.state == JobState::Expired && has_deadline);
     let ([attempts, failures, crashes], [max_attempts, max_crashes]) = (row.counts, row.budgets);
     let spent = failures >= max_attempts || crashes >= max_crashes;
     let extra = attempts.checked_sub(failures + crashes);
     let right = match row.state {
         JobState::Succeeded | JobState::Running => extra == Some(1),
         // Stopped while running, its attempt handed back: that one neither failed nor crashed.
-        JobState::Cancelled => extra.is_some_and(|extra| extra <= 1),
+        _ if stopped => extra.is_some_and(|extra| extra <= 1),
         _ => extra == Some(0),
     };
     if !right {
@@ -86,7 +89,7 @@ fn row_adds_up(row: &LastJob, told: Told) -> Result<(), String> {
             "dead after {failures} failures of {max_attempts}, {crashes} crashes of {max_crashes}"
         ));
     }
-    if !matches!(row.state, JobState::Dead | JobState::Cancelled) && spent {
+    if row.state != JobState::Dead && !stopped && spent {
         return Err(format!("{:?} with its budget used up", row.state));
     }
     if failures < told.failures {
@@ -167,7 +170,8 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                     let Some(mut replay) = jobs.remove(job) else { continue };
                     findings.judge(1);
                     // Before the second release such an end counted all the same.
-                    let counts = *state != JobState::Cancelled || *failures > replay.failures;
+                    let counts =
+                        !matches!(state, JobState::Cancelled | JobState::Expired) || *failures > replay.failures;
                     replay.failures += u32::from(replay.stopped && counts);
                     let spent = replay.for_good
                         || replay.failures >= replay.limits.max_attempts

@@ -1,5 +1,5 @@
 //! I12: jobs with one ordering key run one at a time, in order of acceptance. Checked against accepted reports and at
-//! every grant in the log, where a dead strict job must also block its successors.
+//! every grant in the log, where a dead strict job must also block its successors. A bulk retry must keep the original order.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -120,6 +120,8 @@ struct Row {
     held_by: Option<Id>,
     settled: HashSet<Id, Fast>,
     ranks: HashMap<Id, Rank, Fast>,
+    /// For each bulk retry, the original position of the last job that it redrove.
+    retried: HashMap<u64, usize, Fast>,
 }
 
 /// The position of a job in its ordering key, and the position of the original enqueue if the job is a redrive that may return there.
@@ -130,6 +132,18 @@ struct Rank {
 }
 
 impl Row {
+    /// Whether a job of a bulk retry follows all jobs of that retry that were originally enqueued before it.
+    fn keeps_order(&mut self, job: &AcceptedJob) -> bool {
+        let dead = job.redrives.and_then(|dead| self.ranks.get(&dead));
+        let Some(dead) = dead.filter(|_| job.extras.retry != 0) else {
+            return true;
+        };
+        let position = dead.first.unwrap_or(dead.own);
+        self.retried
+            .insert(job.extras.retry, position)
+            .is_none_or(|previous| previous <= position)
+    }
+
     fn accept(&mut self, job: &AcceptedJob) {
         let dead = job.redrives.and_then(|dead| self.ranks.get(&dead).copied());
         let first = dead.filter(|_| job.returns).map(|dead| dead.first.unwrap_or(dead.own));
@@ -176,7 +190,16 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                         continue;
                     };
                     let group = (job.tenant.clone(), job.queue.clone(), key.clone());
-                    rows.entry(group.clone()).or_default().accept(job);
+                    let row = rows.entry(group.clone()).or_default();
+                    if !row.keeps_order(job) {
+                        findings.refuse([entry.line], || {
+                            format!(
+                                "at index {index} a bulk retry enqueues job {} after a later job of {group:?}",
+                                job.job
+                            )
+                        });
+                    }
+                    row.accept(job);
                     jobs.insert(job.job, (group, job));
                 }
                 // A step that reacts to the death of the key's holder runs outside the order.

@@ -57,7 +57,9 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     }
                     lines.moved(*job, *state == JobState::Available);
                 }
-                Effect::Waits { job, until } => lines.available_at(*job, *until),
+                Effect::Waits { job, until } | Effect::Replaced { job, due: until, .. } => {
+                    lines.available_at(*job, *until)
+                }
                 Effect::Reported {
                     job,
                     how,

@@ -26,11 +26,14 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
             (*earliest).min((ask.due, line))
         };
     }
+    // Only the log shows the new start time of these jobs.
+    let (replaced, ran_now) = (facts.replaced(), facts.ran_now());
     for attempt in &facts.attempts {
         let (Some(begun), (due, line)) = (attempt.started, due[attempt.job as usize]) else {
             continue;
         };
-        if due == 0 {
+        let job = facts.id(attempt.job);
+        if due == 0 || replaced.contains(&job) || ran_now.contains(&job) {
             continue;
         }
         findings.judge(1);
@@ -54,6 +57,9 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                 }
                 Effect::Waits { job, until } | Effect::Replaced { job, due: until, .. } => {
                     due.insert(*job, (*until, entry.line));
+                }
+                Effect::RanNow { job, .. } => {
+                    due.insert(*job, (entry.now, entry.line));
                 }
                 Effect::Granted { job, .. } => {
                     let Some((at, line)) = due.get(job).copied() else {

@@ -14,6 +14,7 @@ type Decided = BTreeMap<u64, (u64, Line)>;
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     let mut schedules: BTreeMap<u64, Decided> = BTreeMap::new();
     let mut jobs: HashMap<Id, Line, Fast> = HashMap::default();
+    let mut last_fired: BTreeMap<u64, u64> = BTreeMap::new();
     for (index, entry) in &facts.entries {
         for effect in &entry.effects {
             let Effect::Ticked {
@@ -37,6 +38,9 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
             if *asked {
                 continue;
             }
+            if *job != Id::default() {
+                last_fired.insert(*schedule, *last);
+            }
             let decided = schedules.entry(*schedule).or_default();
             let before = decided.range(..=last).next_back().filter(|(_, (end, _))| end >= first);
             if let Some((_, (_, line))) = before {
@@ -47,7 +51,13 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
             decided.insert(*first, (*last, entry.line));
         }
     }
-    for (schedule, decided) in &schedules {
+    for (schedule, decided) in &mut schedules {
+        // In a run that did not drain, the ticks after the last job may still wait for the quota or for memory.
+        if facts.healed.is_none()
+            && let Some(fired) = last_fired.get(schedule)
+        {
+            decided.retain(|first, _| first <= fired);
+        }
         passed_over(*schedule, decided, findings);
     }
 }

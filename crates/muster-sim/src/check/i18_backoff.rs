@@ -21,9 +21,10 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
         *wait = Some(wait.map_or(ask.wait_min, |wait| wait.min(ask.wait_min)));
     }
     let attempts = order::by_job(facts);
-    let replaced = facts.replaced();
+    let mut shortened = facts.replaced();
+    shortened.extend(facts.ran_now());
     let retries = attempts.windows(2).filter(|pair| pair[0].job == pair[1].job);
-    for pair in retries.filter(|pair| !replaced.contains(&facts.id(pair[0].job))) {
+    for pair in retries.filter(|pair| !shortened.contains(&facts.id(pair[0].job))) {
         let (Some((failed, How::Failed { retry_after_ms })), Some(_)) = (pair[0].ended, pair[0].accepted) else {
             continue;
         };
@@ -81,6 +82,13 @@ struct Replay {
 fn from_inside(facts: &Facts, findings: &mut Findings) {
     let mut jobs: HashMap<Id, Replay, Fast> = HashMap::default();
     for (index, entry) in &facts.entries {
+        // `Waits` has the time after the whole entry, which a later replacement in that entry may have changed.
+        let replaced: Vec<Id> = (entry.effects.iter())
+            .filter_map(|effect| match effect {
+                Effect::Replaced { job, .. } => Some(*job),
+                _ => None,
+            })
+            .collect();
         for effect in &entry.effects {
             match effect {
                 Effect::Accepted(job) => {
@@ -103,7 +111,10 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                         replay.failed = replay.after(*how).map(|wait| (entry.now, wait, entry.line));
                     }
                 }
-                Effect::Waits { job, until } => {
+                Effect::RanNow { job, .. } => {
+                    jobs.entry(*job).and_modify(|replay| replay.failed = None);
+                }
+                Effect::Waits { job, until } if !replaced.contains(job) => {
                     let Some((at, (least, most), line)) = jobs.get(job).and_then(|replay| replay.failed) else {
                         continue;
                     };

@@ -1,10 +1,12 @@
 //! I34: a job expires only if it has not started in time, and jobs expire in deadline order. An attempt without a
-//! result does not count as a start. Checked against the final scan and in replicated time.
+//! result does not count as a start. Checked against the final scan and in replicated time. A job also expires when
+//! its deadline passes, which I42 checks.
 
 use std::collections::{BTreeSet, HashMap};
 
 use crate::check::Findings;
 use crate::check::clock::Clock;
+use crate::check::deadlines::Deadlines;
 use crate::facts::{Facts, Fast, Line};
 use crate::history::{Effect, How, Id, JobState, ReportVerdict};
 
@@ -15,12 +17,18 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
 
 fn from_outside(facts: &Facts, findings: &mut Findings) {
     let asks = facts.ask_of_jobs();
-    let replaced = facts.replaced();
+    // Only the log shows a deadline, or the time limit that a job or its redrive received from a replacement.
+    let mut exempt = facts.jobs_with(|effect| match effect {
+        Effect::Replaced { job, .. } => Some(*job),
+        Effect::Accepted(job) if job.redrives.is_some() && job.expires_in > 0 => Some(job.job),
+        _ => None,
+    });
+    exempt.extend(Deadlines::expired(facts));
     for row in facts
         .last
         .jobs
         .iter()
-        .filter(|row| !replaced.contains(&facts.id(row.job)))
+        .filter(|row| !exempt.contains(&facts.id(row.job)))
     {
         let Some(ask) = asks[row.job as usize] else { continue };
         if row.state == JobState::Expired {
@@ -94,6 +102,14 @@ impl Waiting {
         }
     }
 
+    fn ran_now(&mut self, job: Id, over: u64) {
+        if let Some(fresh) = self.jobs.get_mut(&job).filter(|fresh| !fresh.runs) {
+            self.by_time.remove(&(fresh.over, job));
+            fresh.over = over;
+            self.by_time.insert((over, job));
+        }
+    }
+
     fn ended(&mut self, job: Id) -> Option<Fresh> {
         let fresh = self.jobs.remove(&job)?;
         self.by_time.remove(&(fresh.over, job));
@@ -104,13 +120,18 @@ impl Waiting {
 fn from_inside(facts: &Facts, findings: &mut Findings) {
     let clock = Clock::of(facts);
     let mut waiting = Waiting::default();
+    let mut deadlines = Deadlines::default();
     // The time of a job with parents begins when they let it go.
     let mut dependants: HashMap<Id, u64, Fast> = HashMap::default();
     for (index, entry) in &facts.entries {
         for effect in &entry.effects {
+            deadlines.see(effect, entry.now);
             match effect {
                 Effect::Accepted(job) if job.expires_in > 0 => {
-                    if job.member.as_ref().is_some_and(|member| !member.parents.is_empty()) {
+                    // The parents of a retried step may have finished already.
+                    if job.state == JobState::Blocked
+                        && job.member.as_ref().is_some_and(|member| !member.parents.is_empty())
+                    {
                         dependants.insert(job.job, job.expires_in);
                         continue;
                     }
@@ -152,13 +173,14 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                         waiting.starts(*job);
                     }
                 }
+                Effect::RanNow { job, expires_at } => waiting.ran_now(*job, (*expires_at).max(entry.now)),
                 Effect::Waits { job, until } => match dependants.remove(job) {
                     Some(time) => waiting.accepted(*job, until.saturating_add(time), entry.line),
                     None => waiting.waits(*job, *until),
                 },
                 Effect::Ended { job, state, .. } => {
                     let known = waiting.ended(*job);
-                    if *state != JobState::Expired {
+                    if *state != JobState::Expired || deadlines.has_passed(*job, entry.now) {
                         continue;
                     }
                     findings.judge(1);

@@ -9,8 +9,7 @@ use crate::facts::{Entry, Facts, Fast, Line};
 use crate::history::{Effect, How, Id, JobState};
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
-    let mut effects = facts.entries.values().flat_map(|entry| &entry.effects);
-    if !facts.clocks_moved() && !effects.any(|effect| *effect == Effect::LeasesExtended) {
+    if !facts.clocks_moved() {
         from_outside(facts, findings);
     }
     from_inside(facts, findings);
@@ -18,12 +17,22 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
 
 fn from_outside(facts: &Facts, findings: &mut Findings) {
     let asks = facts.ask_of_jobs();
+    let extended = facts
+        .entries
+        .values()
+        .filter(|entry| entry.effects.contains(&Effect::LeasesExtended));
+    let mut extensions: Vec<u64> = extended.map(|entry| entry.at).collect();
+    extensions.sort_unstable();
     for attempt in facts.attempts.iter().filter(|attempt| attempt.accepted.is_some()) {
         let (Some(ask), Some(begun), Some((ended, _))) = (asks[attempt.job as usize], attempt.started, attempt.ended)
         else {
             continue;
         };
-        if ask.attempt_timeout == 0 {
+        // An outage extends the attempts that are running.
+        let slack = facts.header.slack_us;
+        let next = extensions.get(extensions.partition_point(|at| at + slack < begun.at));
+        let answered = attempt.accepted.map_or(ended.at, |stamp| stamp.at);
+        if ask.attempt_timeout == 0 || next.is_some_and(|at| *at <= answered + slack) {
             continue;
         }
         findings.judge(1);

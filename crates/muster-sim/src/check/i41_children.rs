@@ -1,12 +1,12 @@
 //! I41: child jobs join their parent's batch in the entry in which the parent succeeds. None is accepted if the parent
-//! does not succeed or its batch is cancelled. Checked against the log. In test runs, children have no keys and name no
-//! batch.
+//! does not succeed or its batch is cancelled. Checked against the log. In test runs, children have no keys, and
+//! name a batch only if it does not exist. Children are rejected only for such a batch, a quota or lack of memory.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use crate::check::Findings;
 use crate::facts::{Facts, Fast};
-use crate::history::{BatchEffect, Effect, Id, JobState};
+use crate::history::{BatchEffect, Effect, How, Id, JobState, Name, Quota};
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     if !findings.needs_server(facts) {
@@ -17,6 +17,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     let mut cancelled: HashSet<Id, Fast> = HashSet::default();
     // These may have lost their place in a batch.
     let mut revived: HashSet<Id, Fast> = HashSet::default();
+    let mut tenant_of: HashMap<Id, &Name, Fast> = HashMap::default();
+    let mut has_quota: HashMap<&Name, bool, Fast> = HashMap::default();
     for (index, entry) in &facts.entries {
         // By parent: its children, and whether they are to come.
         let mut asked: BTreeMap<Id, (&[Id], bool)> = BTreeMap::new();
@@ -24,10 +26,27 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
             match effect {
                 Effect::Accepted(job) => {
                     batch_of.insert(job.job, job.batch);
+                    tenant_of.insert(job.job, &job.tenant);
                     revived.extend(job.redrives.and(job.batch).and(Some(job.job)));
                 }
                 Effect::Batch(id, what) if **what == BatchEffect::Cancelled => {
                     cancelled.insert(*id);
+                }
+                Effect::Quota { tenant, quota } => {
+                    has_quota.insert(tenant, *quota != Quota::default());
+                }
+                // A lack of memory postpones the parent instead of failing it.
+                Effect::ChildrenRejected {
+                    job,
+                    how,
+                    names_batch: false,
+                    ..
+                } if *how != How::Snoozed
+                    && tenant_of.get(job).and_then(|tenant| has_quota.get(tenant)) != Some(&true) =>
+                {
+                    findings.refuse([entry.line], || {
+                        format!("at index {index} the children of job {job} are rejected without a reason")
+                    });
                 }
                 Effect::Children { job, children } if !revived.contains(job) => {
                     asked.insert(*job, (children, false));

@@ -4,6 +4,7 @@
 //! the log are reported as skipped if the history has no server records.
 
 mod clock;
+mod deadlines;
 mod departures;
 mod findings;
 mod i01_nothing_lost;
@@ -46,6 +47,10 @@ mod i38_notes;
 mod i39_silence;
 mod i40_events;
 mod i41_children;
+mod i42_deadline;
+mod i43_on_cancel;
+mod i44_defaults;
+mod i45_outage;
 mod lifecycle;
 mod order;
 mod recount;
@@ -122,6 +127,10 @@ pub const ALL: &[Checker] = &[
     checker("I39", "silence ends a lease in time, not before", i39_silence::check),
     checker("I40", "an event brings all its jobs, once", i40_events::check),
     checker("I41", "children come with their parent's success", i41_children::check),
+    checker("I42", "no job outlives its deadline", i42_deadline::check),
+    checker("I43", "on_cancel runs exactly on cancellation", i43_on_cancel::check),
+    checker("I44", "jobs receive the current defaults", i44_defaults::check),
+    checker("I45", "an outage uses up no attempts", i45_outage::check),
 ];
 
 /// Judges a history by all checkers.

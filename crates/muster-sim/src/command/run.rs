@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use muster_sim::sim::{self, Options, Outcome, Stats};
+use muster_sim::workload::Coverage;
 
 use crate::args::Run;
 
@@ -23,6 +24,7 @@ struct Totals {
     histories: u64,
     judged: u64,
     stats: Stats,
+    coverage: Coverage,
     failed: Vec<(u64, Outcome)>,
     /// When it was said how it goes.
     said: Option<Instant>,
@@ -34,6 +36,7 @@ impl Totals {
         self.stats.commands += outcome.stats.commands;
         self.stats.applied += outcome.stats.applied;
         self.stats.calls += outcome.stats.calls;
+        self.stats.restarts_near_memory_limit += outcome.stats.restarts_near_memory_limit;
         self.stats.micros += outcome.stats.micros;
         for (kind, (all, effective)) in &outcome.stats.faults {
             let sum = self.stats.faults.entry(*kind).or_default();
@@ -42,6 +45,9 @@ impl Totals {
         if let Some(tally) = &outcome.tally {
             self.histories += 1;
             self.judged += tally.judged();
+            for (feature, count) in &tally.coverage {
+                *self.coverage.entry(feature).or_default() += count;
+            }
         }
         if !outcome.good() {
             self.failed.push((seed, outcome));
@@ -147,6 +153,11 @@ fn show(totals: &Totals, began: Instant) {
         "{} histories judged, {} things looked at by checkers",
         totals.histories, totals.judged
     );
+    println!("features that took effect:");
+    for (feature, count) in &totals.coverage {
+        println!("  {feature:22} {count:>8}");
+    }
+    println!("{} restarts near the memory limit", stats.restarts_near_memory_limit);
     println!("{effective} faults took effect:");
     for (kind, (all, effective)) in &stats.faults {
         println!("  {:14} {effective:>8} of {all} injected", format!("{kind:?}"));

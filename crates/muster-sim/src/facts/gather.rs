@@ -352,6 +352,7 @@ impl Facts {
         let mut effects = std::mem::take(&mut applied.effects);
         for effect in &mut effects {
             self.share_names(effect);
+            self.apply_rejection(effect);
         }
         // Records come node by node, so the first may be that of a node that caught up much later.
         if let Some(entry) = self.entries.get_mut(&applied.index) {
@@ -373,6 +374,31 @@ impl Facts {
             }
         }
         self.applied.push((line, applied));
+    }
+
+    /// A worker is not told that its children were rejected, so its report of success is replaced by the real outcome. I41
+    /// checks the rejection itself.
+    fn apply_rejection(&mut self, effect: &mut Effect) {
+        match effect {
+            Effect::ChildrenRejected { job, fence, how, .. } => {
+                self.rejected.insert((*job, *fence), *how);
+                let attempt = self
+                    .job(*job)
+                    .and_then(|job| self.attempt_of.get(&(*fence, job)).copied());
+                if let Some((_, reported)) = attempt.and_then(|at| self.attempts[at as usize].ended.as_mut()) {
+                    *reported = *how;
+                }
+            }
+            Effect::Reported {
+                job,
+                fence,
+                how: how @ How::Succeeded,
+                ..
+            } => {
+                *how = self.rejected.get(&(*job, *fence)).copied().unwrap_or(How::Succeeded);
+            }
+            _ => {}
+        }
     }
 
     /// Every line has its own copies of names; one of each is enough.

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 pub use crate::facts::intern::{Fast, Numbers};
 pub use crate::facts::tables::*;
-use crate::history::{Applied, Effect, Fault, Header, Id, Leader, Micros, Name, OperationKind, Record};
+use crate::history::{Applied, Effect, Fault, FaultKind, Header, How, Id, Leader, Micros, Name, OperationKind, Record};
 
 /// Clocks that nobody moved on purpose agree to a quarter of a second.
 const EARLINESS: Micros = 250_000;
@@ -66,6 +66,8 @@ pub struct Facts {
     pub last: Last,
     open: HashMap<(u32, u32), u32, Fast>,
     attempt_of: HashMap<(u64, u32), u32, Fast>,
+    /// How attempts ended whose children were rejected, by job and fencing token.
+    rejected: HashMap<(Id, u64), How, Fast>,
 }
 
 impl Facts {
@@ -98,6 +100,7 @@ impl Facts {
             last: Last::default(),
             open: HashMap::default(),
             attempt_of: HashMap::default(),
+            rejected: HashMap::default(),
         }
     }
 
@@ -168,17 +171,40 @@ impl Facts {
 
     /// Jobs whose payload a later enqueue replaced. That restarts their attempts and time limits, which only the log shows.
     pub fn replaced(&self) -> HashSet<Id, Fast> {
-        let effects = self.entries.values().flat_map(|entry| &entry.effects);
-        let jobs = effects.filter_map(|effect| match effect {
+        self.jobs_with(|effect| match effect {
             Effect::Replaced { job, .. } => Some(*job),
             _ => None,
-        });
-        jobs.collect()
+        })
+    }
+
+    /// Jobs whose delay or backoff an operator ended.
+    pub fn ran_now(&self) -> HashSet<Id, Fast> {
+        self.jobs_with(|effect| match effect {
+            Effect::RanNow { job, .. } => Some(*job),
+            _ => None,
+        })
+    }
+
+    /// Jobs that had a deadline at any time.
+    pub fn with_deadline(&self) -> HashSet<Id, Fast> {
+        self.jobs_with(|effect| match effect {
+            Effect::Deadline { job, .. } => Some(*job),
+            _ => None,
+        })
+    }
+
+    /// The jobs that `select` returns for the effects in the log.
+    pub fn jobs_with(&self, select: impl Fn(&Effect) -> Option<Id>) -> HashSet<Id, Fast> {
+        self.entries
+            .values()
+            .flat_map(|entry| &entry.effects)
+            .filter_map(select)
+            .collect()
     }
 
     /// Clocks of nodes were moved: replicated time says nothing about the recording clock.
     pub fn clocks_moved(&self) -> bool {
-        let moved = |fault: &Fault| fault.kind == crate::history::FaultKind::ClockJump;
+        let moved = |fault: &Fault| matches!(fault.kind, FaultKind::ClockJump | FaultKind::Days);
         self.faults.iter().any(|(_, fault)| moved(fault))
     }
 

@@ -2,10 +2,9 @@
 
 use std::collections::VecDeque;
 
-use bytes::Bytes;
 use muster_core::{
-    CancelCommand, Command, EventCommand, JobFilter, JobId, JobOptions, JobRow, JobSpec, LogIndex, Name,
-    Origin as JobOrigin, Payload, Priority, Refusal, Reply, RequestId,
+    CancelCommand, Command, EventCommand, JobFilter, JobId, JobRow, JobSpec, LogIndex, Origin as JobOrigin, Refusal,
+    Reply, RequestId,
 };
 
 use crate::history::{
@@ -13,11 +12,11 @@ use crate::history::{
     enqueued,
 };
 use crate::sim::bug::LogBug;
-use crate::sim::calls::*;
-use crate::sim::rng::{Rng, mix};
+use crate::sim::profile::{PROFILE, QUEUES, TENANTS, set_up};
+use crate::sim::retries::upload;
 use crate::sim::script::{PlannedCall, Script};
-use crate::sim::world::{EPOCH_MS, Origin, What, World};
-use crate::sim::{events, limits};
+use crate::sim::world::{Origin, What, World};
+use crate::workload::{Action, Rng, mix};
 
 const PATIENCE: Micros = 250_000;
 /// Most repeats of a call of unknown outcome.
@@ -37,33 +36,25 @@ struct Current {
 
 pub(crate) struct Client {
     planned: VecDeque<PlannedCall>,
+    /// Actions that prepare or end the run.
+    actions: VecDeque<Action>,
     calls: u32,
     current: Option<Current>,
 }
 
 impl Client {
     pub(crate) fn new(number: u32, script: &Script) -> Self {
-        let mut planned: VecDeque<PlannedCall> = script
-            .calls
-            .iter()
-            .filter(|call| call.client == number)
-            .copied()
-            .collect();
-        if number == 0 {
-            // The first client sets up tenants and rules.
-            planned = (0..SET_UP as u64)
-                .map(|seed| PlannedCall { at: 0, client: 0, seed })
-                .collect();
-        }
+        let planned = script.calls.iter().filter(|call| call.client == number);
         Self {
-            planned,
+            planned: planned.copied().collect(),
+            actions: VecDeque::new(),
             calls: 0,
             current: None,
         }
     }
 
     pub(crate) fn done(&self) -> bool {
-        self.planned.is_empty() && self.current.is_none()
+        self.planned.is_empty() && self.actions.is_empty() && self.current.is_none()
     }
 }
 
@@ -75,20 +66,8 @@ impl World<'_> {
             return;
         }
         if client.current.is_none() {
-            let Some(call) = client.planned.front().copied() else {
-                return;
-            };
-            if call.at > self.now {
-                self.at(call.at, What::Client(number));
-                return;
-            }
-            client.planned.pop_front();
-            let mut rng = Rng::new(mix(self.options.seed ^ call.seed));
-            let (operation, command) = if number == 0 {
-                set_up(call.seed, &mut rng)
-            } else {
-                self.choose(&mut rng)
-            };
+            let Some(action) = self.next_action(number) else { return };
+            let (operation, command) = self.call(action);
             let command = command.map(|command| self.once(number, operation.kind(), command));
             self.clients[number as usize].current = Some(Current {
                 operation,
@@ -203,211 +182,59 @@ impl World<'_> {
         }
     }
 
-    /// Before a run may drain: every queue and every kind is resumed.
-    pub(crate) fn resume_all(&mut self) {
-        self.plan_first((RESUME..RELEASE).map(|number| number as u64));
+    /// Makes the first client create the tenants and limit rules.
+    pub(crate) fn set_up(&mut self) {
+        self.administer(set_up(&mut Rng::new(self.options.seed ^ 0x5e7)));
     }
 
-    /// Ordering keys that wait for a dead job are released, or nothing behind it would ever drain.
+    /// Resumes every queue and kind, so that the run can drain.
+    pub(crate) fn resume_all(&mut self) {
+        self.administer(TENANTS.iter().flat_map(|tenant| PROFILE.resume(tenant)).collect());
+    }
+
+    /// Releases the ordering keys that dead jobs hold, so that the jobs behind them can finish.
     pub(crate) fn release_orders(&mut self, leader: usize) {
         self.end_schedules(leader);
         let core = &self.nodes[leader].core;
-        let mut held = Vec::new();
-        for (at, tenant) in TENANTS.iter().enumerate() {
+        let mut releases = Vec::new();
+        for tenant in TENANTS {
             let Some(id) = core.tenant_id(tenant) else { continue };
-            for (queue, name) in QUEUES.iter().enumerate() {
-                for order in core.held_orders(id, name, "", ORDERING_KEYS.len()) {
-                    let key = ORDERING_KEYS.iter().position(|key| *key == &*order.key).unwrap_or(0);
-                    held.push(((at * QUEUES.len() + queue) * ORDERING_KEYS.len() + key + RELEASE) as u64);
-                }
+            for queue in QUEUES {
+                let held = core.held_orders(id, queue, "", PROFILE.ordering_keys.len());
+                releases.extend(held.into_iter().map(|order| Action::ReleaseOrder {
+                    tenant: tenant.into(),
+                    queue: queue.into(),
+                    key: order.key,
+                }));
             }
         }
         if self.clients[0].done() {
-            self.plan_first(held.into_iter());
+            self.administer(releases);
         }
     }
 
-    fn plan_first(&mut self, calls: impl Iterator<Item = u64>) {
-        let at = self.now;
-        let planned = &mut self.clients[0].planned;
-        planned.extend(calls.map(|seed| PlannedCall { at, client: 0, seed }));
+    fn administer(&mut self, actions: Vec<Action>) {
+        self.clients[0].actions.extend(actions);
         self.after(1, What::Client(0));
     }
 
-    fn choose(&mut self, rng: &mut Rng) -> Call {
-        let tenant = rng.pick(&TENANTS);
-        match rng.below(100) {
-            0..3 => self.workflow(tenant, rng),
-            3 => self.purge(tenant, rng),
-            4..13 => self.batch(tenant, rng),
-            13..19 => events::call(rng),
-            19..62 => enqueue(self.spec(tenant, new_id(rng), rng)),
-            62..70 => {
-                let mut jobs: Vec<JobSpec> = (0..rng.between(1, 9))
-                    .map(|_| self.spec(tenant, new_id(rng), rng))
-                    .collect();
-                let all_or_nothing = rng.percent(50);
-                // Others may stand for unique ones, or leave for them, and the log tells that only after all of the call.
-                for job in &mut jobs {
-                    job.extras = None;
-                }
-                let operation = Operation::EnqueueMany {
-                    jobs: jobs.iter().map(args).collect(),
-                    all_or_nothing,
-                };
-                (operation, Some(Command::EnqueueMany { jobs, all_or_nothing }))
-            }
-            70..82 => match self.some_job(rng) {
-                Some((job, tenant)) => (
-                    Operation::Get {
-                        tenant,
-                        job: job.into(),
-                    },
-                    None,
-                ),
-                None => list(tenant),
-            },
-            82..85 => list(tenant),
-            85..87 => {
-                let (tenant, queue) = (name(tenant), Some(name(rng.pick(&QUEUES))));
-                (Operation::Stats { tenant, queue }, None)
-            }
-            87..94 => match self.some_job(rng) {
-                Some((job, tenant)) => {
-                    let operation = Operation::Cancel {
-                        tenant: tenant.clone(),
-                        job: job.into(),
-                    };
-                    // Some workers do not stop by themselves.
-                    let command = if rng.percent(40) {
-                        let (jobs, grace) = (vec![job], Some(rng.below(3_000)));
-                        CancelCommand::Jobs { tenant, jobs, grace }.into()
-                    } else {
-                        Command::Cancel { tenant, job }
-                    };
-                    (operation, Some(command))
-                }
-                None => list(tenant),
-            },
-            94..96 => self.redrive(tenant, rng),
-            96 => pause(tenant, rng.pick(&QUEUES), rng.percent(40)),
-            97 => match rng.below(3) {
-                0 => pause(tenant, rng.pick(&QUEUES), rng.percent(40)),
-                1 => pause_kind(tenant, rng.pick(&KINDS), rng.percent(40)),
-                _ => self.prioritise(tenant, rng),
-            },
-            98 => match rng.below(4) {
-                0 => settings(tenant, rng),
-                1 => release(tenant, rng.pick(&QUEUES), rng.pick(&ORDERING_KEYS)),
-                2 => limits::delete(rng),
-                _ => limits::set(rng),
-            },
-            _ if rng.percent(40) => weigh(tenant, rng.pick(&QUEUES), rng),
-            _ => limits::set(rng),
+    /// Returns a client's next action if it is due, and otherwise schedules the client's next turn.
+    fn next_action(&mut self, number: u32) -> Option<Action> {
+        let client = &mut self.clients[number as usize];
+        if let Some(action) = client.actions.pop_front() {
+            return Some(action);
         }
-    }
-
-    pub(super) fn some_job(&self, rng: &mut Rng) -> Option<(JobId, Name)> {
-        let at = rng.below(self.known.len().min(400) as u64) as usize;
-        self.known.iter().rev().nth(at).cloned()
-    }
-
-    /// Another priority for some jobs, not all of which are the tenant's.
-    fn prioritise(&mut self, tenant: &str, rng: &mut Rng) -> Call {
-        let some = (0..rng.between(1, 12)).filter_map(|_| self.some_job(rng));
-        let jobs: Vec<JobId> = some.map(|(job, _)| job).collect();
-        set_priority(name(tenant), jobs, rng.pick(&Priority::ALL))
-    }
-
-    fn redrive(&mut self, tenant: &str, rng: &mut Rng) -> Call {
-        let at = rng.below(self.dead.len() as u64) as usize;
-        let Some(row) = self.dead.get(at).and_then(|from| self.ended.get(from)) else {
-            return list(tenant);
-        };
-        let from = row.spec.id;
-        let mut spec = (*row.spec).clone();
-        // Only under this id it takes the place of the dead one in a batch.
-        spec.id = if spec.batch().is_some() {
-            from.revived()
-        } else {
-            new_id(rng)
-        };
-        spec.extras = row.revived(spec.id, 0, 0, muster_core::LEVEL_MAX).extras;
-        spec.available_at = 0;
-        let operation = Operation::Redrive {
-            tenant: spec.tenant.clone(),
-            from: from.into(),
-            job: spec.id.into(),
-        };
-        self.known.push((spec.id, spec.tenant.clone()));
-        let spec = Box::new(spec);
-        (operation, Some(Command::Redrive { from, spec, by: 0 }))
-    }
-
-    /// A job for which no other one can stand, under an id that the core answers for by itself.
-    pub(super) fn keyless(&mut self, tenant: &str, id: JobId, rng: &mut Rng) -> JobSpec {
-        JobSpec {
-            idempotency_key: None,
-            extras: None,
-            history_searched: LogIndex::MAX,
-            ..self.spec(tenant, id, rng)
+        let call = *client.planned.front()?;
+        if call.at > self.now {
+            self.at(call.at, What::Client(number));
+            return None;
         }
-    }
-
-    fn spec(&mut self, tenant: &str, id: JobId, rng: &mut Rng) -> JobSpec {
-        let key = rng.percent(15).then(|| rng.below(1 + self.known.len() as u64 / 8));
-        // Most jobs of one key are alike, so that they are repeats; some are not.
-        let alike = key.filter(|_| rng.percent(90));
-        let kind = rng.pick(&KINDS);
-        let data = alike.map_or_else(|| rng.word(), mix);
-        let now = EPOCH_MS + self.now / 1000;
-        self.known.push((id, name(tenant)));
-        let mut extras = if key.is_none() { unique(id) } else { None };
-        if rng.percent(30) {
-            extras.get_or_insert_default().heartbeat_timeout = 1_000;
-        }
-        JobSpec {
-            id,
-            tenant: name(tenant),
-            queue: name(rng.pick(&QUEUES)),
-            kind: name(if alike.is_some() { KINDS[0] } else { kind }),
-            schema_version: 1,
-            payload: Payload {
-                data: Bytes::copy_from_slice(&data.to_le_bytes()),
-                ..Payload::default()
-            },
-            priority: rng.pick(&Priority::ALL),
-            available_at: if rng.percent(12) {
-                now + rng.between(1, 1_500)
-            } else {
-                0
-            },
-            idempotency_key: key.map(|key| name(&format!("key-{key}"))),
-            options: JobOptions {
-                max_attempts: rng.between(1, 5) as u32,
-                max_crashes: rng.between(1, 4) as u32,
-                backoff: backoff(rng),
-                attempt_timeout: if rng.percent(80) { rng.between(100, 1_000) } else { 0 },
-                expires_in: if rng.percent(8) { rng.between(20, 500) } else { 0 },
-                required_labels: if rng.percent(5) {
-                    vec![(name("disk"), name("fast"))]
-                } else {
-                    Vec::new()
-                },
-                limits: job_limits(rng),
-                preferred_labels: preferred(rng),
-                // Some take more, at most as many as the smallest worker has.
-                slots: 1 + (mix(id.0 as u64) % 16).saturating_sub(12) as u32,
-            }
-            .into(),
-            ordering: ordering(rng),
-            metadata: Vec::new(),
-            seed: rng.word(),
-            origin: JobOrigin::Api,
-            history_searched: 0,
-            start: Default::default(),
-            extras,
-        }
+        client.planned.pop_front();
+        let now = self.time();
+        Some(
+            self.workload
+                .next(now, &mut Rng::new(mix(self.options.seed ^ call.seed))),
+        )
     }
 
     /// The API's search of ended jobs before a proposal. `None`: it is answered from there.
@@ -442,6 +269,7 @@ impl World<'_> {
         let mut found = None;
         for spec in specs {
             spec.history_searched = upto;
+            upload(spec, self.clock(leader).max(self.nodes[leader].core.meta().now));
             let key = spec.idempotency_key.clone().map(|key| (spec.tenant.clone(), key));
             let by_key = key.and_then(|key| self.ended_keys.get(&key).copied());
             let first = [Some(spec.id), by_key.filter(|_| spec.origin == JobOrigin::Api)]
@@ -507,23 +335,10 @@ impl World<'_> {
         command: &Command,
     ) {
         let outcome = match reply {
-            Reply::Done
-            | Reply::Tenant(_)
-            | Reply::TenantChanged(_)
-            | Reply::Reported(_)
-            | Reply::Noted(_)
-            | Reply::JoinToken { .. }
-            | Reply::ChangeBegun { .. }
-            | Reply::Prioritised { .. }
-            | Reply::Left { .. }
-            | Reply::Purged(_)
-            | Reply::DefaultsSet(_)
-            | Reply::RunNow(_)
-            | Reply::Published(_)
-            | Reply::Fetched { .. }
-            | Reply::WorkflowRun { .. }
-            | Reply::WorkflowCancelled { .. }
-            | Reply::WorkflowRetried { .. } => Outcome::Ok(Answer::Done),
+            // A workflow whose steps are rejected is answered like `EnqueueMany`.
+            Reply::EnqueuedMany(_) if !matches!(command, Command::EnqueueMany { .. }) => {
+                Outcome::Fail("a step was rejected".to_owned())
+            }
             Reply::Enqueued(one) => Outcome::Ok(Answer::Enqueued(enqueued(&one))),
             Reply::EnqueuedMany(items) => {
                 let items = items.iter().map(|item| item.as_ref().ok().map(enqueued)).collect();
@@ -540,6 +355,7 @@ impl World<'_> {
                 return;
             }
             Reply::Refused(why) => Outcome::Fail(why.to_string()),
+            _ => Outcome::Ok(Answer::Done),
         };
         self.reply_call(Origin::Call { client, number }, outcome, Some(index));
     }

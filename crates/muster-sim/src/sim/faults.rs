@@ -1,9 +1,13 @@
 //! Starts and heals faults, and records whether they took effect.
 
-use crate::history::{Fault, FaultKind, Record};
-use crate::sim::rng::Rng;
+use crate::history::{Fault, FaultKind, Micros, Record};
 use crate::sim::script::Mode;
 use crate::sim::world::{InForce, What, World};
+use crate::workload::Rng;
+
+/// The minimum length of an outage, which exceeds every lease, session and attempt timeout.
+const OUTAGE: Micros = 2_500_000;
+const DAY_MS: u64 = 86_400_000;
 
 impl World<'_> {
     /// Faults of this kind in force were seen to do something.
@@ -60,6 +64,15 @@ impl World<'_> {
                 false
             }
             FaultKind::Snapshot => self.install(node),
+            FaultKind::Outage => {
+                self.outages += 1;
+                length += OUTAGE;
+                true
+            }
+            FaultKind::Days => {
+                self.skipped += Rng::new(fault.seed).between(1, 40) * DAY_MS;
+                true
+            }
             FaultKind::WorkerKill => self.kill_worker(worker),
             FaultKind::WorkerHang => {
                 length *= 4;
@@ -115,6 +128,7 @@ impl World<'_> {
         let rows = self.nodes[leader].core.rows();
         self.drop_streams(node);
         self.check("restore", node, |world| world.nodes[node].install(rows));
+        self.check_restored_memory(node);
         true
     }
 
@@ -133,8 +147,10 @@ impl World<'_> {
         match kind {
             FaultKind::Kill if !self.nodes[target].up => {
                 self.check("restore", target, |world| world.nodes[target].restart());
+                self.check_restored_memory(target);
             }
             FaultKind::Pause => self.nodes[target].frozen = false,
+            FaultKind::Outage => self.outages -= 1,
             FaultKind::Partition => self.nodes[target].side = 0,
             FaultKind::ClockJump => self.nodes[target].skew = 0,
             FaultKind::WorkerKill => self.revive_worker(target),

@@ -1,43 +1,18 @@
 //! The simulated history of finished jobs. Like the real store, it hides jobs that the core has expired.
 
-use muster_core::{Core, HistoryCommand, JobFilter, JobRow, JobState, Keep, Removed};
+use muster_core::{Core, JobRow, JobSpec, Removed};
 
-use crate::history::OperationKind;
-use crate::sim::calls::{Call, KINDS, QUEUES, name, other};
-use crate::sim::rng::Rng;
 use crate::sim::world::World;
 
-/// Half of the tenants keep all; the others have rules of every degree of detail.
-pub(super) fn retention(rng: &mut Rng) -> Vec<Keep> {
-    if rng.percent(50) {
-        return Vec::new();
-    }
-    let dead = Some(JobState::Dead);
-    let rules = [("", None), ("", dead), (KINDS[0], None), (KINDS[1], dead)].map(|(kind, state)| Keep {
-        queue: "".into(),
-        kind: name(kind),
-        state,
-        time: rng.pick(&[0, 1, 100, 700]),
-    });
-    rules.to_vec()
-}
-
 impl World<'_> {
-    /// A purge by a filter, or of some jobs, live ones and those of other tenants among them.
-    pub(super) fn purge(&self, owner: &str, rng: &mut Rng) -> Call {
-        let tenant = name(owner);
-        let command = if rng.percent(50) {
-            let filter = JobFilter {
-                queue: Some(name(rng.pick(&QUEUES))),
-                states: rng.percent(70).then_some(JobState::Dead).into_iter().collect(),
-                ..JobFilter::default()
-            };
-            HistoryCommand::Purge { tenant, filter }
-        } else {
-            let jobs = (0..20).filter_map(|_| Some(self.some_job(rng)?.0)).collect();
-            HistoryCommand::Delete { tenant, jobs }
-        };
-        other(OperationKind::Purge, owner, command.into())
+    /// Searches the history for an event, as far as the core may have forgotten it. The core detects more recent duplicates.
+    pub(super) fn was_published(&self, leader: usize, call: &mut JobSpec) -> bool {
+        call.history_searched = self.nodes[leader].core.meta().ended_floor;
+        let mut forgotten = self
+            .merged
+            .values()
+            .filter(|row| row.changed_index <= call.history_searched);
+        forgotten.any(|row| row.spec.idempotency_key == call.idempotency_key)
     }
 
     /// Whether the node of this core shows an ended job.

@@ -5,15 +5,15 @@
 
 use std::rc::Rc;
 
-use muster_core::{Command, CommandBatch, Event, LEVEL_MAX, LogIndex, Reply};
+use muster_core::{Command, CommandBatch, Event, LEVEL_MAX, LeaseCommand, LogIndex, Reply};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::history::{self, Applied, FaultKind, Micros, Record, effects};
 use crate::sim::bug::LogBug;
-use crate::sim::rng::mix;
 use crate::sim::schedules;
 use crate::sim::workers::Act;
 use crate::sim::world::{Origin, What, World};
+use crate::workload::mix;
 
 const BEAT: Micros = 10_000;
 const FLUSH_AFTER: Micros = 1_500;
@@ -35,8 +35,11 @@ pub(crate) struct Entry {
 }
 
 impl World<'_> {
-    /// Both nodes work and are on the same side.
+    /// Whether both nodes work and can reach each other. During an outage, no node can be reached.
     pub(crate) fn linked(&self, one: usize, other: usize) -> bool {
+        if self.outages > 0 {
+            return false;
+        }
         let (one, other) = (&self.nodes[one], &self.nodes[other]);
         one.works() && other.works() && one.side == other.side
     }
@@ -61,7 +64,11 @@ impl World<'_> {
             }
             return;
         };
-        self.leaderless = None;
+        if self.leaderless.take().is_some() {
+            // The leader has regained its quorum.
+            self.heard.clear();
+            self.append(vec![(LeaseCommand::ExtendAfterOutage.into(), Origin::Nobody)]);
+        }
         for node in 0..self.nodes.len() {
             if node == leader || !self.linked(node, leader) {
                 continue;
@@ -80,6 +87,7 @@ impl World<'_> {
         }
         if caught_up {
             self.tick_schedules(leader);
+            self.run_redrives(leader);
         }
         if self.beats.is_multiple_of(10) {
             self.watch_sessions(leader);
@@ -132,6 +140,8 @@ impl World<'_> {
         if self.log.is_empty() {
             first.push((level, Origin::Nobody));
             first.extend(schedules::first());
+        } else {
+            first.push((LeaseCommand::ExtendAfterOutage.into(), Origin::Nobody));
         }
         self.append(first);
         self.ready_from = self.log.len() as LogIndex;
@@ -178,7 +188,7 @@ impl World<'_> {
         let batch = CommandBatch {
             stamped_at: self.clock(leader),
             commands,
-            memory: None,
+            memory: self.nodes[leader].core.memory_budget_for_entry(self.memory_budget()),
         };
         let digest = if self.facts.is_some() { digest(&batch) } else { 0 };
         self.log.push(Rc::new(Entry {
@@ -338,6 +348,7 @@ impl World<'_> {
                 self.answer(node, index, *origin, reply, command);
             }
         }
+        self.check_memory(node);
         self.look_after(node, index);
     }
 

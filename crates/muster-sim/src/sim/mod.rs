@@ -1,24 +1,24 @@
 //! A single-threaded, deterministic simulator that runs the core on a simulated log with faults. The seed determines
 //! the whole run.
 
-mod batches;
 mod bug;
 mod calls;
 mod clients;
-mod events;
+
 mod faults;
 mod job_history;
-mod limits;
 mod log;
+mod memory;
 mod node;
 mod notes;
-mod rng;
+mod profile;
+mod retries;
 mod scan;
 mod schedules;
 mod script;
 mod shrink;
 mod workers;
-mod workflows;
+
 mod world;
 
 use std::io::Write;
@@ -164,6 +164,10 @@ impl World<'_> {
             self.nodes.iter().all(|node| node.up && node.applied() == all)
         };
         let leader = self.able_leader();
-        idle && level() && leader.is_some_and(|leader| self.nodes[leader].core.live().total() == 0)
+        idle && level()
+            && leader.is_some_and(|leader| {
+                let core = &self.nodes[leader].core;
+                core.live().total() == 0 && core.redrives().all(|row| row.ended_at != 0)
+            })
     }
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use muster_core::{Command, JobId, LeaseId, Name, Note, Progress, Step, StepReport};
 
-use crate::sim::rng::Rng;
+use crate::workload::Rng;
 
 /// The next words of an attempt that has done about so many parts. Some say less than before, or give a step another result.
 pub(super) fn words(tenant: &Name, (job, lease): (JobId, LeaseId), parts: u64, said_at: u64, rng: &mut Rng) -> Command {

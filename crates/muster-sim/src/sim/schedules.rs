@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use muster_core::{CatchUp, Command, JobId, Name, Overlap, ScheduleCommand, ScheduleSpec, Timing};
 
-use crate::sim::calls::{TENANTS, name, plain};
+use crate::sim::profile::{PROFILE, TENANTS};
 use crate::sim::world::{Origin, World};
 
 /// The shortest period there is: most runs take a few seconds.
@@ -18,14 +18,14 @@ const SCHEDULES: [(&str, Overlap, u64); 3] = [
 fn spec(overlap: Overlap, jitter: u64) -> ScheduleSpec {
     ScheduleSpec {
         timing: Timing::Every { period: PERIOD_MS },
-        zone: name("UTC"),
+        zone: "UTC".into(),
         starts_at: 0,
         ends_at: 0,
         jitter,
         except: Vec::new(),
         overlap,
         catch_up: CatchUp::default(),
-        job: plain(TENANTS[0], JobId(0)),
+        job: PROFILE.plain(TENANTS[0], JobId(0)),
     }
 }
 
@@ -39,7 +39,7 @@ pub(super) fn first() -> impl Iterator<Item = (Command, Origin)> {
         let spec = Arc::new(spec(overlap, jitter));
         let create = true;
         nobody(ScheduleCommand::Set {
-            name: name(schedule),
+            name: schedule.into(),
             spec,
             create,
         })
@@ -68,7 +68,7 @@ impl World<'_> {
             return;
         }
         let delete = |(schedule, ..): (&str, Overlap, u64)| {
-            let (tenant, name): (Name, Name) = (name(TENANTS[0]), name(schedule));
+            let (tenant, name): (Name, Name) = (TENANTS[0].into(), schedule.into());
             nobody(ScheduleCommand::Delete { tenant, name })
         };
         self.append(SCHEDULES.into_iter().map(delete).collect());

@@ -2,8 +2,8 @@
 //! during shrinking does not change the others.
 
 use crate::history::{FaultKind, Micros};
-use crate::sim::rng::Rng;
 use crate::sim::schedules::PERIOD_MS;
+use crate::workload::Rng;
 
 /// How hard the run is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,7 +104,11 @@ impl Script {
             faults.push(PlannedFault {
                 at,
                 length: rng.between(20_000, 600_000),
-                kind: rng.pick(FAULTS),
+                kind: match rng.below(30) {
+                    0 => FaultKind::Outage,
+                    1 => FaultKind::Days,
+                    _ => rng.pick(FAULTS),
+                },
                 seed: rng.word(),
             });
             at += rng.between(10_000, 300_000);

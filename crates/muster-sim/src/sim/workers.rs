@@ -9,12 +9,12 @@ use muster_core::{
 };
 
 use crate::history::{Answered, Ended, FaultKind, Micros, Record, Started, Wrote, how};
-use crate::sim::calls::{KINDS, QUEUES, TENANTS, UNBOUNDED, new_id, plain};
 use crate::sim::log::TTL_MS;
 use crate::sim::notes;
-use crate::sim::rng::{Rng, mix};
+use crate::sim::profile::{KINDS, PROFILE, QUEUES, TENANTS};
 use crate::sim::script::Mode;
-use crate::sim::world::{Origin, What, World};
+use crate::sim::world::{EPOCH_MS, Origin, What, World};
+use crate::workload::{Rng, mix};
 
 const WORKERS: usize = 6;
 const REPORT_PATIENCE: Micros = 300_000;
@@ -106,6 +106,11 @@ impl World<'_> {
         let number = *self.worker_of.get(&session)?;
         let worker = &self.workers[number];
         (worker.up && worker.session == Some(session) && worker.gateway == node).then_some(number)
+    }
+
+    /// The session of the worker that `choice` selects, if it has one.
+    pub(crate) fn some_session(&self, choice: u64) -> Option<SessionId> {
+        self.workers[choice as usize % WORKERS].session
     }
 
     pub(crate) fn send_worker(&mut self, worker: usize, act: Act) {
@@ -326,17 +331,23 @@ impl World<'_> {
     }
 
     fn send_report(&mut self, number: usize, fence: u64) {
+        // A worker keeps trying throughout an outage.
+        let counts = self.outages == 0;
         let worker = &mut self.workers[number];
         let (session, gateway, credit_total) = (worker.session, worker.gateway, worker.credit_total);
         let name = worker.name.clone();
         let life = worker.life;
         let Some(run) = worker.runs.get_mut(&fence) else { return };
-        run.reports += 1;
+        run.reports += u32::from(counts);
         let (job, Some(outcome)) = (run.job, run.outcome.clone()) else {
             return;
         };
         if run.reports > REPORTS_MAX {
             worker.runs.remove(&fence);
+            // The lease would otherwise last as long as the session.
+            if session.is_some() {
+                self.disconnect(number);
+            }
             return;
         }
         let said = how(&outcome);
@@ -413,6 +424,7 @@ impl World<'_> {
         let mut lost = Vec::new();
         let mut vouched = Vec::new();
         let mut short = Vec::new();
+        let mut drained = Vec::new();
         for view in self.nodes[leader].core.sessions() {
             let id = view.row.spec.session;
             let node = view.row.spec.node as usize;
@@ -423,6 +435,7 @@ impl World<'_> {
             if let Some(worker) = alive.filter(|_| self.linked(leader, node)) {
                 self.heard.insert(id, self.now);
                 vouched.push(id);
+                drained.extend(view.row.drained.then_some(worker));
                 if self.workers[worker].credit_total > view.row.credit_total {
                     short.push(worker);
                 }
@@ -432,6 +445,10 @@ impl World<'_> {
         }
         for session in lost {
             self.deliver(leader, vec![(Command::LoseSession { session }, Origin::Nobody)]);
+        }
+        // A supervisor restarts a drained worker.
+        for worker in drained {
+            self.lose_stream(worker, 0);
         }
         for worker in short {
             self.send_credits(worker);
@@ -581,9 +598,9 @@ fn outcome(rng: &mut Rng, run: &Run) -> AttemptOutcome {
         retry_after,
     };
     match rng.below(100) {
-        0..10 if &*run.tenant == UNBOUNDED => AttemptOutcome::SucceededWith {
+        0..5 => AttemptOutcome::SucceededWith {
             result: Bytes::new(),
-            children: (0..2).map(|_| plain(UNBOUNDED, new_id(rng))).collect(),
+            children: PROFILE.children(&run.tenant, EPOCH_MS + run.began / 1_000, rng),
         },
         0..74 => AttemptOutcome::Succeeded {
             result: Bytes::from_static(b"fine"),

@@ -14,9 +14,10 @@ use crate::sim::bug::LogBug;
 use crate::sim::clients::Client;
 use crate::sim::log::Entry;
 use crate::sim::node::Node;
-use crate::sim::rng::{Rng, mix};
+use crate::sim::profile::PROFILE;
 use crate::sim::script::{CLIENTS, Mode, Options, Script};
 use crate::sim::workers::Worker;
+use crate::workload::{Rng, Workload, mix};
 
 /// Wall clock at time 0, in milliseconds since the Unix epoch.
 pub(crate) const EPOCH_MS: u64 = 1_700_000_000_000;
@@ -126,6 +127,8 @@ pub struct Stats {
     pub calls: u64,
     /// Faults by kind: injected, and of these took effect.
     pub faults: BTreeMap<FaultKind, (u64, u64)>,
+    /// Restarts and snapshot installations of nodes that were close to their memory limit.
+    pub restarts_near_memory_limit: u64,
     /// Simulated time.
     pub micros: Micros,
 }
@@ -156,8 +159,11 @@ pub(crate) struct World<'w> {
     pub(crate) clients: Vec<Client>,
     pub(crate) workers: Vec<Worker>,
     pub(crate) worker_of: BTreeMap<SessionId, usize>,
-    /// Jobs asked for so far, with their tenants.
-    pub(crate) known: Vec<(JobId, Name)>,
+    pub(crate) workload: Workload,
+    /// Milliseconds that the clocks of all nodes have skipped.
+    pub(crate) skipped: u64,
+    /// The number of outages in progress.
+    pub(crate) outages: u32,
     /// History of ended jobs, as of the node that is furthest.
     pub(crate) ended: HashMap<JobId, Arc<JobRow>, Fast>,
     pub(crate) ended_keys: HashMap<(Name, Name), JobId, Fast>,
@@ -166,10 +172,6 @@ pub(crate) struct World<'w> {
     pub(crate) dead: Vec<JobId>,
     /// What was taken out of the history, or may leave it now.
     pub(crate) removals: Vec<Arc<Removal>>,
-    /// Workflows asked for so far, with their tenants.
-    pub(crate) workflows: Vec<(JobId, Name)>,
-    /// Batches that clients take for open, with their tenants.
-    pub(crate) batches: Vec<(JobId, Name)>,
     /// Where administrative requests stand in the log for the first time: index, position in the entry.
     pub(crate) requests: BTreeMap<RequestId, (LogIndex, usize)>,
     /// State hash after each index, from the node that came there first.
@@ -219,14 +221,15 @@ impl<'w> World<'w> {
             clients: (0..=CLIENTS).map(|number| Client::new(number, &script)).collect(),
             workers: Vec::new(),
             worker_of: BTreeMap::new(),
-            known: Vec::new(),
+            workload: Workload::new(&PROFILE, 0),
+            skipped: 0,
+            outages: 0,
             ended: HashMap::default(),
             ended_keys: HashMap::default(),
             merged: HashMap::default(),
             dead: Vec::new(),
             removals: Vec::new(),
-            workflows: Vec::new(),
-            batches: Vec::new(),
+
             requests: BTreeMap::new(),
             hashes: Vec::new(),
             resource: HashMap::default(),
@@ -251,6 +254,7 @@ impl<'w> World<'w> {
         for client in 0..=CLIENTS {
             self.at(0, What::Client(client));
         }
+        self.set_up();
         self.hire();
         for number in 0..self.script.faults.len() {
             let fault = self.script.faults[number];
@@ -324,9 +328,14 @@ impl<'w> World<'w> {
         }
     }
 
+    /// The correct wall-clock time.
+    pub(crate) fn time(&self) -> u64 {
+        EPOCH_MS + self.now / 1000 + self.skipped
+    }
+
     /// Wall clock of a node.
     pub(crate) fn clock(&self, node: usize) -> u64 {
-        (EPOCH_MS + self.now / 1000).saturating_add_signed(self.nodes[node].skew)
+        self.time().saturating_add_signed(self.nodes[node].skew)
     }
 
     /// Time a message takes; `None` = it is lost.

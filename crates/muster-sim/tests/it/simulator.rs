@@ -26,11 +26,36 @@ fn findings(outcome: &Outcome) -> String {
 }
 
 #[test]
-fn fixed_seeds_pass() {
+fn fixed_seeds_pass_and_use_every_feature() {
+    let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
     for seed in 0..100 {
         let outcome = sim::run(options(seed), None);
         assert!(outcome.good(), "seed {seed}: {}", findings(&outcome));
+        let (tally, stats) = (outcome.tally.unwrap(), outcome.stats);
+        let outages = tally
+            .verdicts
+            .iter()
+            .find(|verdict| verdict.id == "I45")
+            .unwrap()
+            .judged;
+        let faults = [
+            ("checked outage", outages),
+            (
+                "passage of days",
+                stats.faults.get(&FaultKind::Days).map_or(0, |counts| counts.1),
+            ),
+            ("restart near the memory limit", stats.restarts_near_memory_limit),
+        ];
+        for (feature, count) in tally.coverage.into_iter().chain(faults) {
+            *counts.entry(feature).or_default() += count;
+        }
     }
+    counts.retain(|_, count| *count == 0);
+    assert!(
+        counts.is_empty(),
+        "features that never took effect: {:?}",
+        counts.keys()
+    );
 }
 
 /// 6206: a session gathered slots for lanes that a limit had stopped, and nodes that had not tried them yet went on longer than

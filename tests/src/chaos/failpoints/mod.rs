@@ -17,7 +17,7 @@ pub use points::{Point, list, points};
 /// and archived.
 pub(super) fn tables(path: &Path) -> String {
     format!(
-        "\n[raft]\nlog_keep_bytes = \"1MiB\"\n\n[store]\nlog_tail = \"64KiB\"\nflush_interval = \"2s\"\n\n[backup]\nurl = \
+        "log_keep_bytes = \"1MiB\"\n\n[store]\nlog_tail = \"64KiB\"\nflush_interval = \"2s\"\n\n[backup]\nurl = \
          \"{}\"\nunsigned = true\ninterval = \"0s\"\narchive_interval = \"500ms\"\n",
         path.join("backups").display()
     )

@@ -5,6 +5,7 @@ mod deck;
 mod disk;
 mod machines;
 mod members;
+mod memory;
 mod network;
 mod node;
 mod requirements;
@@ -20,6 +21,7 @@ pub(in crate::chaos) use availability::{BACK, REFUSED};
 use disk::Disk;
 pub(crate) use machines::Machines;
 pub(in crate::chaos) use members::Operator;
+pub(crate) use memory::memory_limit;
 pub(crate) use requirements::lacking;
 pub(crate) use schedule::{Injector, Log};
 pub(in crate::chaos) use workers::inject as trouble_workers;
@@ -35,8 +37,12 @@ pub enum Fault {
     KillAll,
     /// SIGKILL of a node that is just starting, several times.
     KillStart,
+    /// The memory filled until jobs are rejected, then SIGKILL of all nodes and a restart. Lowers `memory_limit` for the whole run.
+    KillFull,
     /// SIGSTOP and SIGCONT of a node.
     Pause,
+    /// SIGSTOP of all nodes, or of all followers, for longer than any lease, session or attempt lasts.
+    Outage,
     /// One node cut off from all others.
     Partition,
     /// A majority cut off from a minority.
@@ -110,12 +116,14 @@ pub(crate) enum Sort {
 
 impl Fault {
     /// All of them.
-    pub const ALL: [Self; 33] = [
+    pub const ALL: [Self; 35] = [
         Self::Kill,
         Self::KillTwo,
         Self::KillAll,
         Self::KillStart,
+        Self::KillFull,
         Self::Pause,
+        Self::Outage,
         Self::Partition,
         Self::Split,
         Self::OneWay,
@@ -153,7 +161,9 @@ impl Fault {
             Self::KillTwo => "kill-two",
             Self::KillAll => "kill-all",
             Self::KillStart => "kill-start",
+            Self::KillFull => "kill-full",
             Self::Pause => "pause",
+            Self::Outage => "outage",
             Self::Partition => "partition",
             Self::Split => "split",
             Self::OneWay => "one-way",
@@ -185,9 +195,9 @@ impl Fault {
         }
     }
 
-    /// Needs what not every machine has, and comes only if it is named.
+    /// Whether the fault has special requirements, and is therefore injected only on request.
     pub fn is_special(self) -> bool {
-        self.needs_disks() || self.moves_clocks() || self == Self::SyncFail
+        self.needs_disks() || self.moves_clocks() || matches!(self, Self::SyncFail | Self::KillFull)
     }
 
     /// Needs nodes whose wall clocks can be moved.
@@ -212,6 +222,8 @@ impl Fault {
             | Self::KillTwo
             | Self::KillAll
             | Self::KillStart
+            | Self::KillFull
+            | Self::Outage
             | Self::Pause
             | Self::Damage
             | Self::DiskFull
@@ -243,7 +255,8 @@ impl Fault {
     /// As histories have it.
     pub(crate) fn kind(self) -> FaultKind {
         match self {
-            Self::Kill | Self::KillTwo | Self::KillAll | Self::KillStart => FaultKind::Kill,
+            Self::Kill | Self::KillTwo | Self::KillAll | Self::KillStart | Self::KillFull => FaultKind::Kill,
+            Self::Outage => FaultKind::Outage,
             Self::Pause => FaultKind::Pause,
             Self::Partition | Self::Split | Self::OneWay | Self::Bridge | Self::Flap | Self::Blackhole => {
                 FaultKind::Partition

@@ -35,6 +35,8 @@ pub(super) async fn inject(injector: &Injector, fault: Fault, rng: &mut StdRng) 
             let times = rng.random_range(1..4);
             kill(injector, &[injector.some_node(rng, LEADER)], times, rng).await
         }
+        Fault::KillFull => super::memory::kill_full(injector, rng).await,
+        Fault::Outage => outage(injector, rng).await,
         Fault::Damage => damage(injector, rng).await,
         Fault::PowerCut => power_cut(injector, rng).await,
         Fault::ClockJump => {
@@ -52,7 +54,7 @@ pub(super) async fn inject(injector: &Injector, fault: Fault, rng: &mut StdRng) 
 
 /// Kills nodes, starts them again after a while and so often kills them in their start. It took effect if all ran
 /// before and serve again after.
-async fn kill(injector: &Injector, ids: &[u64], in_start: usize, rng: &mut StdRng) -> Effect {
+pub(super) async fn kill(injector: &Injector, ids: &[u64], in_start: usize, rng: &mut StdRng) -> Effect {
     let together = rng.random_bool(0.5);
     let mut ran = true;
     for id in ids {
@@ -84,6 +86,35 @@ async fn kill(injector: &Injector, ids: &[u64], in_start: usize, rng: &mut StdRn
     Effect {
         target: format!("{ids:?}, {in_start} times in its start"),
         took_effect: ran && back,
+    }
+}
+
+/// Freezes all nodes or all followers. It does not wait for them afterwards, because I45 needs the exact length of the outage.
+async fn outage(injector: &Injector, rng: &mut StdRng) -> Effect {
+    let spared = injector.observer.leader().filter(|_| rng.random_bool(0.5));
+    let frozen: Vec<(u64, u32)> = {
+        let cluster = injector.cluster();
+        let ids = injector
+            .net
+            .ids()
+            .into_iter()
+            .filter(|id| Some(*id) != spared && cluster.has(*id));
+        ids.filter_map(|id| Some((id, cluster.pid(id)?)))
+            .inspect(|(id, _)| cluster.pause(*id))
+            .collect()
+    };
+    pause_for(rng, 6_000..9_000).await;
+    let took_effect = frozen.iter().filter(|(_, pid)| is_stopped(*pid)).count() * 2 > injector.net.ids().len();
+    let cluster = injector.cluster();
+    for (id, _) in frozen
+        .iter()
+        .filter(|(id, _)| cluster.has(*id) && cluster.pid(*id).is_some())
+    {
+        cluster.resume(*id);
+    }
+    Effect {
+        target: format!("all nodes except {spared:?}"),
+        took_effect,
     }
 }
 

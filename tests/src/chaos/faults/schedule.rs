@@ -43,6 +43,8 @@ pub(crate) struct Injector {
     pub(crate) data: tokio::sync::Mutex<()>,
     /// Of the next node that joins.
     pub(crate) next_id: AtomicU64,
+    /// The highest resident memory of any node so far, in bytes.
+    pub(crate) peak_memory: AtomicU64,
 }
 
 /// Counts of faults: injected, took effect.

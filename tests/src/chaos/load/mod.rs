@@ -1,25 +1,28 @@
-//! The client workload: tenants, producers, readers and operators.
+//! The clients of a chaos run. Producers perform the workload of `muster_sim::workload`.
 
-mod batches;
-mod events;
+mod calls;
+mod convert;
 mod operator;
-mod plan;
 mod producer;
+mod profile;
 mod schedules;
 mod tenants;
 mod watcher;
-mod workflows;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use muster_core::JobSpec;
+use muster_sim::workload::{Action, Target};
 use tokio::task::JoinHandle;
 
-pub(crate) use plan::{CALM, follower, id};
+pub(crate) use convert::{id, new_job, now_ms};
 pub(crate) use producer::state;
+pub(crate) use profile::{CALM, PROFILE};
 pub(crate) use tenants::{API, TENANTS, create};
 
+use self::producer::Producer;
 use crate::chaos::world::World;
 
 /// Clients at once, operators and watchers apart.
@@ -28,20 +31,55 @@ const PRODUCERS: u32 = 32;
 const WATCHERS: u32 = 8;
 
 /// Payloads of those who fill the log.
-const BULK_BYTES: usize = 100_000;
+const BULK_BYTES: u64 = 100_000;
 /// Between two of them.
 const BULK_EVERY: Duration = Duration::from_millis(25);
+
+fn with_payload(mut spec: JobSpec, bytes: u64) -> JobSpec {
+    let unique = format!("5 {}", spec.id);
+    spec.payload.data = convert::padded(unique.as_bytes(), bytes).into();
+    spec
+}
+
+fn bulk(bytes: u64) -> JobSpec {
+    with_payload(Producer::plain(TENANTS[0].name, "bulk"), bytes)
+}
+
+/// Enqueues delayed jobs until the cluster is out of memory or `time` has passed. Returns the jobs, and whether the memory is full.
+pub(crate) async fn fill_memory(world: &Arc<World>, time: Duration) -> (Vec<Target>, bool) {
+    let mut producer = Producer::new(Arc::clone(world), 30_000);
+    let (mut jobs, start) = (Vec::new(), std::time::Instant::now());
+    while start.elapsed() < time {
+        let spec = with_payload(operator::probe(TENANTS[0].name), BULK_BYTES);
+        let job = Target {
+            tenant: spec.tenant.clone(),
+            id: spec.id,
+        };
+        match producer.perform(&Action::Enqueue(Box::new(spec))).await {
+            Ok(_) => jobs.push(job),
+            Err(error) if error.reason().is_some_and(|reason| reason.reason == "MEMORY_FULL") => return (jobs, true),
+            Err(_) => tokio::time::sleep(BULK_EVERY).await,
+        }
+    }
+    (jobs, false)
+}
+
+/// Performs and records actions. Returns whether all of them succeeded.
+pub(crate) async fn perform(world: &Arc<World>, actions: Vec<Action>) -> bool {
+    let mut producer = Producer::new(Arc::clone(world), 30_001);
+    let mut succeeded = true;
+    for action in &actions {
+        succeeded &= producer.perform(action).await.is_ok();
+    }
+    succeeded
+}
 
 /// Enqueues few jobs with large payloads, so that the log grows, until it is dropped. What it was about to enqueue then is of
 /// unknown outcome.
 pub(crate) async fn fill_log(world: &Arc<World>, number: u32) {
-    let mut producer = producer::Producer::new(Arc::clone(world), 10_000 + number);
+    let mut producer = Producer::new(Arc::clone(world), 10_000 + number);
     loop {
-        let plan = plan::Plan {
-            bytes: BULK_BYTES,
-            ..plan::Plan::plain(&mut producer.rng, TENANTS[0].name, "bulk", "work")
-        };
-        producer.enqueue(&plan).await;
+        producer.enqueue(bulk(BULK_BYTES)).await;
         tokio::time::sleep(BULK_EVERY).await;
     }
 }
@@ -52,14 +90,13 @@ const LARGE: Duration = Duration::from_secs(30);
 /// Enqueues one job after the other that is as large as there can be, until it is dropped; `accepted` counts those that were accepted.
 pub(crate) async fn enqueue_large(world: &Arc<World>, number: u32, accepted: &AtomicU32) {
     let client = world.client_within(number as usize, LARGE, LARGE);
-    let mut producer = producer::Producer::with_client(Arc::clone(world), 20_000 + number, &client);
+    let mut producer = Producer::with_client(Arc::clone(world), 20_000 + number, client);
     loop {
-        let plan = plan::Plan {
-            // The payload begins with a number.
-            bytes: tenants::PAYLOAD_BYTES_MAX as usize - 8,
-            ..plan::Plan::plain(&mut producer.rng, TENANTS[0].name, "bulk", "work")
-        };
-        if producer.enqueue(&plan).await.is_some() {
+        if producer
+            .enqueue(bulk(tenants::PAYLOAD_BYTES_MAX.into()))
+            .await
+            .is_some()
+        {
             accepted.fetch_add(1, Ordering::Relaxed);
         }
         tokio::time::sleep(LARGE / 10).await;

@@ -1,4 +1,4 @@
-//! An operator that pauses and resumes queues and kinds, sets queue weights and purges the history.
+//! An operator that pauses and resumes queues and kinds at known log indexes, and purges the history concurrently.
 //!
 //! A response does not contain the log index of a pause, so delayed probe jobs provide bounds. A probe accepted after
 //! the pause has a higher index than the pause, and one accepted before the resume has a lower index than the resume.
@@ -7,42 +7,34 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_client::{JobSearch, JobState};
-use muster_sim::history::{Answer, Operation, OperationKind};
-use rand::Rng;
+use muster_core::{JobSpec, JobState};
+use muster_sim::history::{Answer, OperationKind};
+use muster_sim::workload::{Action, Target};
 
-use super::TENANTS;
-use super::plan::{CALM, Plan, now_ms, some_queue};
+use super::convert::now_ms;
 use super::producer::Producer;
+use super::{CALM, PROFILE};
 use crate::chaos::world::World;
 
-const HOUR_MS: u64 = 3_600_000;
-/// Numbers of producers are lower.
+/// Producers have lower numbers.
 const NUMBER: u32 = 1_000;
 
-/// What is stopped.
-#[derive(Clone, Copy)]
-enum What<'w> {
-    Queue(&'w str),
-    Kind(&'static str),
+/// Returns a job that waits for an hour. `end::drain` cancels any that remain.
+pub(super) fn probe(tenant: &str) -> JobSpec {
+    JobSpec {
+        available_at: now_ms() + 3_600_000,
+        ..Producer::plain(tenant, "probes")
+    }
 }
 
-/// Stops and resumes queues, each once, and kinds, until the run is over; nothing stays stopped. Weights change with each.
+/// Pauses and resumes a new queue or one of the [`CALM`] kinds until the run is over. Nothing stays paused.
 pub(super) async fn run(world: Arc<World>) {
     let mut producer = Producer::new(Arc::clone(&world), NUMBER);
     let mut cycle = 0;
     while !world.is_over() {
         cycle += 1;
-        let tenant = producer.some_tenant();
-        producer.weigh(tenant).await;
         producer.purge().await;
-        let queue = format!("held-{cycle}");
-        if producer.rng.random_bool(0.5) {
-            producer.cycle(tenant, &queue, "work", What::Queue(&queue)).await;
-        } else {
-            let kind = CALM[producer.rng.random_range(0..CALM.len())];
-            producer.cycle(tenant, &queue, kind, What::Kind(kind)).await;
-        }
+        producer.cycle(&format!("held-{cycle}")).await;
         tokio::select! {
             () = tokio::time::sleep(Duration::from_millis(500)) => {}
             () = world.over() => {}
@@ -51,83 +43,71 @@ pub(super) async fn run(world: Arc<World>) {
 }
 
 impl Producer {
-    async fn cycle(&mut self, tenant: &'static str, queue: &str, kind: &'static str, what: What<'_>) {
-        self.fill(tenant, queue, kind, 3).await;
-        self.set_paused(tenant, what, true).await;
-        self.fill(tenant, queue, kind, 5).await;
-        let pause = Duration::from_millis(self.rng.random_range(200..2_000));
-        tokio::time::sleep(pause).await;
-        self.list_queue(tenant, queue).await;
-        self.set_paused(tenant, what, false).await;
-    }
-
-    /// Gives one of the queues of most jobs a weight, or takes it away.
-    async fn weigh(&mut self, tenant: &'static str) {
-        let queue = some_queue(&mut self.rng);
-        let weight = self.rng.random_bool(0.7).then(|| self.rng.random_range(1..400));
-        let call = self.process.invoke(Operation::SetQueueWeight {
-            tenant: tenant.into(),
-            queue: queue.as_str().into(),
-            weight: weight.unwrap_or_default(),
-        });
-        let result = self.client(tenant).set_queue_weight(&queue, weight).await;
-        let answer = result.map(|()| Answer::Done);
-        self.world.settle(OperationKind::SetQueueWeight, call, None, answer);
-    }
-
-    /// Purges of several ends at once, so that they share an entry of the log. The first tenant keeps all, for the checkers of the last scan.
-    async fn purge(&mut self) {
-        let tenant = TENANTS[self.rng.random_range(1..TENANTS.len())].name;
-        let client = self.client(tenant);
-        let queue = some_queue(&mut self.rng);
-        let searches = [JobState::Cancelled, JobState::Dead, JobState::Succeeded].map(|state| {
-            let mut search = JobSearch::default();
-            (search.queue, search.states) = (Some(queue.clone()), vec![state]);
-            search
-        });
-        let all = futures::future::try_join_all(searches.iter().map(|search| client.purge_history(search)));
-        self.other(OperationKind::Purge, queue, all).await;
-    }
-
-    async fn fill(&mut self, tenant: &'static str, queue: &str, kind: &'static str, count: usize) {
-        for _ in 0..count {
-            let plan = Plan::plain(&mut self.rng, tenant, queue, kind);
-            self.enqueue(&plan).await;
+    async fn cycle(&mut self, queue: &str) {
+        let tenant = self.rng.pick(PROFILE.tenants);
+        let kind = self.rng.percent(50).then(|| self.rng.pick(&CALM));
+        let pause = |paused| match kind {
+            Some(kind) => Action::PauseKind {
+                tenant: tenant.into(),
+                kind: kind.into(),
+                paused,
+            },
+            None => Action::PauseQueue {
+                tenant: tenant.into(),
+                queue: queue.into(),
+                paused,
+            },
+        };
+        for number in 0..8 {
+            if number == 3 {
+                self.set_paused(tenant, &pause(true), true).await;
+            }
+            let kind = kind.unwrap_or("work").into();
+            self.enqueue(JobSpec {
+                kind,
+                ..Self::plain(tenant, queue)
+            })
+            .await;
         }
+        tokio::time::sleep(Duration::from_millis(self.rng.between(200, 2_000))).await;
+        let _ = self
+            .perform(&Action::List {
+                tenant: tenant.into(),
+                queue: Some(queue.into()),
+            })
+            .await;
+        self.set_paused(tenant, &pause(false), false).await;
     }
 
-    /// Repeats until it is done, also when the run is over.
-    async fn set_paused(&mut self, tenant: &'static str, what: What<'_>, paused: bool) {
-        let mut bound = if paused { None } else { self.probe(tenant).await };
+    /// Purges several states concurrently, so that the purges share a log entry.
+    async fn purge(&mut self) {
+        let (tenant, queue) = (self.rng.pick(PROFILE.managed_tenants), self.rng.pick(PROFILE.queues));
+        let purges = [JobState::Cancelled, JobState::Dead, JobState::Succeeded].map(|state| Action::Purge {
+            tenant: tenant.into(),
+            queue: queue.into(),
+            states: vec![state],
+        });
+        let call = self.process.invoke(purges[0].operation());
+        let result = futures::future::try_join_all(purges.iter().map(|purge| self.call(purge))).await;
+        self.world
+            .settle(OperationKind::Purge, call, None, result.map(|_| Answer::Done));
+    }
+
+    /// Retries until the call succeeds, even after the run is over.
+    async fn set_paused(&mut self, tenant: &str, action: &Action, paused: bool) {
+        let mut bound = if paused { None } else { self.current_index(tenant).await };
         loop {
-            let owner = tenant.into();
-            let operation = match what {
-                What::Queue(queue) => Operation::SetPaused {
-                    tenant: owner,
-                    queue: queue.into(),
-                    paused,
-                },
-                What::Kind(kind) => Operation::SetKindPaused {
-                    tenant: owner,
-                    kind: kind.into(),
-                    paused,
-                },
-            };
-            let kind_of_call = operation.kind();
-            let call = self.process.invoke(operation);
-            let client = self.client(tenant);
-            let result = match (what, paused) {
-                (What::Queue(queue), true) => client.pause_queue(queue, "chaos").await,
-                (What::Queue(queue), false) => client.resume_queue(queue).await,
-                (What::Kind(kind), true) => client.pause_kind(kind, "chaos").await,
-                (What::Kind(kind), false) => client.resume_kind(kind).await,
-            };
+            let operation = action.operation();
+            let (kind, call) = (operation.kind(), self.process.invoke(operation));
+            let result = self.call(action).await;
             let done = result.is_ok();
             if paused && done {
-                bound = self.probe_under_way(tenant).await;
+                // A process makes one call at a time, so the probe needs its own.
+                bound = Self::new(Arc::clone(&self.world), NUMBER + 1)
+                    .current_index(tenant)
+                    .await;
             }
-            self.world
-                .settle(kind_of_call, call, bound, result.map(|()| Answer::Done));
+            self.world.settle(kind, call, bound, result);
             if done {
                 return;
             }
@@ -135,21 +115,17 @@ impl Producer {
         }
     }
 
-    /// A probe while a call of this client is being written down: by a client of its own.
-    async fn probe_under_way(&self, tenant: &'static str) -> Option<u64> {
-        let mut other = Self::new(Arc::clone(&self.world), NUMBER + 1);
-        other.probe(tenant).await
-    }
-
-    /// The log index at which a job was accepted just now.
-    async fn probe(&mut self, tenant: &'static str) -> Option<u64> {
-        let plan = Plan {
-            due: now_ms() + HOUR_MS,
-            ..Plan::plain(&mut self.rng, tenant, "probes", "work")
+    /// Returns the log index at which a new probe was accepted.
+    async fn current_index(&mut self, tenant: &str) -> Option<u64> {
+        let job = Target {
+            tenant: tenant.into(),
+            id: self.enqueue(probe(tenant)).await?,
         };
-        self.enqueue(&plan).await?;
-        let index = self.look(plan.id, tenant).await.map(|seen| seen.version);
-        self.cancel(plan.id, tenant).await;
-        index
+        let seen = self.perform(&Action::Get(job.clone())).await;
+        let _ = self.perform(&Action::Cancel(job, None)).await;
+        match seen {
+            Ok(Answer::Job(seen)) => seen.map(|seen| seen.version),
+            _ => None,
+        }
     }
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use muster_client::{Client, Error, Overlap, RawJob, Schedule};
 
 use super::TENANTS;
-use super::plan::made;
+use super::convert::options;
+use super::producer::Producer;
 use crate::chaos::end::DRAIN;
 use crate::chaos::world::World;
 use crate::eventually;
@@ -24,7 +25,12 @@ fn owner(world: &World) -> Client {
 pub(super) async fn create(world: &World) -> Result<(), Error> {
     let client = owner(world);
     for (name, overlap, time) in SCHEDULES {
-        let schedule = Schedule::cron(name, "* * * * * *", RawJob::new("work", time), made())?;
+        let schedule = Schedule::cron(
+            name,
+            "* * * * * *",
+            RawJob::new("work", time),
+            options(&Producer::plain(TENANTS[0].name, "made")),
+        )?;
         client.put_schedule(schedule.overlap(overlap), false).await?;
     }
     Ok(())

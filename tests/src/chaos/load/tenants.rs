@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use muster_client::{
-    Error, JobState, Limit, LimitLevel, LimitSelector, NewTenant, PriorityOrder, Quota, RateLimit, Retention,
-};
+use muster_client::{Error, JobState, NewTenant, PriorityOrder, Quota, RateLimit, Retention};
 use muster_sim::history::{
     Answer, LimitLevel as Level, LimitRule, LimitSelector as Selector, Operation, OperationKind, RateLimit as Rate,
 };
@@ -17,8 +15,8 @@ pub(crate) struct Tenant {
     weight: u32,
     order: PriorityOrder,
     guaranteed_slots: u32,
-    /// Of a hundred jobs, how many are its.
-    pub(crate) share: u32,
+    /// Larger payloads go to the object store.
+    payload_bytes_max: u32,
 }
 
 /// All of them.
@@ -28,45 +26,41 @@ pub(crate) const TENANTS: [Tenant; 3] = [
         weight: 300,
         order: PriorityOrder::Aging(Duration::from_secs(2)),
         guaranteed_slots: 0,
-        share: 60,
+        payload_bytes_max: PAYLOAD_BYTES_MAX,
     },
     Tenant {
         name: "narrow",
         weight: 100,
         order: PriorityOrder::Strict,
         guaranteed_slots: 0,
-        share: 28,
+        payload_bytes_max: 16 << 10,
     },
     Tenant {
         name: "slow",
         weight: 100,
         order: PriorityOrder::Fifo,
         guaranteed_slots: 8,
-        share: 12,
+        payload_bytes_max: 16 << 10,
     },
 ];
 
 /// Largest payload that there can be.
 pub(super) const PAYLOAD_BYTES_MAX: u32 = 8 << 20;
 
-/// Limit keys of jobs.
-pub(super) const ACCOUNTS: [&str; 5] = ["account:1", "account:2", "account:3", "account:4", "account:5"];
 /// The key that some jobs report as throttled.
 pub(crate) const API: &str = "api";
-/// Most tokens that a job takes of any key.
-pub(super) const COST_MAX: u32 = 3;
 
 /// A rule: level, tenants, names, tokens per second and at once, most jobs at once.
-type Rule = (LimitLevel, &'static str, &'static str, Option<(u32, u32)>, u32);
+type Rule = (Level, &'static str, &'static str, Option<(u32, u32)>, u32);
 
 /// Rules that hold from the start to the end.
 const RULES: [Rule; 6] = [
-    (LimitLevel::Cluster, "", "", Some((900, 300)), 0),
-    (LimitLevel::Tenant, "narrow", "", None, 24),
-    (LimitLevel::Tenant, "slow", "", Some((60, 30)), 0),
-    (LimitLevel::Kind, "*", "stuck", None, 4),
-    (LimitLevel::Key, "*", "account:*", None, 2),
-    (LimitLevel::Key, "*", API, Some((40, 12)), 0),
+    (Level::Cluster, "", "", Some((900, 300)), 0),
+    (Level::Tenant, "narrow", "", None, 24),
+    (Level::Tenant, "slow", "", Some((60, 30)), 0),
+    (Level::Kind, "*", "stuck", None, 4),
+    (Level::Key, "*", "account:*", None, 2),
+    (Level::Key, "*", API, Some((40, 12)), 0),
 ];
 
 /// Creates tenants and schedules, and sets all rules. A repeat after an unknown outcome that finds the tenant there is a success.
@@ -83,7 +77,7 @@ pub(crate) async fn create(world: &World) -> Result<(), Error> {
                 weight: tenant.weight,
                 priority_order: Some(tenant.order),
                 guaranteed_slots: tenant.guaranteed_slots,
-                payload_bytes_max: PAYLOAD_BYTES_MAX,
+                payload_bytes_max: tenant.payload_bytes_max,
                 // Wide enough for every load, so that the checker of quotas sees each job judged.
                 quota: Quota {
                     jobs_max: 10_000_000,
@@ -104,7 +98,10 @@ pub(crate) async fn create(world: &World) -> Result<(), Error> {
     for rule in &RULES {
         loop {
             let call = process.invoke(Operation::SetLimit(recorded(rule)));
-            let result = client.set_limit(&limit(rule)).await.map(|_| Answer::Done);
+            let result = client
+                .set_limit(&super::convert::limit(&recorded(rule)))
+                .await
+                .map(|_| Answer::Done);
             if world.settle(OperationKind::SetLimit, call, None, result) {
                 break;
             }
@@ -118,19 +115,8 @@ pub(crate) async fn create(world: &World) -> Result<(), Error> {
     });
     client.set_tenant_retention(TENANTS[1].name, &kept).await?;
     super::schedules::create(world).await?;
-    super::events::create_rules(world).await?;
-    client.tenants().await.map(drop)
-}
 
-/// As the client library takes it.
-fn limit((level, tenants, names, rate, concurrency): &Rule) -> Limit {
-    let mut limit = Limit::new(LimitSelector::new(*level, *names).of_tenants(*tenants)).concurrency(*concurrency);
-    limit.rate = rate.map(|(count, burst)| RateLimit {
-        count,
-        period: Duration::from_secs(1),
-        burst,
-    });
-    limit
+    client.tenants().await.map(drop)
 }
 
 /// As the history has it.
@@ -138,13 +124,7 @@ fn recorded((level, tenants, names, rate, concurrency): &Rule) -> LimitRule {
     let whole = |pattern: &str| if pattern.is_empty() { "*".into() } else { pattern.into() };
     LimitRule {
         selector: Selector {
-            level: match level {
-                LimitLevel::Tenant => Level::Tenant,
-                LimitLevel::Queue => Level::Queue,
-                LimitLevel::Kind => Level::Kind,
-                LimitLevel::Key => Level::Key,
-                _ => Level::Cluster,
-            },
+            level: *level,
             tenants: whole(tenants),
             names: whole(names),
         },

@@ -6,9 +6,9 @@ use std::time::Duration;
 use futures::StreamExt;
 use muster_client::{Error, JobId};
 use muster_sim::history::{Answer, JobSeen, Operation, OperationKind};
-use rand::Rng;
 
-use super::plan::{Plan, id};
+use super::PROFILE;
+use super::convert::{id, job_id, now_ms};
 use super::producer::{Producer, seen, state};
 use crate::chaos::world::World;
 
@@ -21,16 +21,14 @@ const PATIENCE: Duration = Duration::from_secs(8);
 pub(super) async fn run(world: Arc<World>, number: u32) {
     let mut producer = Producer::new(Arc::clone(&world), NUMBER + number);
     while !world.is_over() {
-        let mut plan = Plan::random(&mut producer.rng);
-        // Behind a dead job of a strict key it would be followed for the rest of the run.
-        plan.claims.ordering_key = None;
-        let Some(enqueued) = producer.enqueue(&plan).await else {
-            continue;
-        };
-        if producer.rng.random_bool(0.7) {
-            producer.watch(enqueued.id, plan.tenant).await;
-        } else {
-            producer.wait(enqueued.id, plan.tenant).await;
+        let tenant = producer.rng.pick(PROFILE.tenants);
+        let mut spec = PROFILE.job(tenant, now_ms(), &mut producer.rng);
+        // Behind a dead job or in a paused queue, the job could wait for the rest of the run.
+        (spec.ordering, spec.queue) = (None, PROFILE.queues[0].into());
+        match producer.enqueue(spec).await.map(job_id) {
+            Some(job) if producer.rng.percent(70) => producer.watch(job, tenant).await,
+            Some(job) => producer.wait(job, tenant).await,
+            None => tokio::time::sleep(Duration::from_millis(100)).await,
         }
     }
 }

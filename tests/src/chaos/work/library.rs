@@ -8,12 +8,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use muster_client::{Context, JobError, RawPayload, Worker};
 use muster_sim::history::{How, WorkerLog};
+use muster_sim::workload::{LABEL, Rng};
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinHandle;
 
 use super::TTL;
 use super::handler::{Attempt, KINDS, SNOOZE};
-use crate::chaos::load::{API, follower, id};
+use crate::chaos::load::{API, PROFILE, id, new_job, now_ms};
 use crate::chaos::world::World;
 
 /// Attempts at once.
@@ -29,7 +30,8 @@ pub(super) struct Library {
 
 struct Life {
     task: JoinHandle<()>,
-    running: Box<dyn Fn() -> u64 + Send>,
+    /// Counts the running attempts of the current worker.
+    running: watch::Receiver<Box<dyn Fn() -> u64 + Send + Sync>>,
     stop: watch::Sender<bool>,
 }
 
@@ -47,7 +49,7 @@ impl Library {
     /// Kills it, its connection included, and starts another. Returns how many attempts it was running; `None`: none, and it lives on.
     pub(super) async fn kill_if_busy(&self) -> Option<u64> {
         let mut life = self.life.lock().await;
-        let running = (life.running)();
+        let running = (life.running.borrow())();
         if running == 0 {
             return None;
         }
@@ -65,8 +67,7 @@ impl Library {
     }
 }
 
-fn live(world: &Arc<World>, number: usize, life: u32) -> Life {
-    let name = format!("library-{number}-{life}");
+fn build(world: &Arc<World>, number: usize, name: String) -> Worker {
     let log = world.recorder.worker(name.as_str());
     let client = world.client(number);
     let mut builder = Worker::builder(&client.with_tenant("heavy").expect("a good name"))
@@ -74,30 +75,40 @@ fn live(world: &Arc<World>, number: usize, life: u32) -> Life {
         .tenant("*")
         .concurrency(CONCURRENCY)
         .session_ttl(TTL)
+        .end_when_drained()
         .drain(Duration::from_secs(8));
+    if number > 0 {
+        builder = builder.label(LABEL.0, LABEL.1);
+    }
     for kind in KINDS {
         let (world, log) = (Arc::clone(world), log.clone());
         builder = builder.raw_handler(kind, move |payload: RawPayload, context: Context| {
             handle(Arc::clone(&world), log.clone(), payload, context)
         });
     }
-    let worker = builder.build().expect("good settings");
-    let stats = worker.stats_handle();
-    let (stop, mut stopped) = watch::channel(false);
-    let complaints = world.complaints.clone();
+    builder.build().expect("valid settings")
+}
+
+/// Runs a worker, and replaces it whenever it exits because it was drained.
+fn live(world: &Arc<World>, number: usize, life: u32) -> Life {
+    let (stop, stopped) = watch::channel(false);
+    let (counter, running) = watch::channel::<Box<dyn Fn() -> u64 + Send + Sync>>(Box::new(|| 0));
+    let world = Arc::clone(world);
     let task = tokio::spawn(async move {
-        let shutdown = async move {
-            let _ = stopped.wait_for(|stop| *stop).await;
-        };
-        if let Err(error) = worker.run_until(shutdown).await {
-            complaints.add(format!("a worker was refused: {error}"));
+        while !*stopped.borrow() && stopped.has_changed().is_ok() {
+            let worker = build(&world, number, format!("library-{number}-{life}"));
+            let stats = worker.stats_handle();
+            counter.send_modify(|count| *count = Box::new(move || stats().running));
+            let mut stopped = stopped.clone();
+            let shutdown = async move {
+                let _ = stopped.wait_for(|stop| *stop).await;
+            };
+            if let Err(error) = worker.run_until(shutdown).await {
+                return world.complaints.add(format!("a worker was rejected: {error}"));
+            }
         }
     });
-    Life {
-        task,
-        running: Box::new(move || stats().running),
-        stop,
-    }
+    Life { task, running, stop }
 }
 
 async fn handle(world: Arc<World>, log: WorkerLog, payload: RawPayload, context: Context) -> Result<Bytes, JobError> {
@@ -110,8 +121,9 @@ async fn handle(world: Arc<World>, log: WorkerLog, payload: RawPayload, context:
     };
     // Also of attempts that fail, which must leave none.
     if attempt.kind == "flaky" && attempt.argument == 1 {
-        context.enqueue_on_success_with(follower())?;
-        context.enqueue_on_success_with(follower())?;
+        for child in PROFILE.children(context.tenant(), now_ms(), &mut Rng::new(attempt.fence)) {
+            context.enqueue_on_success_with(new_job(&child))?;
+        }
     }
     let stop = async {
         context.cancelled().await;

@@ -21,6 +21,8 @@ use crate::chaos::world::World;
 
 /// Silence after which the cluster gives up a session.
 pub(crate) const TTL: Duration = Duration::from_secs(2);
+/// The start of the name of the only worker that is drained, so that the others keep up with the load.
+pub(crate) const DRAINED_WORKER: &str = "library-0-";
 /// Time for a fault of a worker to show its effect.
 const EFFECT: Duration = Duration::from_secs(12);
 

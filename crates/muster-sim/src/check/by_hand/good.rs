@@ -128,6 +128,13 @@ pub fn good() -> Vec<Record> {
                         schedules_max: 0,
                     },
                 },
+                Effect::Defaults(Box::new(Defaults {
+                    tenant: "t".into(),
+                    level: LimitLevel::Kind,
+                    name: "send".into(),
+                    max_attempts: Some(3),
+                    backoff: Some(Backoff::Fixed { delay: WAIT }),
+                })),
                 opened(),
                 batch(id(71), None, &[]),
                 published("first", &[]),
@@ -166,6 +173,10 @@ pub fn good() -> Vec<Record> {
             6,
             vec![
                 unique(C, Until::Finished, OnConflict::Reject),
+                Effect::Deadline {
+                    job: C,
+                    after: 3_600_000,
+                },
                 with_retrying(counted(1), 1),
             ],
         ),
@@ -208,6 +219,13 @@ pub fn good() -> Vec<Record> {
         end: 2_000,
         took_effect: true,
     }));
+    history.push(Record::Fault(Fault {
+        kind: FaultKind::Outage,
+        target: "all".into(),
+        start: 0,
+        end: 16,
+        took_effect: true,
+    }));
     history.push(Record::Healed { at: 70_000 });
     history.extend([
         last_job(A, succeeded_after(1)),
@@ -245,6 +263,7 @@ fn in_order_and_time(mut effect: Effect) -> Effect {
         job.expires_in = 1_000;
         job.attempt_timeout = 1_000;
         job.heartbeat_timeout = 1_000;
+        (job.extras.on_cancel, job.extras.uses_defaults) = (Some(id(72)), true);
         job.member = Some(Member {
             workflow: id(70),
             position: 0,

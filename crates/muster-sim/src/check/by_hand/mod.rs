@@ -404,6 +404,7 @@ pub const JOB_BYTES: u64 = 100;
 
 pub fn accepted(job: Id, due: u64) -> Effect {
     Effect::Accepted(Box::new(AcceptedJob {
+        extras: Default::default(),
         job,
         tenant: "t".into(),
         queue: "mail".into(),

@@ -2,7 +2,7 @@
 
 /// A stream of numbers.
 #[derive(Clone, Debug)]
-pub(crate) struct Rng(u64);
+pub struct Rng(u64);
 
 /// One well-mixed word of one word.
 pub(crate) fn mix(word: u64) -> u64 {
@@ -12,32 +12,34 @@ pub(crate) fn mix(word: u64) -> u64 {
 }
 
 impl Rng {
-    pub(crate) fn new(seed: u64) -> Self {
+    /// Creates the stream of a seed.
+    pub fn new(seed: u64) -> Self {
         Self(mix(seed))
     }
 
-    pub(crate) fn word(&mut self) -> u64 {
+    /// Returns the next 64 bits.
+    pub fn word(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         mix(self.0)
     }
 
     /// From 0 to below `end`; 0 if `end` is 0.
-    pub(crate) fn below(&mut self, end: u64) -> u64 {
+    pub fn below(&mut self, end: u64) -> u64 {
         if end == 0 { 0 } else { self.word() % end }
     }
 
     /// From `low` to below `high`.
-    pub(crate) fn between(&mut self, low: u64, high: u64) -> u64 {
+    pub fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high.saturating_sub(low))
     }
 
     /// True this often of a hundred times.
-    pub(crate) fn percent(&mut self, often: u64) -> bool {
+    pub fn percent(&mut self, often: u64) -> bool {
         self.below(100) < often
     }
 
     /// One of several; the slice must not be empty.
-    pub(crate) fn pick<T: Copy>(&mut self, of: &[T]) -> T {
+    pub fn pick<T: Copy>(&mut self, of: &[T]) -> T {
         of[self.below(of.len() as u64) as usize]
     }
 }

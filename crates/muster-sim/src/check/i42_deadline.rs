@@ -1,0 +1,106 @@
+//! I42: a job does not start after its deadline, and finishes by its deadline or within the grace period that follows.
+//! Checked in replicated time. I34 checks that no job expires before its deadline.
+
+use std::collections::{BTreeMap, HashSet};
+
+use crate::check::Findings;
+use crate::check::clock::Clock;
+use crate::check::deadlines::Deadlines;
+use crate::facts::{Facts, Fast, Line};
+use crate::history::{Effect, Id, JobState};
+
+/// The time that a running attempt has after the deadline, in milliseconds.
+const GRACE: u64 = 10_000;
+
+pub(super) fn check(facts: &Facts, findings: &mut Findings) {
+    let clock = Clock::of(facts);
+    let mut deadlines = Deadlines::default();
+    let mut live: BTreeMap<Id, Line> = BTreeMap::new();
+    let mut running: HashSet<Id, Fast> = HashSet::default();
+    for (index, entry) in &facts.entries {
+        for effect in &entry.effects {
+            deadlines.see(effect, entry.now);
+            let (job, state) = match *effect {
+                Effect::Deadline { job, .. } => {
+                    live.insert(job, entry.line);
+                    continue;
+                }
+                Effect::Entered { job, state } | Effect::Ended { job, state, .. } => (job, state),
+                _ => continue,
+            };
+            let Some(deadline) = deadlines.of(job) else { continue };
+            let grace = if running.remove(&job) { GRACE } else { 0 };
+            if state == JobState::Running {
+                running.insert(job);
+            } else if state.is_terminal() {
+                live.remove(&job);
+            }
+            findings.judge(1);
+            // The grace period starts when the timer fires, which can itself be late.
+            let fired = if grace == 0 {
+                deadline
+            } else {
+                clock.after_slack(deadline)
+            };
+            if clock.long_past(fired.saturating_add(grace), entry) {
+                findings.refuse([entry.line], || {
+                    format!("job {job} becomes {state:?} at index {index}, long after its deadline {deadline}")
+                });
+            }
+        }
+    }
+    for (job, line) in live {
+        let end = deadlines
+            .of(job)
+            .map(|deadline| clock.after_slack(deadline).saturating_add(GRACE));
+        if end.is_some_and(|end| clock.over_at_last(end)) {
+            findings.refuse([line], || format!("job {job} is still live long after its deadline"));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::check::by_hand::*;
+
+    /// A job has a deadline of one second. After `seconds`, the effects occur.
+    fn after(history: &mut Vec<Record>, seconds: u64, effects: Vec<Effect>) {
+        history.push(applied(
+            20,
+            vec![
+                accepted(id(9), 0),
+                Effect::Deadline {
+                    job: id(9),
+                    after: 1_000,
+                },
+            ],
+        ));
+        history.extend((1..seconds).map(|second| later(20 + second, second * 1_000, Vec::new())));
+        history.push(later(20 + seconds, seconds * 1_000, effects));
+    }
+
+    #[test]
+    fn refuses() {
+        prove(
+            super::check,
+            &[
+                &|history| {
+                    after(
+                        history,
+                        60,
+                        vec![entered(id(9), JobState::Running), ended(id(9), JobState::Succeeded)],
+                    )
+                },
+                &|history| after(history, 60, vec![ended(id(9), JobState::Expired)]),
+                &|history| after(history, 60, Vec::new()),
+            ],
+        );
+    }
+
+    #[test]
+    fn accepts() {
+        accept(super::check, &|history| {
+            after(history, 1, vec![ended(id(9), JobState::Expired)])
+        });
+    }
+}

@@ -1,0 +1,37 @@
+//! The memory limit of simulated nodes.
+
+use crate::sim::script::Mode;
+use crate::sim::world::World;
+
+/// The bytes that live jobs may use in a run with a memory limit. A few hundred calls reach it.
+const BUDGET: u64 = 100_000;
+/// The simulated `memory_limit`. As on a real node, live jobs get four fifths of it.
+const LIMIT: u64 = BUDGET / 4 * 5;
+
+impl World<'_> {
+    /// The memory for live jobs, or 0 in the four fifths of all runs that have no limit.
+    pub(super) fn memory_budget(&self) -> u64 {
+        if self.options.seed % 5 == 3 && self.options.mode != Mode::Ticks {
+            BUDGET
+        } else {
+            0
+        }
+    }
+
+    /// Fails the run if a node exceeds the limit.
+    pub(super) fn check_memory(&mut self, node: usize) {
+        let used = self.nodes[node].core.memory();
+        if self.memory_budget() != 0 && used > LIMIT {
+            self.failures.push(format!(
+                "memory: node {node} uses {used} bytes, and the limit is {LIMIT}"
+            ));
+        }
+    }
+
+    /// Checks a node that has restored its state from a checkpoint or a snapshot.
+    pub(super) fn check_restored_memory(&mut self, node: usize) {
+        self.check_memory(node);
+        let is_near = self.memory_budget() != 0 && self.nodes[node].core.memory() > BUDGET / 4 * 3;
+        self.stats.restarts_near_memory_limit += u64::from(is_near);
+    }
+}

@@ -1,0 +1,70 @@
+//! The simulator's profile of the workload, and the calls that prepare and end a run.
+
+use muster_core::LimitLevel;
+
+use crate::workload::{Action, Kind, Profile, Rng, Selector};
+
+pub(crate) const TENANTS: [&str; 4] = ["default", "acme", "umbra", "zeta"];
+pub(crate) const QUEUES: [&str; 3] = ["mail", "media", "index"];
+pub(crate) const KINDS: [&str; 3] = ["resize", "send", "scan"];
+
+/// The first [`INITIAL_LIMITS`] rules exist from the start.
+const LIMITS: [Selector; 14] = [
+    (LimitLevel::Tenant, "acme", "*"),
+    (LimitLevel::Tenant, "umbra", "*"),
+    (LimitLevel::Key, "*", "*"),
+    (LimitLevel::Key, "*", "api*"),
+    (LimitLevel::Queue, "zeta", "mail"),
+    (LimitLevel::Kind, "*", "s*"),
+    (LimitLevel::Cluster, "*", "*"),
+    (LimitLevel::Tenant, "*", "*"),
+    (LimitLevel::Tenant, "z*", "*"),
+    (LimitLevel::Queue, "*", "m*"),
+    (LimitLevel::Kind, "acme", "send"),
+    (LimitLevel::Key, "*", "api:1"),
+    (LimitLevel::Key, "default", "api*"),
+    (LimitLevel::Key, "umbra", "disk"),
+];
+const INITIAL_LIMITS: usize = 6;
+
+/// Simulated workers derive the outcome of an attempt from its fencing token, so kinds differ only in their timeouts.
+const fn kind(name: &'static str, weight: u64, times_out: bool, heartbeat_timeout: u64) -> Kind {
+    Kind {
+        name,
+        weight,
+        argument: 0..1,
+        attempts: 1..5,
+        timeout: if times_out { 100..1_000 } else { 0..0 },
+        heartbeat_timeout,
+        limit_key: None,
+    }
+}
+
+pub(crate) static PROFILE: Profile = Profile {
+    tenants: &TENANTS,
+    managed_tenants: &TENANTS,
+    queues: &QUEUES,
+    paused_queues: &QUEUES,
+    kinds: &[
+        kind(KINDS[0], 5, true, 0),
+        kind(KINDS[1], 3, true, 0),
+        kind(KINDS[1], 1, false, 1_000),
+        kind(KINDS[2], 3, true, 1_000),
+        kind(KINDS[2], 2, false, 0),
+    ],
+    paused_kinds: &KINDS,
+    limit_keys: &["api", "api:1", "api:2", "disk"],
+    limits: &LIMITS,
+    ordering_keys: &["account", "file", "user:1", "user:2"],
+    crashes: 1..4,
+    time_scale: 1,
+    load_scale: 1,
+    payload_bytes: 22,
+};
+
+/// Creates the tenants and the initial limit rules.
+pub(super) fn set_up(rng: &mut Rng) -> Vec<Action> {
+    let mut actions = Vec::from(TENANTS.map(|tenant| PROFILE.tenant_settings(tenant, rng)));
+    actions.extend(LIMITS[..INITIAL_LIMITS].iter().map(|limit| PROFILE.limit(*limit, rng)));
+    actions
+}

@@ -1,0 +1,126 @@
+//! Counts how often each feature of the workload took effect. A call that is rejected or changes nothing does not count.
+
+use std::collections::{BTreeMap, HashMap};
+
+use crate::facts::{Facts, Fast};
+use crate::history::{AcceptedJob, Backoff, BatchEffect, Effect, How, Id, JobState, OnConflict, Origin};
+
+/// The number of times that each feature took effect.
+pub type Coverage = BTreeMap<&'static str, u64>;
+
+/// Decides whether a feature caused an effect.
+type Caused = fn(&Effect) -> bool;
+/// Decides whether a job uses a feature.
+type Uses = fn(&AcceptedJob) -> bool;
+
+/// Features that are recognised by an effect in the log.
+const EFFECTS: &[(&str, Caused)] = &[
+    (
+        "batch callback",
+        |it| matches!(it, Effect::Batch(_, what) if matches!(**what, BatchEffect::CalledBack(..))),
+    ),
+    (
+        "batch cancellation",
+        |it| matches!(it, Effect::Batch(_, what) if **what == BatchEffect::Cancelled),
+    ),
+    (
+        "checkpoint",
+        |it| matches!(it, Effect::Given(given) if given.checkpoint != 0),
+    ),
+    (
+        "duplicate event",
+        |it| matches!(it, Effect::Published(event) if event.jobs.is_none()),
+    ),
+    ("kind pause", |it| matches!(it, Effect::KindPaused { paused: true, .. })),
+    ("limit change", |it| matches!(it, Effect::LimitGone(_))),
+    ("ordering key release", |it| matches!(it, Effect::Released { .. })),
+    ("priority change", |it| matches!(it, Effect::Prioritised { .. })),
+    ("purge", |it| matches!(it, Effect::Purged(_))),
+    ("queue pause", |it| matches!(it, Effect::Paused { paused: true, .. })),
+    ("rejected child job", |it| matches!(it, Effect::ChildrenRejected { .. })),
+    ("replaced payload", |it| matches!(it, Effect::Replaced { .. })),
+    ("run-now", |it| matches!(it, Effect::RanNow { .. })),
+    ("step", |it| matches!(it, Effect::StepKept { .. })),
+    ("throttling", |it| matches!(it, Effect::Throttled { .. })),
+    ("timeout", |it| matches!(it, Effect::Revoked { why: How::TimedOut, .. })),
+    ("worker drain", |it| matches!(it, Effect::WorkerDrained { .. })),
+];
+
+/// Features that take effect when a job that uses them starts.
+const STARTS: &[(&str, Uses)] = &[
+    ("batch retry", |job| job.extras.retry != 0 && job.batch.is_some()),
+    ("child job", |job| job.origin == Origin::Parent),
+    ("defaults", |job| {
+        job.extras.uses_defaults && job.backoff != Backoff::default()
+    }),
+    ("delay", |job| job.state == JobState::Scheduled),
+    ("event rule", |job| job.origin == Origin::Event),
+    ("event wait", |job| job.wait.is_some()),
+    ("group redrive", |job| {
+        job.extras.retry != 0 && job.batch.is_none() && job.member.is_none()
+    }),
+    ("large payload", |job| job.extras.large_payload),
+    ("limit key", |job| !job.claims.limit_keys.is_empty()),
+    ("on_cancel", |job| job.origin == Origin::Cancel),
+    ("ordered bulk retry", |job| {
+        job.extras.retry != 0 && job.claims.ordering_key.is_some()
+    }),
+    ("redrive", |job| job.redrives.is_some() && job.extras.retry == 0),
+    ("required label", |job| !job.required_labels.is_empty()),
+    ("schedule", |job| job.origin == Origin::Schedule),
+    ("several slots", |job| job.slots > 1),
+    ("workflow dependency", |job| {
+        job.member.as_ref().is_some_and(|step| !step.parents.is_empty())
+    }),
+    ("workflow retry", |job| job.extras.retry != 0 && job.member.is_some()),
+];
+
+/// Counts every feature in the log of a history. Features that never took effect have the count 0.
+pub fn coverage(facts: &Facts) -> Coverage {
+    let names = EFFECTS
+        .iter()
+        .map(|(name, _)| *name)
+        .chain(STARTS.iter().map(|(name, _)| *name));
+    let mut counts: Coverage = names
+        .chain(["deadline", "debounce", "expiry"])
+        .map(|name| (name, 0))
+        .collect();
+    let mut count = |name, happened: bool| *counts.entry(name).or_default() += u64::from(happened);
+    let mut jobs: HashMap<Id, &AcceptedJob, Fast> = HashMap::default();
+    let with_deadline = facts.with_deadline();
+    for entry in facts.entries.values() {
+        for effect in &entry.effects {
+            for (name, caused) in EFFECTS {
+                count(*name, caused(effect));
+            }
+            match effect {
+                Effect::Accepted(job) => {
+                    jobs.insert(job.job, job);
+                }
+                Effect::Granted { job, .. } => {
+                    for (name, uses) in STARTS {
+                        count(*name, jobs.get(job).is_some_and(|job| uses(job)));
+                    }
+                }
+                Effect::Ended {
+                    job,
+                    state: JobState::Expired,
+                    ..
+                } => {
+                    count(
+                        "deadline",
+                        jobs.get(job).is_some_and(|job| job.expires_in == 0) && with_deadline.contains(job),
+                    );
+                    count("expiry", !with_deadline.contains(job));
+                }
+                Effect::Replaced { job, due, .. } => {
+                    let unique = jobs.get(job).and_then(|job| job.claims.unique.as_ref());
+                    let debounces = unique.is_some_and(|unique| unique.on_conflict == OnConflict::Debounce);
+                    count("debounce", debounces && *due > entry.now);
+                }
+                _ => {}
+            }
+        }
+    }
+    counts
+}

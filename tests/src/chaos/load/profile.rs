@@ -1,0 +1,65 @@
+//! The chaos test's profile of the workload.
+
+use std::ops::Range;
+
+use muster_core::LimitLevel;
+use muster_sim::workload::{Kind, Profile};
+
+use super::tenants::API;
+
+/// Kinds that only the operator pauses and resumes.
+pub(crate) const CALM: [&str; 4] = ["calm-1", "calm-2", "calm-3", "calm-4"];
+
+/// `argument` is the number of milliseconds to work, or the number of attempts that fail.
+const fn kind(name: &'static str, weight: u64, argument: Range<u64>, attempts: u64) -> Kind {
+    Kind {
+        name,
+        weight,
+        argument,
+        attempts: attempts..attempts,
+        timeout: 4_000..4_000,
+        heartbeat_timeout: 0,
+        limit_key: None,
+    }
+}
+
+pub(crate) static PROFILE: Profile = Profile {
+    tenants: &["heavy", "narrow", "slow", "heavy", "heavy", "heavy", "heavy", "narrow"],
+    // The first tenant keeps its whole history, so that the final scan can be checked exactly.
+    managed_tenants: &["narrow", "slow"],
+    queues: &["q0", "q1", "q2", "q3"],
+    paused_queues: &["q3"],
+    kinds: &[
+        kind("work", 75, 0..80, 15),
+        kind("work", 3, 300..1_500, 15),
+        kind("flaky", 10, 1..4, 15),
+        kind("fatal", 3, 0..0, 5),
+        kind("doomed", 2, 0..0, 2),
+        Kind {
+            heartbeat_timeout: 2_000,
+            ..kind("long", 1, 500..3_000, 15)
+        },
+        Kind {
+            limit_key: Some(API),
+            ..kind("moody", 4, 0..20, 15)
+        },
+        Kind {
+            timeout: 700..700,
+            ..kind("stuck", 2, 0..0, 2)
+        },
+    ],
+    paused_kinds: &["moody"],
+    limit_keys: &["account:1", "account:2", "account:3", "account:4", "account:5", API],
+    // The rules in `tenants.rs` never change, so that they can also be checked against what workers observed.
+    limits: &[
+        (LimitLevel::Queue, "*", "q1"),
+        (LimitLevel::Queue, "narrow", "q2"),
+        (LimitLevel::Kind, "*", "flaky"),
+    ],
+    ordering_keys: &["order-0", "order-1", "order-2", "order-3", "order-4", "order-5"],
+    // Workers are killed often.
+    crashes: 30..30,
+    time_scale: 4,
+    load_scale: 10,
+    payload_bytes: 2_000,
+};
