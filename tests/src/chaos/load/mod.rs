@@ -50,7 +50,7 @@ pub(crate) async fn fill_memory(world: &Arc<World>, time: Duration) -> (Vec<Targ
     let mut producer = Producer::new(Arc::clone(world), 30_000);
     let (mut jobs, start) = (Vec::new(), std::time::Instant::now());
     while start.elapsed() < time {
-        let spec = with_payload(operator::probe(TENANTS[0].name), BULK_BYTES);
+        let spec = with_payload(operator::probe(TENANTS[0].name), 1 << 20);
         let job = Target {
             tenant: spec.tenant.clone(),
             id: spec.id,
