@@ -1,6 +1,5 @@
 //! The memory limit of simulated nodes.
 
-use crate::sim::script::Mode;
 use crate::sim::world::World;
 
 /// The bytes that live jobs may use in a run with a memory limit. A few hundred calls reach it.
@@ -11,11 +10,7 @@ const LIMIT: u64 = BUDGET / 4 * 5;
 impl World<'_> {
     /// The memory for live jobs, or 0 in the four fifths of all runs that have no limit.
     pub(super) fn memory_budget(&self) -> u64 {
-        if self.options.seed % 5 == 3 && self.options.mode != Mode::Ticks {
-            BUDGET
-        } else {
-            0
-        }
+        if self.options.limits_memory() { BUDGET } else { 0 }
     }
 
     /// Fails the run if a node exceeds the limit.

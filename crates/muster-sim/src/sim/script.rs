@@ -31,6 +31,13 @@ pub struct Options {
     pub recounts: bool,
 }
 
+impl Options {
+    /// Whether the nodes have a memory limit.
+    pub(crate) fn limits_memory(&self) -> bool {
+        self.seed % 5 == 3 && self.mode != Mode::Ticks
+    }
+}
+
 /// A call to be made.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PlannedCall {
@@ -112,6 +119,15 @@ impl Script {
                 seed: rng.word(),
             });
             at += rng.between(10_000, 300_000);
+        }
+        if options.limits_memory() {
+            // Restore nodes when the backlog is largest.
+            faults.extend([FaultKind::Snapshot, FaultKind::Kill].map(|kind| PlannedFault {
+                at: stop,
+                length: 20_000,
+                kind,
+                seed: rng.word(),
+            }));
         }
         Self { calls, faults }
     }
