@@ -130,6 +130,8 @@ fn mark_retried_steps(effects: &mut [Effect], command: &Command) {
         },
         _ => return,
     };
+    // As in a redrive, the new job takes the position of the dead job before the ordering key is released.
+    effects.sort_by_key(|effect| matches!(effect, Effect::Released { .. }));
     let revives: BTreeMap<Id, _> = retry
         .jobs
         .iter()
