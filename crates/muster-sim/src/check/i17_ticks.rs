@@ -52,10 +52,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
         }
     }
     for (schedule, decided) in &mut schedules {
-        // In a run that did not drain, the ticks after the last job may still wait for the quota or for memory.
-        if facts.healed.is_none()
-            && let Some(fired) = last_fired.get(schedule)
-        {
+        // The ticks after the last job may have been waiting for the quota or for memory when the schedule or the run ended.
+        if let Some(fired) = last_fired.get(schedule) {
             decided.retain(|first, _| first <= fired);
         }
         passed_over(*schedule, decided, findings);
