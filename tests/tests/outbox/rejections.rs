@@ -85,8 +85,8 @@ async fn temporary_errors_delay_one_tenant_and_preserve_its_order() {
     ] {
         outbox.cluster.muster(line).await.good();
     }
-    // The second row exceeds the quota, but the small rows behind it would fit.
-    outbox.insert_ordered("full", 1, 10, 1).await;
+    // The second row exceeds the quota, but the small rows behind it would fit, including those in the next batch.
+    outbox.insert_ordered("full", 1, 2_000, 1).await;
     outbox
         .sql("UPDATE muster_outbox SET payload = to_json(repeat('x', 6000)) WHERE seq <= 2")
         .await;
@@ -108,16 +108,16 @@ async fn temporary_errors_delay_one_tenant_and_preserve_its_order() {
     let numbers = async |tenant: &str| assert_ordered(&all_jobs(&client.with_tenant(tenant).unwrap()).await);
     assert_eq!(numbers("full").await, [1]);
     // A definite rejection does not start the 24-hour window.
-    assert_eq!(outbox.count("muster_outbox WHERE sent_at IS NULL").await, 6_009);
+    assert_eq!(outbox.count("muster_outbox WHERE sent_at IS NULL").await, 7_999);
 
     outbox.cluster.muster("tenant set full --bytes-max none").await.good();
     outbox.cluster.muster("tenant resume unpaid").await.good();
     outbox.relayed("true").await;
-    for (tenant, last) in [("default", 10), ("full", 10), ("slow", 4_000), ("unpaid", 6_000)] {
+    for (tenant, last) in [("default", 10), ("full", 2_000), ("slow", 4_000), ("unpaid", 6_000)] {
         assert_eq!(numbers(tenant).await, (1..=last).collect::<Vec<_>>(), "{tenant}");
     }
     relay
         .metric_reaches("muster_outbox_lag_seconds", |lag| lag <= 0.0)
         .await;
-    assert_eq!(relay.metric("muster_outbox_relayed_total").await, Some(10_020.0));
+    assert_eq!(relay.metric("muster_outbox_relayed_total").await, Some(12_010.0));
 }
