@@ -355,7 +355,7 @@ fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, command: &Command
                 name: command.name.clone(),
                 max_attempts: defaults.max_attempts,
                 backoff: defaults.backoff.clone(),
-            })))
+            })));
         }
         (Command::Operate(command), Reply::RunNow(states)) => {
             if let OperateCommand::RunNow { jobs, .. } = &**command {

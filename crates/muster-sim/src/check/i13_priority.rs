@@ -58,7 +58,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     lines.moved(*job, *state == JobState::Available);
                 }
                 Effect::Waits { job, until } | Effect::Replaced { job, due: until, .. } => {
-                    lines.available_at(*job, *until)
+                    lines.available_at(*job, *until);
                 }
                 Effect::Reported {
                     job,

@@ -602,7 +602,7 @@ fn outcome(rng: &mut Rng, run: &Run) -> AttemptOutcome {
             result: Bytes::new(),
             children: PROFILE.children(&run.tenant, EPOCH_MS + run.began / 1_000, rng),
         },
-        0..74 => AttemptOutcome::Succeeded {
+        5..74 => AttemptOutcome::Succeeded {
             result: Bytes::from_static(b"fine"),
         },
         74..88 => failed(true, 0),

@@ -110,7 +110,7 @@ impl Profile {
             priority: rng.pick(&Priority::ALL),
             available_at: if delay > 0 { now + delay } else { 0 },
             options: options.into(),
-            ordering: rng.percent(13).then(|| self.ordering(rng)),
+            ordering: rng.percent(13).then(|| Box::new(self.ordering(rng))),
             seed: rng.word(),
             ..self.plain(tenant, new_id(now, rng))
         };
@@ -145,15 +145,15 @@ impl Profile {
         }
     }
 
-    fn ordering(&self, rng: &mut Rng) -> Box<OrderingKey> {
-        Box::new(OrderingKey {
+    fn ordering(&self, rng: &mut Rng) -> OrderingKey {
+        OrderingKey {
             key: rng.pick(self.ordering_keys).into(),
             policy: if rng.percent(35) {
                 OrderingPolicy::Strict
             } else {
                 OrderingPolicy::SkipDead
             },
-        })
+        }
     }
 
     fn job_limits(&self, required: Option<&'static str>, rng: &mut Rng) -> JobLimits {

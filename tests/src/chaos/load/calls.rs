@@ -85,7 +85,7 @@ impl Producer {
             Action::Publish(event) => done(self.client(&event.call.tenant).publish(convert::event(event)).await),
             Action::SetEventRule(rule) => {
                 let (job, options) = (RawJob::new(&*rule.job.kind, ""), convert::options(&rule.job));
-                let new = EventRule::raw(&*rule.name, &*rule.event, job, options)?;
+                let new = EventRule::raw(&rule.name, &rule.event, job, options)?;
                 let new = rule
                     .filter
                     .iter()
