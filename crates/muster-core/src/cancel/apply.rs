@@ -75,7 +75,21 @@ impl Core {
         if job.cancel_until().is_some_and(|earlier| earlier <= until) {
             return;
         }
-        if let Some(timer) = job.timer(number) {
+        self.set_cancel_until(number, until);
+    }
+
+    /// Lets a cancelled job keep its lease until `earliest`, because its worker could not report during an outage.
+    pub(crate) fn postpone_cancel(&mut self, number: u32, earliest: Timestamp) {
+        if self.jobs[number]
+            .cancel_until()
+            .is_some_and(|until| until <= self.meta.now)
+        {
+            self.set_cancel_until(number, earliest);
+        }
+    }
+
+    fn set_cancel_until(&mut self, number: u32, until: Timestamp) {
+        if let Some(timer) = self.jobs[number].timer(number) {
             self.timers.remove(&timer);
         }
         self.change_rare(number, |rare| rare.cancel_until = until);

@@ -8,7 +8,7 @@ use crate::ids::Millis;
 pub const OUTAGE_GRACE: Millis = 10_000;
 
 impl Core {
-    /// Restarts every heartbeat timeout, and postpones attempt timeouts that have passed or are about to.
+    /// Restarts every heartbeat timeout, and postpones the attempt timeouts and cancellation graces that the outage used up.
     pub(super) fn extend_after_outage(&mut self) {
         let mut running: Vec<u32> = self.running_jobs().collect();
         // Job numbers differ between replicas, and effects are hashed in order.
@@ -16,6 +16,7 @@ impl Core {
         for number in running {
             self.extend_lease(number);
             self.postpone_timeout(number);
+            self.postpone_cancel(number, self.meta.now + OUTAGE_GRACE);
         }
     }
 

@@ -41,3 +41,22 @@ fn lease_commands_need_the_third_level() {
     let reply = Harness::at_level(SECOND_RELEASE).one(LeaseCommand::ExtendAfterOutage.into());
     assert!(matches!(reply, Reply::Refused(_)));
 }
+
+#[test]
+fn a_cancellation_grace_that_ends_during_an_outage_still_accepts_the_report() {
+    let mut bed = Harness::new();
+    bed.open(1, 1);
+    bed.enqueue(job(1));
+    let (tenant, jobs) = ("default".into(), vec![JobId(1)]);
+    bed.one(
+        CancelCommand::Jobs {
+            tenant,
+            jobs,
+            grace: Some(1_000),
+        }
+        .into(),
+    );
+    bed.now += 30_000;
+    bed.all(vec![LeaseCommand::ExtendAfterOutage.into(), Command::Tick]);
+    assert_eq!(bed.end(1, succeeded()), ReportReply::Accepted(JobState::Succeeded));
+}
