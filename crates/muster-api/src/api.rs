@@ -22,6 +22,7 @@ use crate::caller::request_id;
 use crate::errors::Error;
 use crate::options::ApiOptions;
 use crate::permits::{Permit, Permits};
+use crate::services::alerts::Webhook;
 
 /// Longest wait for the feature level of a new cluster, and the time between two looks.
 const LEVEL_WAIT: Duration = Duration::from_secs(3);
@@ -94,6 +95,14 @@ impl Api {
     /// Where payloads lie that are too large for the log.
     pub(crate) fn payloads(&self) -> Option<&Payloads> {
         self.0.options.payloads.as_ref()
+    }
+
+    pub(crate) fn webhooks(&self) -> &[Webhook] {
+        &self.0.options.webhooks
+    }
+
+    pub(crate) fn watch_origins(&self) -> &[String] {
+        &self.0.options.watch_origins
     }
 
     pub(crate) fn raft(&self) -> &Raft {

@@ -7,6 +7,7 @@ use muster_object_storage::Payloads;
 use serde::Deserialize;
 
 use crate::caller::options::IdentityOptions;
+use crate::services::alerts::Webhook;
 
 /// Options of the public interface.
 #[derive(Clone, Debug, Deserialize)]
@@ -25,6 +26,8 @@ pub struct ApiOptions {
     pub connections_max: usize,
     /// Browsers may look and change nothing on this node. Default false.
     pub dashboard_read_only: bool,
+    /// The origins of the pages that may use watch tokens, such as `https://app.example.com`. Default: none.
+    pub watch_origins: Vec<String>,
     /// Bytes of new jobs that are under way on this node, from the end of their arrival to their answer, and as many of calls that
     /// arrive. Default 128 MiB; follows from the memory that the process may take, so it is no key of the file.
     #[serde(skip)]
@@ -44,6 +47,9 @@ pub struct ApiOptions {
     /// Where payloads go that are too large for the log. From the table `[payloads]`.
     #[serde(skip)]
     pub payloads: Option<Payloads>,
+    /// The webhooks that alert rules can name. From the tables `[[server.webhook]]`.
+    #[serde(skip)]
+    pub webhooks: Vec<Webhook>,
 }
 
 impl Default for ApiOptions {
@@ -55,12 +61,14 @@ impl Default for ApiOptions {
             streams_max: 10_000,
             connections_max: 16_384,
             dashboard_read_only: false,
+            watch_origins: Vec::new(),
             job_bytes_max: 128 << 20,
             key_required: false,
             any_host: false,
             identity: IdentityOptions::default(),
             socket: None,
             payloads: None,
+            webhooks: Vec::new(),
         }
     }
 }
@@ -80,6 +88,14 @@ impl ApiOptions {
         ] {
             if !(1..=1_000_000).contains(&value) {
                 return Err(format!("{key} is {value}; expected 1 to 1000000"));
+            }
+        }
+        for origin in &self.watch_origins {
+            let normalised = url::Url::parse(origin).map(|url| url.origin().ascii_serialization());
+            if !normalised.is_ok_and(|normalised| normalised == *origin) || origin.contains('*') {
+                return Err(format!(
+                    "watch_origins contains {origin:?}; expected an origin as browsers send it, such as \"https://app.example.com\", without a path, default port or wildcard"
+                ));
             }
         }
         Ok(())

@@ -370,6 +370,7 @@ fn redrive(log: &mut Log, n: u64) {
         rate: None,
         limit: 0,
         payload: None,
+        replay: false,
     };
     log.one(DeadCommand::Redrive(redrive.into()));
 }

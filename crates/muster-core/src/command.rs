@@ -5,11 +5,13 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::alert::AlertCommand;
 use crate::audit::{AuditCommand, AuditedCall};
 use crate::batch::BatchCommand;
 use crate::cancel::CancelCommand;
 use crate::cluster::ClusterCommand;
 use crate::dead::{DeadCommand, RedriveId};
+use crate::debug::DebugCommand;
 use crate::defaults::SetDefaults;
 use crate::event::EventCommand;
 use crate::hash;
@@ -23,7 +25,9 @@ use crate::memory::MemoryBudget;
 use crate::notes::Note;
 use crate::operate::OperateCommand;
 use crate::quota::Quota;
+use crate::rollout::RolloutCommand;
 use crate::schedule::ScheduleCommand;
+use crate::settings::SettingsCommand;
 use crate::step::StepReport;
 use crate::tenancy::TenancyCommand;
 use crate::workflow::WorkflowCommand;
@@ -290,6 +294,14 @@ pub enum Command {
     Event(Box<EventCommand>),
     /// About leases that no worker stream holds.
     Lease(Box<LeaseCommand>),
+    /// Changes an alert rule or its state.
+    Alert(Box<AlertCommand>),
+    /// Changes a rollout.
+    Rollout(Box<RolloutCommand>),
+    /// Turns on debug mode.
+    Debug(Box<DebugCommand>),
+    /// Changes prices, the key for watch tokens or a history quota.
+    Settings(Box<SettingsCommand>),
 }
 
 impl Command {
@@ -325,6 +337,10 @@ impl Command {
                 | Self::Tenancy(_)
                 | Self::SetDefaults(_)
                 | Self::Operate(_)
+                | Self::Alert(_)
+                | Self::Rollout(_)
+                | Self::Debug(_)
+                | Self::Settings(_)
         )
     }
 }

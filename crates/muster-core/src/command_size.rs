@@ -62,6 +62,10 @@ impl Command {
             | Self::SetDefaults(_)
             | Self::Detach(_)
             | Self::Lease(_)
+            | Self::Alert(_)
+            | Self::Rollout(_)
+            | Self::Debug(_)
+            | Self::Settings(_)
             | Self::Operate(_) => &[],
         }
     }
@@ -107,6 +111,8 @@ impl Command {
                 HistoryCommand::Delete { jobs, .. } => jobs.len() * ID,
                 _ => BASE,
             },
+            Self::Alert(command) => 4 * BASE + command.specs().into_iter().map(spec_bytes).sum::<usize>(),
+            Self::Rollout(command) => 2 * BASE + command.bytes(),
             // Names and numbers.
             Self::Bootstrap { .. }
             | Self::Cancel { .. }
@@ -126,6 +132,8 @@ impl Command {
             | Self::SetQueueWeight { .. }
             | Self::ChangeTenant { .. }
             | Self::Identity(_)
+            | Self::Debug(_)
+            | Self::Settings(_)
             | Self::Tenancy(_) => BASE,
         }
     }

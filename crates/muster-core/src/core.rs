@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use crate::alert::AlertRow;
 use crate::audit::Audit;
 use crate::batch::Batches;
 use crate::cancel::Graces;
@@ -9,13 +10,14 @@ use crate::charts::Charts;
 use crate::cluster::Cluster;
 use crate::command::TenantSettings;
 use crate::dead::Dead;
+use crate::debug::DebugRow;
 use crate::defaults::Defaults;
 use crate::dirty::Dirty;
 use crate::dispatch::Dispatch;
 use crate::ended::Ring;
 use crate::event::{EventRules, Waits};
 use crate::hash::Effects;
-use crate::history::{History, Revived};
+use crate::history::{History, HistoryQuotaRow, Revived};
 use crate::identity::Identity;
 use crate::ids::{JobId, LogIndex, Name, SessionId, TenantId, Timestamp};
 use crate::job::JobSpec;
@@ -26,13 +28,18 @@ use crate::long::Long;
 use crate::memory::{MemoryBudget, TenantTotals};
 use crate::notes::Notes;
 use crate::order::Order;
+use crate::pauses::PauseRow;
 use crate::query::LiveCounts;
 use crate::reply::Event;
 use crate::requests::Requests;
+use crate::rollout::Rollouts;
 use crate::row::MetaRow;
+use crate::rows::Rows;
 use crate::schedule::{ScheduleId, Schedules};
 use crate::session::Session;
+use crate::settings::SettingsRow;
 use crate::slab::Slab;
+use crate::stats::Stats;
 use crate::table::Table;
 use crate::tenant::{Queue, Tenant};
 use crate::timer::Timers;
@@ -49,10 +56,8 @@ pub(crate) const ENDED: u32 = 0x8000_0000;
 
 /// The replicated state.
 ///
-/// Everything but `meta`, the rows of tenants, sessions, fleets, rules, gates, held orders, timed unique keys, nodes, keys, requests, schedules,
-/// calendars, workflows with the ends of parents, groups of dead jobs, the settings of the history, the end of the audit log, the charts, the
-/// graces and defaults, batches, event rules and kept events, the jobs, what they said, how they hold their leases and the ring of ended ones
-/// is an index that follows from them; `check_invariants` recounts it and `restore` rebuilds it.
+/// Everything that [`Core::rows`] does not return is an index derived from those rows. `check_invariants` recomputes the indexes, and
+/// `restore` rebuilds them.
 #[derive(Debug)]
 pub struct Core {
     pub(crate) meta: MetaRow,
@@ -90,6 +95,13 @@ pub struct Core {
     pub(crate) waits: Waits,
     pub(crate) event_rules: EventRules,
     pub(crate) charts: Charts,
+    pub(crate) stats: Stats,
+    pub(crate) alerts: Rows<AlertRow>,
+    pub(crate) rollouts: Rollouts,
+    pub(crate) debug: Rows<DebugRow>,
+    pub(crate) settings: Rows<SettingsRow>,
+    pub(crate) pauses: Rows<PauseRow>,
+    pub(crate) history_quotas: Rows<HistoryQuotaRow>,
     pub(crate) live: LiveCounts,
     /// Bytes of all live jobs, their last failures among them.
     pub(crate) job_bytes: u64,
@@ -145,6 +157,10 @@ pub(crate) struct Entry {
     pub(crate) member_ends: VecDeque<MemberEnd>,
     /// Batches that may have to end or to call back.
     pub(crate) batches: BTreeSet<(TenantId, JobId)>,
+    /// Jobs that became available in a lane with a rollout, and are not yet marked as canary or stable.
+    pub(crate) unmarked: Vec<u32>,
+    /// The caller of the audited command that is being applied.
+    pub(crate) caller: Option<Name>,
 }
 
 impl Default for Core {
@@ -199,6 +215,13 @@ impl Core {
             waits: Waits::default(),
             event_rules: EventRules::default(),
             charts: Charts::default(),
+            stats: Stats::default(),
+            alerts: Rows::default(),
+            rollouts: Rollouts::default(),
+            debug: Rows::default(),
+            settings: Rows::default(),
+            pauses: Rows::default(),
+            history_quotas: Rows::default(),
             live: LiveCounts::default(),
             job_bytes: 0,
             paged: 0,
@@ -242,7 +265,10 @@ impl Core {
             return Some(self.meta.now);
         }
         let others = self.dispatch.first_timer().into_iter().chain(self.unique.first_end());
-        let others = others.chain(self.long.first_timer()).chain(self.waits.first_end());
+        let others = others
+            .chain(self.long.first_timer())
+            .chain(self.waits.first_end())
+            .chain(self.rollouts.first_hold());
         self.timers.first().into_iter().chain(others).min()
     }
 

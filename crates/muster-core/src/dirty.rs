@@ -175,6 +175,13 @@ parts_with_rows! {
     batches.rows,
     waits.kept,
     event_rules.rows,
+    stats,
+    alerts,
+    rollouts.rows,
+    debug,
+    settings,
+    pauses,
+    history_quotas,
 }
 
 impl Core {
@@ -249,6 +256,9 @@ impl Core {
         }
         if self.ended.fresh_jobs() > max {
             return Some(self.ended.take_fresh(max).into_iter().map(Row::Ended).collect());
+        }
+        if self.stats.dirty_len() > max {
+            return Some(self.stats.take_some(max));
         }
         let tenants = self.dirty.tenants.len();
         (tenants > max).then(|| self.take_tenants(max))

@@ -153,6 +153,8 @@ pub struct Holder {
     pub worker: Name,
     /// The node that holds its stream.
     pub node: NodeId,
+    /// The worker's build id.
+    pub build: Option<Name>,
 }
 
 /// A job's place among the available jobs of its lane: those alike in queue, kind, schema version, labels, cost and limit
@@ -221,4 +223,6 @@ pub struct WorkerMatch {
     pub free: u64,
     /// Most slots that one of them has free.
     pub most_free: u64,
+    /// Workers that meet every requirement, but whose build a rollout excludes. They are not counted in `accept`.
+    pub other_build: u64,
 }

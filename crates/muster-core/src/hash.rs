@@ -121,6 +121,10 @@ pub(crate) enum Effect {
     BatchChanged,
     EventPublished,
     EventRuleSet,
+    AlertSet,
+    RolloutSet,
+    DebugSet,
+    SettingsSet,
 }
 
 impl Effects {

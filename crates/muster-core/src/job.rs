@@ -166,6 +166,8 @@ pub struct JobOptions {
     pub preferred_labels: Vec<(Name, Name)>,
     /// Slots of its worker that an attempt takes. Default 1.
     pub slots: u32,
+    /// The name of the API key or user that enqueued the job. It is here because the jobs of one caller can then share it.
+    pub enqueued_by: Option<Name>,
 }
 
 impl Default for JobOptions {
@@ -180,6 +182,7 @@ impl Default for JobOptions {
             limits: JobLimits::default(),
             preferred_labels: Vec::new(),
             slots: 1,
+            enqueued_by: None,
         }
     }
 }
@@ -235,6 +238,10 @@ pub enum Origin {
     Callback,
     /// A rule, for an event.
     Event,
+    /// The replay of a finished job.
+    Replay,
+    /// An alert rule.
+    Alert,
 }
 
 /// A job as its client describes it, validated and given an id before it reaches the core.
@@ -466,6 +473,10 @@ pub struct JobRow {
     pub logs: Vec<AttemptLog>,
     /// The worker of a first attempt that succeeded, and the node of its session. All other attempts are in `past`.
     pub sole_worker: Option<(Name, NodeId)>,
+    /// The build id of that worker.
+    pub sole_build: Option<Name>,
+    /// The id of the rollout that marked it as a canary job; 0 for a stable job.
+    pub canary: LogIndex,
 }
 
 /// Attempts that ended without a result: the worker handed the job back, put it off, or vanished.

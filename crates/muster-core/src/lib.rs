@@ -6,6 +6,7 @@
 //! node, so this crate uses no clock, randomness, I/O, floating point or unordered iteration. Each batch carries a
 //! timestamp, and commands carry ids and seeds.
 
+mod alert;
 mod apply;
 mod attempt;
 mod audit;
@@ -20,6 +21,7 @@ mod command;
 mod command_size;
 mod core;
 mod dead;
+mod debug;
 mod defaults;
 mod dirty;
 mod dispatch;
@@ -47,6 +49,7 @@ mod notes;
 mod operate;
 mod order;
 mod paging;
+mod pauses;
 mod prefetch;
 mod query;
 mod quota;
@@ -54,13 +57,16 @@ pub mod ranges;
 mod reply;
 mod requests;
 mod restore;
+mod rollout;
 mod row;
 mod rows;
 mod schedule;
 mod session;
+mod settings;
 mod shared;
 mod slab;
 mod small_map;
+mod stats;
 mod step;
 mod stored_text;
 mod table;
@@ -73,6 +79,10 @@ mod unique;
 mod view;
 mod workflow;
 
+pub use crate::alert::{
+    AlertAction, AlertChange, AlertCommand, AlertCondition, AlertDestination, AlertGrouping, AlertRow, AlertRule,
+    FiringAlert,
+};
 pub use crate::apply::CHILD_REFUSED;
 pub use crate::attempt::{Attempt, AttemptEnd, Attempts};
 pub use crate::audit::{
@@ -95,41 +105,53 @@ pub use crate::dead::{
     DeadCommand, DeadGroupsRow, GroupId, NewPayload, OTHER_GROUP, Redrive, RedriveId, RedriveRow, RedriveStep, Seen,
     Skipped, common_message,
 };
+pub use crate::debug::{DEBUG_KEY, DebugCommand, DebugRow};
 pub use crate::defaults::{DefaultsRow, JobDefaults, OptionSet, SetDefaults};
 pub use crate::event::{
     EventCommand, EventRule, EventRuleRow, EventWait, KeptEventRow, NewEvent, Published, ReceivedEvent,
 };
 pub use crate::explain::*;
 pub use crate::history::{
-    HELD, HistoryCommand, HistoryRow, KEPT_IDS, KEPT_KEYS, Keep, Purge, Release, Removal, Removed, Retained, Revived,
-    SetHistory,
+    HELD, HistoryCommand, HistoryQuotaRow, HistoryRow, KEPT_IDS, KEPT_KEYS, Keep, Purge, Release, Removal, Removed,
+    Retained, Revived, SetHistory,
 };
 pub use crate::identity::{Grant, IdentityCommand, KeyId, KeyRow, Right, Role};
 pub use crate::ids::*;
 pub use crate::job::*;
 pub use crate::level::{LEVEL_MAX, LEVEL_MIN, SECOND_RELEASE, THIRD_RELEASE, level_means};
 pub use crate::limit::*;
+pub use crate::lineage::REPLAY_KEY;
 pub use crate::long::{Detachment, LeaseCommand, LeaseRow, OUTAGE_GRACE, poller_id};
 pub use crate::memory::{MemoryBudget, MemoryShortage};
 pub use crate::notes::{
     AttemptLog, JobCheckpointRow, JobLogRow, LOG_BYTES_MAX, Log, LogLine, NewLines, Note, NoteReply, Progress, SaidRow,
 };
 pub use crate::operate::OperateCommand;
+pub use crate::pauses::{PauseRow, PauseTarget};
 pub use crate::query::*;
 pub use crate::quota::{Excess, Quota, QuotaBound, QuotaUse};
 pub use crate::reply::*;
 pub use crate::requests::RequestRow;
 pub use crate::restore::RestoreError;
+pub use crate::rollout::{
+    BUILD_LABEL, BuildResults, RolloutAction, RolloutCommand, RolloutKey, RolloutRow, RolloutSettings, RolloutState,
+};
 pub use crate::row::*;
 pub use crate::schedule::{
-    Advance, CalendarRow, CatchUp, Cause, Day, DueSchedule, LATE, NEVER, Overlap, ScheduleCommand, ScheduleId,
-    ScheduleRow, ScheduleSpec, ScheduleView, ScheduledRun, TickOutcome, TickRecord, TicksRow, Timing, instant_text,
-    scheduled_job,
+    Advance, CalendarRow, CatchUp, Cause, Day, DueSchedule, FinishedRun, LATE, NEVER, Overlap, ScheduleCommand,
+    ScheduleId, ScheduleRow, ScheduleSpec, ScheduleView, ScheduledRun, TickOutcome, TickRecord, TicksRow, Timing,
+    instant_text, scheduled_job,
 };
+pub use crate::settings::{Prices, SettingsCommand, SettingsRow, SigningKey};
 pub use crate::shared::Shared;
+pub use crate::stats::{
+    ALL_TENANTS, BUCKET_BOUNDS, CLUSTER_SERIES_MAX, Counts, Histogram, LastFailure, Minute, OVERSIZED_BYTES,
+    RecentStats, Resolution, Series, StatsRow, StatsScope, TENANT_SERIES_MAX,
+};
 pub use crate::step::{STEP_NAME_MAX, STEPS_BYTES_MAX, STEPS_MAX, Step, StepReport};
 pub use crate::tenancy::{PurgeReceipt, TenancyCommand};
 pub use crate::unique::{OnConflict, Unique, UniqueRow, Until};
+pub use crate::view::load::{LaneLimit, LaneLoad};
 pub use crate::workflow::{
     EndCounts, Need, PARENT_RESULTS_MAX, Parent, ParentEnd, ParentRow, WorkflowCommand, WorkflowJob, WorkflowRetry,
     WorkflowRow,

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::attempt::SoleWorker;
 use crate::core::{Core, ENDED};
-use crate::ids::{JobId, LeaseId, Name, NodeId};
+use crate::ids::{JobId, LeaseId};
 use crate::job::{JobError, JobState, Origin};
 use crate::level::SECOND_RELEASE;
 use crate::live::{ColdFields, Job, Persistence};
@@ -17,7 +18,7 @@ use crate::row::EndedJob;
 pub(crate) struct LastReport {
     pub(crate) lease: LeaseId,
     pub(crate) digest: u64,
-    pub(crate) sole_worker: Option<(Name, NodeId)>,
+    pub(crate) sole_worker: Option<SoleWorker>,
 }
 
 impl Core {
@@ -186,12 +187,16 @@ impl Core {
         if let Some(report) = report {
             row.last_report = Some(report.lease);
             row.report_digest = report.digest;
-            row.sole_worker = report.sole_worker;
+            if let Some(worker) = report.sole_worker {
+                (row.sole_worker, row.sole_build) = (Some((worker.name, worker.node)), worker.build);
+            }
         }
         let group = if self.level() < SECOND_RELEASE { 0 } else { row.group };
         self.effects
             .job(id, state, job.attempts, xxhash_rust::xxh3::xxh3_64(&result) ^ group);
         row.result = result;
+        self.count_finished(lane, &row);
+        self.count_for_history_quota(&row);
         let remembered = EndedJob {
             job: id,
             tenant: row.tenant,
@@ -208,7 +213,7 @@ impl Core {
         self.after_change(lane, stood);
         self.mark_tenant(tenant_number);
         if matches!(job.spec.origin, Origin::Schedule | Origin::Redrive) {
-            self.scheduled_job_ended(row.tenant, &job.spec);
+            self.scheduled_job_ended(row.tenant, &job.spec, state);
         }
         if job.spec.extras.is_some() {
             self.leave_workflow(&job.spec, &row);

@@ -1,14 +1,25 @@
-//! Jobs derived from other jobs by a redrive or a cancellation. Their ids are derived from the original id, so each is
+//! Jobs derived from other jobs by a redrive, a replay or a cancellation. Their ids are derived from the original id, so each is
 //! created only once.
 
 use crate::attempt::AttemptEnd;
 use crate::batch::Entrance;
+use crate::defaults::OptionSet;
 use crate::ids::{JobId, LogIndex, Timestamp};
-use crate::job::{JobRow, JobSpec, JobState, Origin, Start};
+use crate::job::{JobExtras, JobRow, JobSpec, JobState, Origin, Start};
 use crate::level::THIRD_RELEASE;
+use crate::unique::{OnConflict, Unique};
 use crate::workflow::UNKNOWN;
 
+/// The metadata key that holds the id of the job that a replay repeats.
+pub const REPLAY_KEY: &str = "muster-replay-of";
+
 impl JobId {
+    /// The id of this job's copy in the replay with the id `replay`.
+    #[must_use]
+    pub fn replayed(self, replay: u64) -> Self {
+        Self(xxhash_rust::xxh3::xxh3_128_with_seed(&self.0.to_be_bytes(), replay)).follower(1)
+    }
+
     /// The id that a job gets when it revives this one.
     #[must_use]
     pub fn revived(self) -> Self {
@@ -133,6 +144,46 @@ impl JobRow {
             extras,
             ..JobSpec::clone(&self.spec)
         }
+    }
+
+    /// Builds the job that replays this one from the start. It is outside the original's batch and workflow, and joins the end of its
+    /// ordering key. It never replaces another job, because the holder of its unique key has newer data.
+    #[must_use]
+    pub fn replayed(&self, id: JobId, seed: u64, searched: LogIndex) -> JobSpec {
+        let original = self.spec.extras.as_deref().cloned().unwrap_or_default();
+        let mut extras = JobExtras {
+            on_cancel: original.on_cancel,
+            unique: original.unique.map(|unique| Unique {
+                on_conflict: OnConflict::Reject,
+                max_wait: 0,
+                ..unique
+            }),
+            heartbeat_timeout: original.heartbeat_timeout,
+            deadline: original.deadline,
+            blob: original.blob,
+            wait: original.wait.filter(|wait| wait.over),
+            // The current defaults of the queue and kind do not apply.
+            named: OptionSet::ALL
+                .iter()
+                .fold(OptionSet::NONE, |all, (_, option)| all.with(*option, true)),
+            ..JobExtras::default()
+        };
+        if let Some(next) = &mut extras.on_cancel {
+            next.follow_cancel_of(id);
+        }
+        let mut spec = JobSpec {
+            id,
+            available_at: 0,
+            start: Start::Available,
+            idempotency_key: None,
+            seed,
+            origin: Origin::Replay,
+            history_searched: searched,
+            extras: Some(Box::new(extras)),
+            ..JobSpec::clone(&self.spec)
+        };
+        spec.add_metadata([(REPLAY_KEY.into(), self.spec.id.to_string().into())]);
+        spec
     }
 }
 

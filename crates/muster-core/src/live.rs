@@ -79,6 +79,8 @@ pub(crate) struct ColdFields {
     pub(crate) steps: Vec<Step>,
     /// It waits for the holder of its unique key.
     pub(crate) awaits_key: bool,
+    /// The id of the rollout that marked it as a canary job; 0 for a stable job.
+    pub(crate) canary: LogIndex,
 }
 
 impl Run {
@@ -215,6 +217,8 @@ impl Job {
             redriven_as: None,
             logs: Vec::new(),
             sole_worker: None,
+            sole_build: None,
+            canary: rare.canary,
         }
     }
 }

@@ -247,6 +247,12 @@ pub struct JobFilter {
     pub origin: Option<Origin>,
     /// Only jobs that finished at or before this log index; 0 means no limit.
     pub as_of: LogIndex,
+    /// The idempotency key. This and the next two fields are only used in lists, and are never stored.
+    pub idempotency_key: Option<Name>,
+    /// The unique key.
+    pub unique_key: Option<Name>,
+    /// The last hexadecimal digits of the id, as their value and their number of bits.
+    pub id_suffix: Option<(u64, u32)>,
 }
 
 impl JobFilter {
@@ -260,6 +266,14 @@ impl JobFilter {
             && self.batch.is_none_or(|batch| spec.is_in_batch(batch))
             && (self.parent.is_none() || self.parent == spec.parent())
             && self.origin.is_none_or(|origin| origin == spec.origin)
+            && (self.idempotency_key.is_none() || self.idempotency_key == spec.idempotency_key)
+            && self
+                .unique_key
+                .as_ref()
+                .is_none_or(|key| spec.unique().is_some_and(|unique| unique.key == *key))
+            && self
+                .id_suffix
+                .is_none_or(|(digits, bits)| (spec.id.0 as u64 ^ digits).trailing_zeros() >= bits)
     }
 
     /// Whether an ended job fits.

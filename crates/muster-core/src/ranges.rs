@@ -110,6 +110,34 @@ pub const EVENT_BYTES_MAX: usize = 64 << 20;
 /// How long an event is kept for jobs that come after it.
 pub const EVENT_KEPT_MAX: Millis = 24 * 3_600_000;
 
+/// The smallest quota on a tenant's history, in bytes.
+pub const HISTORY_QUOTA_MIN: u64 = 64 << 10;
+
+/// A percentage.
+pub const PERCENT: RangeInclusive<u32> = 0..=100;
+/// Rollouts of one tenant, and rollouts that span all tenants.
+pub const ROLLOUTS_MAX: usize = 100;
+/// Tenants that one rollout names.
+pub const ROLLOUT_TENANTS_MAX: usize = 1_000;
+/// How long jobs wait for the workers of a new build.
+pub const ROLLOUT_FALLBACK: RangeInclusive<Millis> = 1..=SPAN_MAX;
+/// Attempts before a rollout's failure rate is checked.
+pub const ROLLOUT_ATTEMPTS: RangeInclusive<u32> = 1..=1_000_000;
+
+/// Alert rules of a tenant.
+pub const ALERT_RULES_MAX: usize = 100;
+/// Destinations of one rule.
+pub const ALERT_DESTINATIONS_MAX: usize = 5;
+/// Alerts of one rule that fire at the same time.
+pub const ALERTS_FIRING_MAX: usize = 50;
+/// The period over which a rule counts: 1 minute to 6 hours.
+pub const ALERT_WINDOW: RangeInclusive<Millis> = 60_000..=6 * 3_600_000;
+
+/// The longest time for which a kind is in debug mode.
+pub const DEBUG_FOR_MAX: Millis = 24 * 3_600_000;
+/// Kinds of a tenant that are in debug mode.
+pub const DEBUG_KINDS_MAX: usize = 100;
+
 /// A value out of its range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OutOfRange {
@@ -148,7 +176,11 @@ impl From<OutOfRange> for Refusal {
     }
 }
 
-fn check<T: PartialOrd + Display>(field: &str, value: T, range: &RangeInclusive<T>) -> Result<(), OutOfRange> {
+pub(crate) fn check<T: PartialOrd + Display>(
+    field: &str,
+    value: T,
+    range: &RangeInclusive<T>,
+) -> Result<(), OutOfRange> {
     if range.contains(&value) {
         return Ok(());
     }

@@ -298,6 +298,14 @@ pub enum Refusal {
     /// The tenant has used its share of the memory for live jobs.
     #[error("not accepted: {0}")]
     MemoryFull(Box<MemoryShortage>),
+    /// An alert rule or a rollout does not exist.
+    #[error("{what} {name:?} does not exist")]
+    NotFound {
+        /// The type of the object, with its article.
+        what: Name,
+        /// Its name.
+        name: Name,
+    },
 }
 
 impl From<ClusterRefusal> for Refusal {

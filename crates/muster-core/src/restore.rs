@@ -70,6 +70,7 @@ impl Core {
             core.enter_job(core.dispatch.lanes()[job.lane].tenant, number);
             core.restore_lease(number);
         }
+        core.entry.unmarked = Vec::new();
         core.restore_unique_keys()?;
         core.restore_workflows()?;
         core.restore_heads();
@@ -126,6 +127,13 @@ impl Core {
                 Row::Batch(row) => core.batches.restore(row).map_err(RestoreError)?,
                 Row::KeptEvent(row) => core.waits.restore(row).map_err(RestoreError)?,
                 Row::EventRule(row) => core.event_rules.restore(row).map_err(RestoreError)?,
+                Row::Stats(row) => core.stats.restore(row).map_err(RestoreError)?,
+                Row::Alert(row) => core.alerts.restore(row).map_err(RestoreError)?,
+                Row::Rollout(row) => core.rollouts.restore(row).map_err(RestoreError)?,
+                Row::Debug(row) => core.debug.restore(row).map_err(RestoreError)?,
+                Row::Settings(row) => core.settings.restore(row).map_err(RestoreError)?,
+                Row::Pause(row) => core.pauses.restore(row).map_err(RestoreError)?,
+                Row::HistoryQuota(row) => core.history_quotas.restore(row).map_err(RestoreError)?,
             }
         }
 
@@ -309,9 +317,10 @@ impl Core {
             cancel_until: row.cancel_until,
             steps: row.steps,
             awaits_key: row.awaits_key,
+            canary: row.canary,
         };
         let rare = (rare != ColdFields::default()).then(|| Box::new(rare));
-        let lane = self.lane_number(tenant, &row.spec);
+        let lane = self.lane_number(tenant, &row.spec, row.canary);
         let mut spec = row.spec;
         let order = self.join_order(lane, Arc::make_mut(&mut spec));
         self.share_names(tenant, lane, Arc::make_mut(&mut spec));
@@ -385,6 +394,13 @@ impl Core {
         rows.extend(self.batches.rows.rows());
         rows.extend(self.waits.kept.rows());
         rows.extend(self.event_rules.rows.rows());
+        rows.extend(self.stats.rows());
+        rows.extend(self.alerts.rows());
+        rows.extend(self.rollouts.rows.rows());
+        rows.extend(self.debug.rows());
+        rows.extend(self.settings.rows());
+        rows.extend(self.pauses.rows());
+        rows.extend(self.history_quotas.rows());
         rows
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use muster_encoding::{KeyPart, KeyParts, write_key};
 use serde::{Deserialize, Serialize};
 
+use crate::alert::AlertRow;
 use crate::audit::AuditRow;
 use crate::batch::BatchRow;
 use crate::cancel::GraceRow;
@@ -13,18 +14,23 @@ use crate::charts::ChartRow;
 use crate::cluster::{ChangesRow, JoinTokenRow, NodeRow, TokenHash};
 use crate::command::{KindVersions, SessionSpec, TenantSettings};
 use crate::dead::{DeadGroupsRow, RedriveRow};
+use crate::debug::DebugRow;
 use crate::defaults::DefaultsRow;
 use crate::event::{EventRuleRow, KeptEventRow};
-use crate::history::HistoryRow;
+use crate::history::{HistoryQuotaRow, HistoryRow};
 use crate::identity::KeyRow;
 use crate::ids::{JobId, LogIndex, Name, NodeId, SessionId, TenantId, Timestamp};
 use crate::job::{JobRow, JobState};
 use crate::limit::{LimitLevel, LimitRule, LimitSelector};
 use crate::long::LeaseRow;
 use crate::notes::{JobCheckpointRow, JobLogRow, SaidRow};
+use crate::pauses::PauseRow;
 use crate::requests::RequestRow;
+use crate::rollout::RolloutRow;
 use crate::rows::Stored;
 use crate::schedule::{CalendarRow, ScheduleRow, TicksRow};
+use crate::settings::SettingsRow;
+use crate::stats::{Minute, StatsRow};
 use crate::unique::UniqueRow;
 use crate::workflow::{ParentRow, WorkflowRow};
 
@@ -166,6 +172,20 @@ row_kinds! {
     35 KeptEvent(KeptEventRow) row: tenant TenantId = row.tenant, name Name = row.name.clone(), key Name = row.key.clone();
     /// Which events bring which job.
     36 EventRule(EventRuleRow) row: tenant TenantId = row.tenant, name Name = row.rule.name.clone();
+    /// A tenant's statistics for the open minute.
+    37 Stats(StatsRow) row: tenant TenantId = row.tenant;
+    /// An alert rule and its state.
+    38 Alert(AlertRow) row: tenant TenantId = row.tenant, name Name = row.rule.name.clone();
+    /// A rollout.
+    39 Rollout(RolloutRow) row: tenant TenantId = row.tenant, level LimitLevel = row.level, name Name = row.name.clone();
+    /// A kind in debug mode.
+    40 Debug(DebugRow) row: tenant TenantId = row.tenant, kind Name = row.kind.clone();
+    /// The single row of prices and the signing key.
+    41 Settings(SettingsRow) _row;
+    /// The origin of a pause.
+    42 Pause(PauseRow) row: tenant TenantId = row.tenant, target u8 = row.target as u8, name Name = row.name.clone();
+    /// A tenant's history quota.
+    43 HistoryQuota(HistoryQuotaRow) row: tenant TenantId = row.tenant;
 }
 
 /// Ids are written as their numbers.
@@ -219,6 +239,8 @@ pub struct Changes {
     pub delete: Vec<RowKey>,
     /// Jobs to remove. There may be very many, which are handed over as they stand: nobody waits for a copy.
     pub delete_jobs: BTreeSet<JobId>,
+    /// Closed minutes to add to the stored statistics, oldest first.
+    pub minutes: Vec<Arc<Minute>>,
 }
 
 impl Changes {

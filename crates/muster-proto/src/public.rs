@@ -1154,6 +1154,10 @@ pub struct Job {
     pub origin: i32,
     #[prost(string, tag = "94")]
     pub parent: ::prost::alloc::string::String,
+    #[prost(string, tag = "140")]
+    pub enqueued_by: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "141")]
+    pub checkpoint: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Progress {
@@ -1195,6 +1199,8 @@ pub struct Attempt {
     pub error: ::core::option::Option<JobError>,
     #[prost(message, optional, tag = "75")]
     pub log: ::core::option::Option<JobLog>,
+    #[prost(string, tag = "140")]
+    pub build: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JobLog {
@@ -1512,6 +1518,8 @@ pub struct WorkerMatch {
     pub labels: u64,
     #[prost(uint64, tag = "11")]
     pub most_free: u64,
+    #[prost(uint64, tag = "12")]
+    pub other_build: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListUnroutableRequest {
@@ -1999,6 +2007,8 @@ pub enum JobOrigin {
     Parent = 5,
     Callback = 6,
     Event = 7,
+    Replay = 8,
+    Alert = 9,
 }
 impl JobOrigin {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -2015,6 +2025,8 @@ impl JobOrigin {
             Self::Parent => "JOB_ORIGIN_PARENT",
             Self::Callback => "JOB_ORIGIN_CALLBACK",
             Self::Event => "JOB_ORIGIN_EVENT",
+            Self::Replay => "JOB_ORIGIN_REPLAY",
+            Self::Alert => "JOB_ORIGIN_ALERT",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2028,6 +2040,8 @@ impl JobOrigin {
             "JOB_ORIGIN_PARENT" => Some(Self::Parent),
             "JOB_ORIGIN_CALLBACK" => Some(Self::Callback),
             "JOB_ORIGIN_EVENT" => Some(Self::Event),
+            "JOB_ORIGIN_REPLAY" => Some(Self::Replay),
+            "JOB_ORIGIN_ALERT" => Some(Self::Alert),
             _ => None,
         }
     }
@@ -5068,6 +5082,373 @@ pub mod cluster_service_client {
         }
     }
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AlertRule {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "8")]
+    pub window: ::core::option::Option<::prost_types::Duration>,
+    #[prost(string, tag = "9")]
+    pub queue: ::prost::alloc::string::String,
+    #[prost(string, tag = "10")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(enumeration = "AlertGrouping", tag = "11")]
+    pub grouping: i32,
+    #[prost(message, repeated, tag = "12")]
+    pub notify: ::prost::alloc::vec::Vec<AlertDestination>,
+    #[prost(oneof = "alert_rule::Condition", tags = "2, 3, 4, 5, 6, 7")]
+    pub condition: ::core::option::Option<alert_rule::Condition>,
+}
+/// Nested message and enum types in `AlertRule`.
+pub mod alert_rule {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Condition {
+        #[prost(message, tag = "2")]
+        FailureRate(super::FailureRateCondition),
+        #[prost(uint64, tag = "3")]
+        DeadJobs(u64),
+        #[prost(message, tag = "4")]
+        Latency(::prost_types::Duration),
+        #[prost(uint64, tag = "5")]
+        Backlog(u64),
+        #[prost(message, tag = "6")]
+        NoWorkers(::prost_types::Duration),
+        #[prost(message, tag = "7")]
+        Schedule(super::ScheduleCondition),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FailureRateCondition {
+    #[prost(uint32, tag = "1")]
+    pub percent: u32,
+    #[prost(uint32, tag = "2")]
+    pub min_attempts: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScheduleCondition {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlertDestination {
+    #[prost(string, tag = "1")]
+    pub webhook: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub queue: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AlertRuleStatus {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub rule: ::core::option::Option<AlertRule>,
+    #[prost(message, repeated, tag = "3")]
+    pub firing: ::prost::alloc::vec::Vec<FiringAlert>,
+    #[prost(message, optional, tag = "4")]
+    pub silenced_until: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(string, tag = "5")]
+    pub silence_note: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FiringAlert {
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub since: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(string, tag = "3")]
+    pub summary: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetAlertRuleRequest {
+    #[prost(message, optional, tag = "1")]
+    pub rule: ::core::option::Option<AlertRule>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetAlertRuleResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteAlertRuleRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteAlertRuleResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListAlertsRequest {
+    #[prost(bool, tag = "1")]
+    pub all_tenants: bool,
+    #[prost(bool, tag = "2")]
+    pub firing_only: bool,
+    #[prost(enumeration = "Consistency", tag = "3")]
+    pub consistency: i32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListAlertsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub rules: ::prost::alloc::vec::Vec<AlertRuleStatus>,
+    #[prost(bool, tag = "2")]
+    pub more: bool,
+    #[prost(string, repeated, tag = "3")]
+    pub webhooks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "4")]
+    pub freshness: ::core::option::Option<Freshness>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SilenceAlertRuleRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub duration: ::core::option::Option<::prost_types::Duration>,
+    #[prost(string, tag = "3")]
+    pub note: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SilenceAlertRuleResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TestAlertRuleRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TestAlertRuleResponse {
+    #[prost(string, repeated, tag = "1")]
+    pub job_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum AlertGrouping {
+    Unspecified = 0,
+    Kind = 1,
+    Queue = 2,
+    Total = 3,
+}
+impl AlertGrouping {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ALERT_GROUPING_UNSPECIFIED",
+            Self::Kind => "ALERT_GROUPING_KIND",
+            Self::Queue => "ALERT_GROUPING_QUEUE",
+            Self::Total => "ALERT_GROUPING_TOTAL",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ALERT_GROUPING_UNSPECIFIED" => Some(Self::Unspecified),
+            "ALERT_GROUPING_KIND" => Some(Self::Kind),
+            "ALERT_GROUPING_QUEUE" => Some(Self::Queue),
+            "ALERT_GROUPING_TOTAL" => Some(Self::Total),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod alert_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct AlertServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> AlertServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> AlertServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            AlertServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        pub async fn set_alert_rule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetAlertRuleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetAlertRuleResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.AlertService/SetAlertRule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.AlertService", "SetAlertRule"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn delete_alert_rule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteAlertRuleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteAlertRuleResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.AlertService/DeleteAlertRule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.AlertService", "DeleteAlertRule"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn list_alerts(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListAlertsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListAlertsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.AlertService/ListAlerts",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.AlertService", "ListAlerts"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn silence_alert_rule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SilenceAlertRuleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SilenceAlertRuleResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.AlertService/SilenceAlertRule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.AlertService", "SilenceAlertRule"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn test_alert_rule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TestAlertRuleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TestAlertRuleResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.AlertService/TestAlertRule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.AlertService", "TestAlertRule"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateBackupRequest {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5804,6 +6185,8 @@ pub struct Redrive {
     pub stopped: bool,
     #[prost(message, repeated, tag = "11")]
     pub skipped: ::prost::alloc::vec::Vec<SkippedJobs>,
+    #[prost(bool, tag = "12")]
+    pub replay: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SkippedJobs {
@@ -6567,6 +6950,1004 @@ pub mod key_service_client {
         }
     }
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueryStatsRequest {
+    #[prost(message, optional, tag = "1")]
+    pub since: ::core::option::Option<::prost_types::Duration>,
+    #[prost(message, optional, tag = "2")]
+    pub from: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(message, optional, tag = "3")]
+    pub to: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(string, tag = "4")]
+    pub queue: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(bool, tag = "6")]
+    pub all_tenants: bool,
+    #[prost(enumeration = "StatsDimension", repeated, tag = "7")]
+    pub group_by: ::prost::alloc::vec::Vec<i32>,
+    #[prost(bool, tag = "8")]
+    pub with_points: bool,
+    #[prost(uint32, tag = "9")]
+    pub limit: u32,
+    #[prost(enumeration = "Consistency", tag = "10")]
+    pub consistency: i32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueryStatsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub from: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(message, optional, tag = "2")]
+    pub to: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(message, optional, tag = "3")]
+    pub step: ::core::option::Option<::prost_types::Duration>,
+    #[prost(message, repeated, tag = "4")]
+    pub groups: ::prost::alloc::vec::Vec<StatsGroup>,
+    #[prost(uint64, tag = "5")]
+    pub more_groups: u64,
+    #[prost(bool, tag = "6")]
+    pub incomplete: bool,
+    #[prost(message, optional, tag = "7")]
+    pub freshness: ::core::option::Option<Freshness>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StatsGroup {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(bool, tag = "4")]
+    pub other: bool,
+    #[prost(message, optional, tag = "5")]
+    pub depth: ::core::option::Option<Depth>,
+    #[prost(message, optional, tag = "6")]
+    pub total: ::core::option::Option<Activity>,
+    #[prost(message, repeated, tag = "7")]
+    pub points: ::prost::alloc::vec::Vec<Activity>,
+    #[prost(message, optional, tag = "8")]
+    pub last_failure: ::core::option::Option<RecentFailure>,
+    #[prost(message, optional, tag = "9")]
+    pub failing_since: ::core::option::Option<::prost_types::Timestamp>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Depth {
+    #[prost(uint64, tag = "1")]
+    pub available: u64,
+    #[prost(uint64, tag = "2")]
+    pub running: u64,
+    #[prost(uint64, tag = "3")]
+    pub delayed: u64,
+    #[prost(message, optional, tag = "4")]
+    pub oldest_wait: ::core::option::Option<::prost_types::Duration>,
+    #[prost(uint64, tag = "5")]
+    pub unroutable: u64,
+    #[prost(uint64, tag = "6")]
+    pub paused: u64,
+}
+#[derive(Clone, Copy, PartialEq, ::prost::Message)]
+pub struct Activity {
+    #[prost(message, optional, tag = "1")]
+    pub from: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(uint64, tag = "2")]
+    pub enqueued: u64,
+    #[prost(uint64, tag = "3")]
+    pub started: u64,
+    #[prost(uint64, tag = "4")]
+    pub succeeded: u64,
+    #[prost(uint64, tag = "5")]
+    pub failed: u64,
+    #[prost(uint64, tag = "6")]
+    pub dead: u64,
+    #[prost(uint64, tag = "7")]
+    pub cancelled: u64,
+    #[prost(uint64, tag = "8")]
+    pub expired: u64,
+    #[prost(double, tag = "9")]
+    pub throughput: f64,
+    #[prost(double, tag = "10")]
+    pub failure_rate: f64,
+    #[prost(message, optional, tag = "11")]
+    pub wait: ::core::option::Option<Percentiles>,
+    #[prost(message, optional, tag = "12")]
+    pub run: ::core::option::Option<Percentiles>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Percentiles {
+    #[prost(message, optional, tag = "1")]
+    pub mean: ::core::option::Option<::prost_types::Duration>,
+    #[prost(message, optional, tag = "2")]
+    pub p50: ::core::option::Option<::prost_types::Duration>,
+    #[prost(message, optional, tag = "3")]
+    pub p95: ::core::option::Option<::prost_types::Duration>,
+    #[prost(message, optional, tag = "4")]
+    pub p99: ::core::option::Option<::prost_types::Duration>,
+    #[prost(message, optional, tag = "5")]
+    pub max: ::core::option::Option<::prost_types::Duration>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecentFailure {
+    #[prost(message, optional, tag = "1")]
+    pub at: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(string, tag = "2")]
+    pub job_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub class: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetScalingAdviceRequest {
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub all_tenants: bool,
+    #[prost(message, optional, tag = "4")]
+    pub target_wait: ::core::option::Option<::prost_types::Duration>,
+    #[prost(uint32, tag = "5")]
+    pub slots_per_worker: u32,
+}
+#[derive(Clone, Copy, PartialEq, ::prost::Message)]
+pub struct GetScalingAdviceResponse {
+    #[prost(uint32, optional, tag = "1")]
+    pub workers: ::core::option::Option<u32>,
+    #[prost(uint32, optional, tag = "2")]
+    pub slots: ::core::option::Option<u32>,
+    #[prost(uint32, tag = "3")]
+    pub slots_per_worker: u32,
+    #[prost(double, tag = "4")]
+    pub arrival_rate: f64,
+    #[prost(message, optional, tag = "5")]
+    pub mean_run: ::core::option::Option<::prost_types::Duration>,
+    #[prost(uint64, tag = "6")]
+    pub backlog: u64,
+    #[prost(uint64, tag = "7")]
+    pub running: u64,
+    #[prost(bool, tag = "8")]
+    pub limited: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindJobsRequest {
+    #[prost(string, tag = "1")]
+    pub idempotency_key: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub unique_key: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub id_suffix: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "4")]
+    pub list: ::core::option::Option<ListJobsRequest>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FindJobsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub jobs: ::prost::alloc::vec::Vec<Job>,
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListPausesRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListPausesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub pauses: ::prost::alloc::vec::Vec<Pause>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Pause {
+    #[prost(string, tag = "1")]
+    pub target: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "4")]
+    pub at: ::core::option::Option<::prost_types::Timestamp>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetDebugRequest {
+    #[prost(string, tag = "1")]
+    pub job_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub duration: ::core::option::Option<::prost_types::Duration>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetDebugResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListDebugKindsRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListDebugKindsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub kinds: ::prost::alloc::vec::Vec<DebugKind>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DebugKind {
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub until: ::core::option::Option<::prost_types::Timestamp>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum StatsDimension {
+    Unspecified = 0,
+    Tenant = 1,
+    Queue = 2,
+    Kind = 3,
+}
+impl StatsDimension {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "STATS_DIMENSION_UNSPECIFIED",
+            Self::Tenant => "STATS_DIMENSION_TENANT",
+            Self::Queue => "STATS_DIMENSION_QUEUE",
+            Self::Kind => "STATS_DIMENSION_KIND",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "STATS_DIMENSION_UNSPECIFIED" => Some(Self::Unspecified),
+            "STATS_DIMENSION_TENANT" => Some(Self::Tenant),
+            "STATS_DIMENSION_QUEUE" => Some(Self::Queue),
+            "STATS_DIMENSION_KIND" => Some(Self::Kind),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod monitoring_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct MonitoringServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> MonitoringServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> MonitoringServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            MonitoringServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        pub async fn query_stats(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueryStatsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueryStatsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.MonitoringService/QueryStats",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.MonitoringService", "QueryStats"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn get_scaling_advice(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetScalingAdviceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetScalingAdviceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.MonitoringService/GetScalingAdvice",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("muster.v1.MonitoringService", "GetScalingAdvice"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn find_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FindJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindJobsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.MonitoringService/FindJobs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.MonitoringService", "FindJobs"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn list_pauses(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListPausesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListPausesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.MonitoringService/ListPauses",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.MonitoringService", "ListPauses"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn set_debug(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetDebugRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetDebugResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.MonitoringService/SetDebug",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.MonitoringService", "SetDebug"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn list_debug_kinds(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListDebugKindsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListDebugKindsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.MonitoringService/ListDebugKinds",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("muster.v1.MonitoringService", "ListDebugKinds"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReplayJobsRequest {
+    #[prost(string, repeated, tag = "1")]
+    pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReplayJobsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub jobs: ::prost::alloc::vec::Vec<Replayed>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Replayed {
+    #[prost(string, tag = "1")]
+    pub original_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub message: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StartReplayRequest {
+    #[prost(message, optional, tag = "1")]
+    pub jobs: ::core::option::Option<EndedJobs>,
+    #[prost(message, optional, tag = "2")]
+    pub rate: ::core::option::Option<RateLimit>,
+    #[prost(uint64, tag = "3")]
+    pub limit: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StartReplayResponse {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+}
+/// Generated client implementations.
+pub mod replay_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct ReplayServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> ReplayServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ReplayServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            ReplayServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        pub async fn replay_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReplayJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReplayJobsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.ReplayService/ReplayJobs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.ReplayService", "ReplayJobs"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn start_replay(
+            &mut self,
+            request: impl tonic::IntoRequest<super::StartReplayRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::StartReplayResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.ReplayService/StartReplay",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.ReplayService", "StartReplay"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RolloutTarget {
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub all_tenants: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetRolloutRequest {
+    #[prost(message, optional, tag = "1")]
+    pub target: ::core::option::Option<RolloutTarget>,
+    #[prost(string, tag = "2")]
+    pub build: ::prost::alloc::string::String,
+    #[prost(uint32, optional, tag = "3")]
+    pub percent: ::core::option::Option<u32>,
+    #[prost(message, optional, tag = "4")]
+    pub tenants: ::core::option::Option<TenantList>,
+    #[prost(message, optional, tag = "5")]
+    pub fallback_after: ::core::option::Option<::prost_types::Duration>,
+    #[prost(uint32, optional, tag = "6")]
+    pub max_failure_percent: ::core::option::Option<u32>,
+    #[prost(uint32, optional, tag = "7")]
+    pub min_attempts: ::core::option::Option<u32>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TenantList {
+    #[prost(string, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetRolloutResponse {
+    #[prost(message, optional, tag = "1")]
+    pub rollout: ::core::option::Option<Rollout>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PromoteRolloutRequest {
+    #[prost(message, optional, tag = "1")]
+    pub target: ::core::option::Option<RolloutTarget>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PromoteRolloutResponse {
+    #[prost(message, optional, tag = "1")]
+    pub rollout: ::core::option::Option<Rollout>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RollBackRolloutRequest {
+    #[prost(message, optional, tag = "1")]
+    pub target: ::core::option::Option<RolloutTarget>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RollBackRolloutResponse {
+    #[prost(message, optional, tag = "1")]
+    pub rollout: ::core::option::Option<Rollout>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteRolloutRequest {
+    #[prost(message, optional, tag = "1")]
+    pub target: ::core::option::Option<RolloutTarget>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteRolloutResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListRolloutsRequest {
+    #[prost(enumeration = "Consistency", tag = "1")]
+    pub consistency: i32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListRolloutsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub rollouts: ::prost::alloc::vec::Vec<Rollout>,
+    #[prost(message, optional, tag = "2")]
+    pub freshness: ::core::option::Option<Freshness>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Rollout {
+    #[prost(message, optional, tag = "1")]
+    pub target: ::core::option::Option<RolloutTarget>,
+    #[prost(string, tag = "2")]
+    pub build: ::prost::alloc::string::String,
+    #[prost(enumeration = "RolloutState", tag = "3")]
+    pub state: i32,
+    #[prost(uint32, tag = "4")]
+    pub percent: u32,
+    #[prost(string, repeated, tag = "5")]
+    pub tenants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "6")]
+    pub fallback_after: ::core::option::Option<::prost_types::Duration>,
+    #[prost(uint32, tag = "7")]
+    pub max_failure_percent: u32,
+    #[prost(uint32, tag = "8")]
+    pub min_attempts: u32,
+    #[prost(message, optional, tag = "9")]
+    pub started_at: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(message, optional, tag = "10")]
+    pub ended_at: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(bool, tag = "11")]
+    pub automatic: bool,
+    #[prost(message, repeated, tag = "12")]
+    pub builds: ::prost::alloc::vec::Vec<BuildResults>,
+    #[prost(string, repeated, tag = "13")]
+    pub rejected_builds: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BuildResults {
+    #[prost(string, tag = "1")]
+    pub build: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub workers: u64,
+    #[prost(uint64, tag = "3")]
+    pub succeeded: u64,
+    #[prost(uint64, tag = "4")]
+    pub failed: u64,
+    #[prost(double, tag = "5")]
+    pub failure_rate: f64,
+    #[prost(message, optional, tag = "6")]
+    pub run: ::core::option::Option<Percentiles>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RolloutState {
+    Unspecified = 0,
+    Active = 1,
+    Promoted = 2,
+    RolledBack = 3,
+}
+impl RolloutState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ROLLOUT_STATE_UNSPECIFIED",
+            Self::Active => "ROLLOUT_STATE_ACTIVE",
+            Self::Promoted => "ROLLOUT_STATE_PROMOTED",
+            Self::RolledBack => "ROLLOUT_STATE_ROLLED_BACK",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ROLLOUT_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "ROLLOUT_STATE_ACTIVE" => Some(Self::Active),
+            "ROLLOUT_STATE_PROMOTED" => Some(Self::Promoted),
+            "ROLLOUT_STATE_ROLLED_BACK" => Some(Self::RolledBack),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod rollout_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct RolloutServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> RolloutServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> RolloutServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            RolloutServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        pub async fn set_rollout(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetRolloutRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetRolloutResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.RolloutService/SetRollout",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.RolloutService", "SetRollout"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn promote_rollout(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PromoteRolloutRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PromoteRolloutResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.RolloutService/PromoteRollout",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.RolloutService", "PromoteRollout"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn roll_back_rollout(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RollBackRolloutRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RollBackRolloutResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.RolloutService/RollBackRollout",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.RolloutService", "RollBackRollout"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn delete_rollout(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteRolloutRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteRolloutResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.RolloutService/DeleteRollout",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.RolloutService", "DeleteRollout"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn list_rollouts(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListRolloutsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListRolloutsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.RolloutService/ListRollouts",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.RolloutService", "ListRollouts"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CatchUp {
     #[prost(enumeration = "catch_up::Policy", tag = "1")]
@@ -6657,6 +8038,8 @@ pub struct Schedule {
     pub live: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(uint32, tag = "17")]
     pub waiting: u32,
+    #[prost(message, optional, tag = "40")]
+    pub last_run: ::core::option::Option<FinishedRun>,
     #[prost(message, repeated, tag = "18")]
     pub ticks: ::prost::alloc::vec::Vec<ScheduleTick>,
 }
@@ -6935,6 +8318,15 @@ pub struct ListCalendarsRequest {}
 pub struct ListCalendarsResponse {
     #[prost(message, repeated, tag = "1")]
     pub calendars: ::prost::alloc::vec::Vec<Calendar>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FinishedRun {
+    #[prost(string, tag = "1")]
+    pub job_id: ::prost::alloc::string::String,
+    #[prost(enumeration = "JobState", tag = "2")]
+    pub state: i32,
+    #[prost(message, optional, tag = "3")]
+    pub at: ::core::option::Option<::prost_types::Timestamp>,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -7539,6 +8931,533 @@ pub mod stats_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("muster.v1.StatsService", "GetStats"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Prices {
+    #[prost(string, optional, tag = "1")]
+    pub currency: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(double, optional, tag = "2")]
+    pub million_jobs: ::core::option::Option<f64>,
+    #[prost(double, optional, tag = "3")]
+    pub million_attempts: ::core::option::Option<f64>,
+    #[prost(double, optional, tag = "4")]
+    pub slot_hour: ::core::option::Option<f64>,
+    #[prost(double, optional, tag = "5")]
+    pub payload_gib: ::core::option::Option<f64>,
+    #[prost(double, optional, tag = "6")]
+    pub stored_gib_day: ::core::option::Option<f64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetUsageRequest {
+    #[prost(string, tag = "1")]
+    pub from: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub to: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub all_tenants: bool,
+    #[prost(string, tag = "4")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(enumeration = "UsageDimension", repeated, tag = "5")]
+    pub group_by: ::prost::alloc::vec::Vec<i32>,
+    #[prost(uint32, tag = "6")]
+    pub page_size: u32,
+    #[prost(uint32, tag = "7")]
+    pub offset: u32,
+    #[prost(enumeration = "Consistency", tag = "8")]
+    pub consistency: i32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetUsageResponse {
+    #[prost(string, tag = "1")]
+    pub from: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub to: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub prices: ::core::option::Option<Prices>,
+    #[prost(message, repeated, tag = "4")]
+    pub rows: ::prost::alloc::vec::Vec<UsageRow>,
+    #[prost(uint64, tag = "5")]
+    pub more_rows: u64,
+    #[prost(message, optional, tag = "6")]
+    pub total: ::core::option::Option<UsageRow>,
+    #[prost(message, repeated, tag = "7")]
+    pub waste: ::prost::alloc::vec::Vec<Waste>,
+    #[prost(message, optional, tag = "8")]
+    pub as_of: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(message, optional, tag = "9")]
+    pub freshness: ::core::option::Option<Freshness>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UsageRow {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub day: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub jobs: u64,
+    #[prost(uint64, tag = "5")]
+    pub attempts: u64,
+    #[prost(double, tag = "6")]
+    pub slot_seconds: f64,
+    #[prost(uint64, tag = "7")]
+    pub payload_bytes: u64,
+    #[prost(double, tag = "8")]
+    pub stored_byte_days: f64,
+    #[prost(double, tag = "9")]
+    pub cost: f64,
+    #[prost(double, tag = "10")]
+    pub cost_per_job: f64,
+    #[prost(double, optional, tag = "11")]
+    pub projected_cost: ::core::option::Option<f64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Waste {
+    #[prost(enumeration = "WasteCause", tag = "1")]
+    pub cause: i32,
+    #[prost(string, tag = "2")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub count: u64,
+    #[prost(double, tag = "5")]
+    pub slot_seconds: f64,
+    #[prost(uint64, tag = "6")]
+    pub bytes: u64,
+    #[prost(double, tag = "7")]
+    pub cost: f64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetPricesRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetPricesResponse {
+    #[prost(message, optional, tag = "1")]
+    pub prices: ::core::option::Option<Prices>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetPricesRequest {
+    #[prost(message, optional, tag = "1")]
+    pub prices: ::core::option::Option<Prices>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetPricesResponse {
+    #[prost(message, optional, tag = "1")]
+    pub prices: ::core::option::Option<Prices>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetHistoryQuotaRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetHistoryQuotaResponse {
+    #[prost(uint64, tag = "1")]
+    pub bytes_max: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetHistoryQuotaRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub bytes_max: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetHistoryQuotaResponse {}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum UsageDimension {
+    Unspecified = 0,
+    Tenant = 1,
+    Kind = 2,
+    Day = 3,
+}
+impl UsageDimension {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "USAGE_DIMENSION_UNSPECIFIED",
+            Self::Tenant => "USAGE_DIMENSION_TENANT",
+            Self::Kind => "USAGE_DIMENSION_KIND",
+            Self::Day => "USAGE_DIMENSION_DAY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "USAGE_DIMENSION_UNSPECIFIED" => Some(Self::Unspecified),
+            "USAGE_DIMENSION_TENANT" => Some(Self::Tenant),
+            "USAGE_DIMENSION_KIND" => Some(Self::Kind),
+            "USAGE_DIMENSION_DAY" => Some(Self::Day),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum WasteCause {
+    Unspecified = 0,
+    FailedAttempts = 1,
+    RepeatedAttempts = 2,
+    OversizedPayloads = 3,
+    IdleSlots = 4,
+}
+impl WasteCause {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "WASTE_CAUSE_UNSPECIFIED",
+            Self::FailedAttempts => "WASTE_CAUSE_FAILED_ATTEMPTS",
+            Self::RepeatedAttempts => "WASTE_CAUSE_REPEATED_ATTEMPTS",
+            Self::OversizedPayloads => "WASTE_CAUSE_OVERSIZED_PAYLOADS",
+            Self::IdleSlots => "WASTE_CAUSE_IDLE_SLOTS",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "WASTE_CAUSE_UNSPECIFIED" => Some(Self::Unspecified),
+            "WASTE_CAUSE_FAILED_ATTEMPTS" => Some(Self::FailedAttempts),
+            "WASTE_CAUSE_REPEATED_ATTEMPTS" => Some(Self::RepeatedAttempts),
+            "WASTE_CAUSE_OVERSIZED_PAYLOADS" => Some(Self::OversizedPayloads),
+            "WASTE_CAUSE_IDLE_SLOTS" => Some(Self::IdleSlots),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod usage_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct UsageServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> UsageServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> UsageServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            UsageServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        pub async fn get_usage(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetUsageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetUsageResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.UsageService/GetUsage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.UsageService", "GetUsage"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn get_prices(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetPricesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetPricesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.UsageService/GetPrices",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.UsageService", "GetPrices"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn set_prices(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetPricesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetPricesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.UsageService/SetPrices",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.UsageService", "SetPrices"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn get_history_quota(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetHistoryQuotaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetHistoryQuotaResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.UsageService/GetHistoryQuota",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.UsageService", "GetHistoryQuota"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn set_history_quota(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetHistoryQuotaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetHistoryQuotaResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.UsageService/SetHistoryQuota",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.UsageService", "SetHistoryQuota"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateWatchTokenRequest {
+    #[prost(string, tag = "1")]
+    pub job_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub batch_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub workflow_id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "4")]
+    pub ttl: ::core::option::Option<::prost_types::Duration>,
+    #[prost(bool, tag = "5")]
+    pub allow_cancel: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateWatchTokenResponse {
+    #[prost(string, tag = "1")]
+    pub token: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub expires_at: ::core::option::Option<::prost_types::Timestamp>,
+}
+/// Generated client implementations.
+pub mod watch_token_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct WatchTokenServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> WatchTokenServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> WatchTokenServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            WatchTokenServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        pub async fn create_watch_token(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateWatchTokenRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateWatchTokenResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.WatchTokenService/CreateWatchToken",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("muster.v1.WatchTokenService", "CreateWatchToken"),
+                );
             self.inner.unary(req, path, codec).await
         }
     }

@@ -17,7 +17,7 @@ use crate::codec::*;
 use crate::identity::{self, FORMAT, Identity};
 use crate::log::fixture as log_fixture;
 use crate::state::{Posting, generation, pack};
-use crate::{lease_samples, samples};
+use crate::{lease_samples, operations_samples, samples};
 
 fn check<T: PartialEq + Debug>(name: &str, value: &T, encoded: &[u8], decode: impl Fn(&[u8]) -> T) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -53,6 +53,13 @@ fn old_bytes_are_read_and_written_alike() {
     check("batch-leases-2", &leases, &encode_batch(&leases).unwrap(), |bytes| {
         decode_batch(bytes).unwrap()
     });
+    let operations = operations_samples::batch();
+    check(
+        "batch-operations-2",
+        &operations,
+        &encode_batch(&operations).unwrap(),
+        |bytes| decode_batch(bytes).unwrap(),
+    );
     let replies = lease_samples::replies();
     check(
         "replies-leases-2",
@@ -68,7 +75,7 @@ fn old_bytes_are_read_and_written_alike() {
         decode_batch(bytes).unwrap()
     });
     assert_eq!(batch_stamp(&encode_batch(&small).unwrap()).unwrap(), small.stamped_at);
-    for (name, row) in samples::rows() {
+    for (name, row) in samples::rows().into_iter().chain(operations_samples::rows()) {
         check(&format!("{name}-2"), &row, &encode_row(&row).unwrap(), |bytes| {
             decode_row(bytes).unwrap()
         });
@@ -226,6 +233,10 @@ fn the_samples_have_every_command_and_reply() {
         Command::Batch(_) => 39,
         Command::Event(_) => 40,
         Command::Lease(_) => 41,
+        Command::Alert(_) => 42,
+        Command::Rollout(_) => 43,
+        Command::Debug(_) => 44,
+        Command::Settings(_) => 45,
     };
     let reply = |reply: &Reply| match reply {
         Reply::Done => 0,
@@ -256,10 +267,11 @@ fn the_samples_have_every_command_and_reply() {
         samples::batch().commands,
         cluster_samples::commands(),
         lease_samples::batch().commands,
+        operations_samples::batch().commands,
     ]
     .concat();
     let commands: BTreeSet<_> = commands.iter().map(command).collect();
-    assert!(complete(commands.clone()) && commands.len() == 42, "{commands:?}");
+    assert!(complete(commands.clone()) && commands.len() == 46, "{commands:?}");
     let replies: BTreeSet<_> = [samples::replies(), lease_samples::replies()]
         .concat()
         .iter()

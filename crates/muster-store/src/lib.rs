@@ -51,6 +51,8 @@ pub mod fuzz;
 #[cfg(test)]
 mod lease_samples;
 #[cfg(test)]
+mod operations_samples;
+#[cfg(test)]
 mod samples;
 #[cfg(test)]
 mod schedule_samples;

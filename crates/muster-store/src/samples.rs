@@ -47,6 +47,7 @@ pub(crate) fn spec(number: u64) -> JobSpec {
             },
             preferred_labels: vec![("disk".into(), "fast".into())],
             slots: 6,
+            enqueued_by: None,
         }
         .into(),
         ordering: Some(Box::new(OrderingKey {
@@ -186,6 +187,8 @@ pub(crate) fn job(number: u64, index: u64) -> JobRow {
             log: log(),
         }],
         sole_worker: Some(("web-7".into(), 2)),
+        sole_build: None,
+        canary: 0,
     }
 }
 
@@ -231,6 +234,7 @@ fn attempt(index: u64, again: bool) -> Attempt {
         end: AttemptEnd::Failed,
         error: if again { JobError::default() } else { error },
         again,
+        build: None,
     }
 }
 
@@ -569,6 +573,7 @@ fn redrive() -> Redrive {
         rate: limit().rate,
         limit: 1_000,
         payload: Some(NewPayload::Merged(Bytes::from_static(b"{\"to\":\"b@example.org\"}"))),
+        replay: false,
     }
 }
 

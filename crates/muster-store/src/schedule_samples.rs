@@ -66,6 +66,7 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
                 ]
                 .into(),
                 set_back: 61 << 20,
+                last_run: None,
             }),
         ),
         (

@@ -5,14 +5,16 @@ use muster_object_storage::Payloads;
 use tokio::time::Instant;
 
 use crate::api::Api;
+use crate::caller::access::Access;
 use crate::errors::Error;
 use crate::validate::Context;
 
 impl Api {
     /// For looking at such jobs.
-    pub(crate) fn context_of(&self, owner: &TenantView) -> Context {
+    pub(crate) fn context_of(&self, owner: &TenantView, access: &Access) -> Context {
         let mut context = Context::new(self.raft().clock(), 0);
         context.serve(&owner.name, owner.settings.payload_bytes_max);
+        context.enqueued_by = self.enqueuer(access);
         context
     }
 

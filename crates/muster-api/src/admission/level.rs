@@ -1,9 +1,10 @@
 //! Requests that need the feature level of release 0.3.
 
-use muster_core::{Core, JobSpec, THIRD_RELEASE, WorkflowJob};
+use muster_core::{Core, JobSpec, Name, THIRD_RELEASE, WorkflowJob};
 use tokio::time::Instant;
 
 use crate::api::Api;
+use crate::caller::access::Access;
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 
@@ -22,7 +23,15 @@ impl Api {
         Ok(())
     }
 
-    /// The same for the options of jobs.
+    /// The name that a caller's jobs record. Release 0.2 could not read it.
+    pub(crate) fn enqueuer(&self, access: &Access) -> Option<Name> {
+        access
+            .name()
+            .filter(|_| self.raft().read(Core::level) >= THIRD_RELEASE)
+            .cloned()
+    }
+
+    /// Rejects jobs with options that need the upgrade.
     pub(crate) async fn require_upgrade_for(&self, jobs: &[JobSpec], deadline: Instant) -> Result<(), Error> {
         match jobs.iter().find_map(new_option) {
             Some(field) => self.require_upgrade(field, deadline).await,

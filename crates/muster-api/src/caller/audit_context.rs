@@ -18,8 +18,9 @@ pub(crate) const TEXT_MAX: usize = 1_024;
 /// Items of a list that are shown.
 const ITEMS_MAX: usize = 16;
 /// Fields that say what a request is about.
-const OBJECTS: [&str; 13] = [
+const OBJECTS: [&str; 14] = [
     "id",
+    "job_id",
     "ids",
     "job_ids",
     "new_id",
@@ -238,6 +239,7 @@ mod tests {
     #[test]
     fn every_audited_request_names_its_object() {
         let of_all = [
+            "SetPrices",
             "SetHistory",
             "ResetClock",
             "Upgrade",

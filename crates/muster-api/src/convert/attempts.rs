@@ -22,6 +22,7 @@ pub(crate) fn ended(row: &JobRow) -> Vec<v1::Attempt> {
             end: v1::AttemptEnd::Succeeded.into(),
             error: None,
             log: row.last_report.and_then(|lease| logged(row, lease)),
+            build: row.sole_build.as_deref().unwrap_or_default().to_owned(),
         });
     }
     attempts
@@ -51,6 +52,7 @@ fn attempt(row: &JobRow, (attempt, error): (&Attempt, &JobError), time: TimeOfDa
         end: end.into(),
         error: (*error != JobError::default()).then(|| convert::detailed_error(error)),
         log: logged(row, attempt.lease),
+        build: attempt.build.as_deref().unwrap_or_default().to_owned(),
     }
 }
 

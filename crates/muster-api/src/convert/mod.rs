@@ -5,6 +5,7 @@ pub(crate) mod attempts;
 pub(crate) mod events;
 pub(crate) mod groups;
 pub(crate) mod options;
+pub(crate) mod stats;
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -258,6 +259,8 @@ pub(crate) fn job_without_data(row: &JobRow) -> v1::Job {
         event: events::received(spec, false).map(Box::new),
         origin: origin(spec.origin),
         parent: id(spec.parent()),
+        checkpoint: bytes::Bytes::new(),
+        enqueued_by: spec.options.enqueued_by.as_deref().unwrap_or_default().to_owned(),
     }
 }
 
@@ -445,6 +448,7 @@ pub(crate) fn kind_of(view: &KindView) -> v1::Kind {
 /// How far sessions match a job.
 pub(crate) fn worker_match(workers: &WorkerMatch) -> v1::WorkerMatch {
     v1::WorkerMatch {
+        other_build: workers.other_build,
         open: workers.open,
         tenant: workers.tenant,
         queue: workers.queue,
@@ -649,6 +653,8 @@ pub(crate) fn origin(origin: Origin) -> i32 {
         Origin::Schedule => v1::JobOrigin::Schedule,
         Origin::Parent => v1::JobOrigin::Parent,
         Origin::Callback => v1::JobOrigin::Callback,
+        Origin::Replay => v1::JobOrigin::Replay,
+        Origin::Alert => v1::JobOrigin::Alert,
         Origin::Event => v1::JobOrigin::Event,
     }
     .into()

@@ -50,6 +50,7 @@ pub(crate) fn spec(spec: &JobSpec, with_payload: bool) -> v1::JobSpec {
         }),
         heartbeat_timeout: convert::some_millis(spec.heartbeat_timeout()),
         deadline: convert::some_millis(spec.deadline()),
+        on_cancel: convert::on_cancel(spec).map(|next| Box::new(self::spec(next, with_payload))),
         ..v1::JobSpec::default()
     }
 }

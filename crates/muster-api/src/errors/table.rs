@@ -72,6 +72,18 @@ errors! {
     TokenRefused "TOKEN_REFUSED" Unauthenticated {
         TokenRefused(cause: String) => ("{cause}");
     }
+    WatchTokenInvalid "WATCH_TOKEN_INVALID" Unauthenticated {
+        WatchTokenInvalid => ("the watch token is missing, has been altered, or belongs to another cluster");
+    }
+    WatchTokenExpired "WATCH_TOKEN_EXPIRED" Unauthenticated {
+        WatchTokenExpired => ("the watch token has expired; request a new one from the application");
+    }
+    WatchForbidden "WATCH_FORBIDDEN" PermissionDenied {
+        WatchForbidden(cause: String) => ("{cause}");
+    }
+    WatchTargetGone "WATCH_TARGET_GONE" NotFound {
+        WatchTargetGone => ("the job, batch or workflow of this watch token is no longer retained");
+    }
     NotPermitted "NOT_PERMITTED" PermissionDenied {
         NotPermitted { right: Right, role: Option<Role>, tenant: Name } => (
             "this call requires the right to {} in tenant {tenant:?}, which {} does not grant",
@@ -149,6 +161,9 @@ errors! {
     }
     EventRuleNotFound "EVENT_RULE_NOT_FOUND" NotFound {
         @[Refused(Refusal::UnknownEventRule(name))] facts(rule = name);
+    }
+    NotFound "NOT_FOUND" NotFound {
+        @[Refused(Refusal::NotFound { name, .. })] facts(name = name);
     }
     JobNotDead "JOB_NOT_DEAD" FailedPrecondition {
         JobNotDead { job: JobId, state: JobState } =>

@@ -10,7 +10,7 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 /// Services whose health is told; the empty name stands for the whole node.
-pub(crate) const SERVICES: [&str; 18] = [
+pub(crate) const SERVICES: [&str; 24] = [
     "",
     "muster.v1.JobService",
     "muster.v1.WorkerService",
@@ -29,6 +29,12 @@ pub(crate) const SERVICES: [&str; 18] = [
     "muster.v1.BatchService",
     "muster.v1.EventService",
     "muster.v1.StatsService",
+    "muster.v1.MonitoringService",
+    "muster.v1.AlertService",
+    "muster.v1.UsageService",
+    "muster.v1.RolloutService",
+    "muster.v1.ReplayService",
+    "muster.v1.WatchTokenService",
 ];
 
 /// How long ago a leader must have answered. It is asked every second; a busy one may be late, and no balancer should take all nodes away

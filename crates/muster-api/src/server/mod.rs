@@ -7,6 +7,7 @@ pub(crate) mod inbound;
 pub(crate) mod json;
 pub(crate) mod rpc_table;
 pub(crate) mod transport_errors;
+mod watch_endpoints;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +18,7 @@ use muster_core::JobId;
 use muster_net::{CANCELLED_MAX, NEVER, Port, ServerTls};
 use muster_node::Node;
 use muster_object_storage::Backups;
+use muster_proto::v1::alert_service_server::AlertServiceServer;
 use muster_proto::v1::audit_service_server::AuditServiceServer;
 use muster_proto::v1::backup_service_server::BackupServiceServer;
 use muster_proto::v1::batch_service_server::BatchServiceServer;
@@ -28,10 +30,15 @@ use muster_proto::v1::job_service_server::JobServiceServer;
 use muster_proto::v1::key_service_server::KeyServiceServer;
 use muster_proto::v1::kind_service_server::KindServiceServer;
 use muster_proto::v1::limit_service_server::LimitServiceServer;
+use muster_proto::v1::monitoring_service_server::MonitoringServiceServer;
 use muster_proto::v1::queue_service_server::QueueServiceServer;
+use muster_proto::v1::replay_service_server::ReplayServiceServer;
+use muster_proto::v1::rollout_service_server::RolloutServiceServer;
 use muster_proto::v1::schedule_service_server::ScheduleServiceServer;
 use muster_proto::v1::stats_service_server::StatsServiceServer;
 use muster_proto::v1::tenant_service_server::TenantServiceServer;
+use muster_proto::v1::usage_service_server::UsageServiceServer;
+use muster_proto::v1::watch_token_service_server::WatchTokenServiceServer;
 use muster_proto::v1::worker_service_server::WorkerServiceServer;
 use muster_proto::v1::workflow_service_server::WorkflowServiceServer;
 use tokio::net::TcpListener;
@@ -128,6 +135,8 @@ pub fn serve(
 /// What all doors of a node lead to.
 struct Services {
     routes: axum::Router,
+    /// The endpoints that authenticate their callers with watch tokens.
+    watch: axum::Router,
     json: JsonLayer,
     guard: Arc<Guard>,
     writer: Writer,
@@ -161,7 +170,9 @@ impl Services {
         let api = Api::new(node, backups, options, notes, stopping.clone());
         let redrives = dead::drive(api.downgrade());
         let sweeps = large_payloads::sweep(api.downgrade());
-        let all = async { tokio::join!(redrives, sweeps) };
+        let alerts = crate::services::alerts::evaluate(api.downgrade());
+        let quotas = crate::services::history::quota::enforce(api.downgrade());
+        let all = async { tokio::join!(redrives, sweeps, alerts, quotas) };
         tokio::spawn(async move { stopping.run_until_cancelled(all).await });
         // `limit!` since the generated servers share no trait.
         macro_rules! limit {
@@ -190,10 +201,17 @@ impl Services {
             .add_service(Reasoned(limit!(WorkflowServiceServer)))
             .add_service(Reasoned(limit!(BatchServiceServer)))
             .add_service(Reasoned(limit!(EventServiceServer)))
+            .add_service(Reasoned(limit!(MonitoringServiceServer)))
+            .add_service(Reasoned(limit!(AlertServiceServer)))
+            .add_service(Reasoned(limit!(UsageServiceServer)))
+            .add_service(Reasoned(limit!(RolloutServiceServer)))
+            .add_service(Reasoned(limit!(ReplayServiceServer)))
+            .add_service(Reasoned(limit!(WatchTokenServiceServer)))
             .add_service(Reasoned(limit!(StatsServiceServer)));
         let routes = routes.into_axum_router().layer(decoded_size::layer(json.descriptors()));
         Ok(Self {
             routes: routes.layer(json.clone()),
+            watch: watch_endpoints::router(&api, &guard, &json),
             json,
             guard,
             writer,
@@ -206,7 +224,7 @@ impl Services {
         let calls = self.routes.clone().layer(door);
         // The pages are no secret, and ask for a key themselves.
         let pages = muster_dashboard::router().merge(auth::logins(&self.guard, &self.json));
-        server(age_max).add_routes(calls.merge(pages).into())
+        server(age_max).add_routes(calls.merge(pages).merge(self.watch.clone()).into())
     }
 }
 

@@ -1,6 +1,7 @@
 //! The table that maps each RPC of `muster.v1` to its handler. The required right is declared in `proto/`.
 
 use muster_proto::v1;
+use muster_proto::v1::alert_service_server::AlertService;
 use muster_proto::v1::audit_service_server::AuditService;
 use muster_proto::v1::backup_service_server::BackupService;
 use muster_proto::v1::batch_service_server::BatchService;
@@ -12,10 +13,15 @@ use muster_proto::v1::job_service_server::JobService;
 use muster_proto::v1::key_service_server::KeyService;
 use muster_proto::v1::kind_service_server::KindService;
 use muster_proto::v1::limit_service_server::LimitService;
+use muster_proto::v1::monitoring_service_server::MonitoringService;
 use muster_proto::v1::queue_service_server::QueueService;
+use muster_proto::v1::replay_service_server::ReplayService;
+use muster_proto::v1::rollout_service_server::RolloutService;
 use muster_proto::v1::schedule_service_server::ScheduleService;
 use muster_proto::v1::stats_service_server::StatsService;
 use muster_proto::v1::tenant_service_server::TenantService;
+use muster_proto::v1::usage_service_server::UsageService;
+use muster_proto::v1::watch_token_service_server::WatchTokenService;
 use muster_proto::v1::worker_service_server::WorkerService;
 use muster_proto::v1::workflow_service_server::WorkflowService;
 use tonic::{Request, Response, Status, Streaming};
@@ -218,5 +224,41 @@ verbs! {
     }
     StatsService {
         call get_stats(GetStatsRequest) -> GetStatsResponse;
+    }
+    MonitoringService {
+        call query_stats(QueryStatsRequest) -> QueryStatsResponse;
+        call get_scaling_advice(GetScalingAdviceRequest) -> GetScalingAdviceResponse;
+        call find_jobs(FindJobsRequest) -> FindJobsResponse;
+        call list_pauses(ListPausesRequest) -> ListPausesResponse;
+        call set_debug(SetDebugRequest) -> SetDebugResponse;
+        call list_debug_kinds(ListDebugKindsRequest) -> ListDebugKindsResponse;
+    }
+    AlertService {
+        call set_alert_rule(SetAlertRuleRequest) -> SetAlertRuleResponse;
+        call delete_alert_rule(DeleteAlertRuleRequest) -> DeleteAlertRuleResponse;
+        call list_alerts(ListAlertsRequest) -> ListAlertsResponse;
+        call silence_alert_rule(SilenceAlertRuleRequest) -> SilenceAlertRuleResponse;
+        call test_alert_rule(TestAlertRuleRequest) -> TestAlertRuleResponse;
+    }
+    UsageService {
+        call get_usage(GetUsageRequest) -> GetUsageResponse;
+        call get_prices(GetPricesRequest) -> GetPricesResponse;
+        call set_prices(SetPricesRequest) -> SetPricesResponse;
+        call get_history_quota(GetHistoryQuotaRequest) -> GetHistoryQuotaResponse;
+        call set_history_quota(SetHistoryQuotaRequest) -> SetHistoryQuotaResponse;
+    }
+    RolloutService {
+        call set_rollout(SetRolloutRequest) -> SetRolloutResponse;
+        call promote_rollout(PromoteRolloutRequest) -> PromoteRolloutResponse;
+        call roll_back_rollout(RollBackRolloutRequest) -> RollBackRolloutResponse;
+        call delete_rollout(DeleteRolloutRequest) -> DeleteRolloutResponse;
+        call list_rollouts(ListRolloutsRequest) -> ListRolloutsResponse;
+    }
+    WatchTokenService {
+        call create_watch_token(CreateWatchTokenRequest) -> CreateWatchTokenResponse;
+    }
+    ReplayService {
+        call_with_jobs replay_jobs(ReplayJobsRequest) -> ReplayJobsResponse;
+        call start_replay(StartReplayRequest) -> StartReplayResponse;
     }
 }

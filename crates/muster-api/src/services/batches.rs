@@ -34,7 +34,7 @@ impl Api {
             callbacks: Vec::new(),
         };
         let owner = self.tenant(&caller.tenant, caller.deadline).await?;
-        let mut context = self.context_of(&owner);
+        let mut context = self.context_of(&owner, &caller.access);
         let given = [
             (Occasion::Failure, request.on_failure),
             (Occasion::Complete, request.on_complete),

@@ -22,12 +22,14 @@ pub(crate) fn filter(batch: &str, parent: &str, origin: i32) -> Result<JobFilter
         Ok(v1::JobOrigin::Parent) => Some(Origin::Parent),
         Ok(v1::JobOrigin::Callback) => Some(Origin::Callback),
         Ok(v1::JobOrigin::Event) => Some(Origin::Event),
+        Ok(v1::JobOrigin::Replay) => Some(Origin::Replay),
+        Ok(v1::JobOrigin::Alert) => Some(Origin::Alert),
         Err(_) => {
             return Err(Violation::new(
                 Reason::EnumInvalid,
                 "origin",
                 origin.to_string(),
-                "1 (api) to 7 (event)",
+                "1 (api) to 9 (alert)",
             ));
         }
     };
@@ -53,6 +55,21 @@ pub(crate) fn group_id(field: &str, name: &str) -> Result<GroupId, Violation> {
         let allowed = "a group id from `muster dead groups`";
         Violation::new(Reason::IdInvalid, field, validate::shown(name), allowed)
     })
+}
+
+/// The value and the number of bits of an id's last digits, if any are given.
+pub(crate) fn id_suffix(digits: &str) -> Result<Option<(u64, u32)>, Violation> {
+    let is_valid = (6..=12).contains(&digits.len()) && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
+    match u64::from_str_radix(digits, 16) {
+        _ if digits.is_empty() => Ok(None),
+        Ok(value) if is_valid => Ok(Some((value, 4 * digits.len() as u32))),
+        _ => Err(Violation::new(
+            Reason::IdInvalid,
+            "id_suffix",
+            validate::shown(digits),
+            "6 to 12 hexadecimal digits",
+        )),
+    }
 }
 
 /// A text by which jobs are found, if one is given.

@@ -29,6 +29,8 @@ pub(crate) struct Context {
     pub(crate) now: Timestamp,
     /// Applied index before any search of the history.
     pub(crate) applied: LogIndex,
+    /// The caller that the jobs record.
+    pub(crate) enqueued_by: Option<Name>,
     queue: Name,
     kind: Name,
     content_type: Name,
@@ -45,6 +47,7 @@ impl Context {
             large: Large::default(),
             now,
             applied,
+            enqueued_by: None,
             queue: empty.clone(),
             kind: empty.clone(),
             content_type: empty,
@@ -138,6 +141,7 @@ fn plain_spec(job: v1::JobSpec, context: &mut Context) -> Result<JobSpec, Violat
         },
         preferred_labels: field::labels("preferred_labels", job.preferred_labels)?,
         slots: field::given(job.slots, 1),
+        enqueued_by: context.enqueued_by.clone(),
     };
     options.check()?;
     let unique = unique::unique(job.unique)?;

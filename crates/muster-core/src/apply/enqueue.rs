@@ -310,7 +310,7 @@ impl Core {
         } else {
             self.start_of(&spec)
         };
-        let lane = self.lane_number(tenant, &spec);
+        let lane = self.lane_number(tenant, &spec, 0);
         self.share_names(tenant, lane, &mut spec);
         let id = spec.id;
         let available_at = spec.available_at;
@@ -381,6 +381,7 @@ impl Core {
         let totals = &mut self.tenants[tenant as usize].row.totals;
         totals.enqueued += 1;
         self.chart(tenant, |counts| counts.enqueued += 1);
+        self.count_enqueued(number);
         self.mark_tenant(tenant);
         Enqueued {
             job: id,

@@ -4,6 +4,7 @@ use super::out_of_range;
 use crate::core::Core;
 use crate::hash::{Effect, text};
 use crate::ids::Name;
+use crate::pauses::PauseTarget;
 use crate::reply::{Refusal, Reply};
 use crate::stored_text::worded;
 use crate::tenant::PAUSED_KINDS_MAX;
@@ -32,6 +33,7 @@ impl Core {
         self.effects
             .note(Effect::KindSet, u64::from(tenant) ^ text(&kind), digest);
         self.set_kind_paused(tenant, &kind, paused.then_some(note));
+        self.note_pause(self.tenants[tenant as usize].row.id, PauseTarget::Kind, &kind, paused);
         Ok(Reply::Done)
     }
 }

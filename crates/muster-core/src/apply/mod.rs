@@ -49,8 +49,10 @@ impl Core {
         self.entry.memory = batch.memory;
         self.entry.events.reserve(batch.commands.len());
         // Replicated time never goes back.
-        self.meta.now = self.meta.now.max(batch.stamped_at);
+        let before = self.meta.now;
+        self.meta.now = before.max(batch.stamped_at);
         self.turn_charts();
+        self.turn_minute(before);
         let mut replies = Vec::with_capacity(batch.commands.len());
         let mut marks = Vec::with_capacity(batch.commands.len());
         let mut commands = batch.commands.into_iter();
@@ -71,6 +73,7 @@ impl Core {
         self.enqueue_followers();
         self.settle_batches();
         self.drop_detached();
+        self.mark_for_rollouts();
         self.unshut_for_stuck();
         self.assign();
         self.forget_ended();
@@ -174,6 +177,10 @@ impl Core {
             Command::Workflow(command) => self.workflow_command(*command),
             Command::Batch(command) => self.batch_command(*command),
             Command::Event(command) => self.event_command(*command),
+            Command::Alert(command) => self.alert_command(*command),
+            Command::Rollout(command) => self.rollout_command(*command),
+            Command::Debug(command) => self.debug_command(*command),
+            Command::Settings(command) => self.settings_command(*command),
         };
         reply.unwrap_or_else(Reply::Refused)
     }

@@ -4,6 +4,7 @@ use super::out_of_range;
 use crate::core::Core;
 use crate::hash::{Effect, text};
 use crate::ids::Name;
+use crate::pauses::PauseTarget;
 use crate::ranges::check_queue_weight;
 use crate::reply::{Refusal, Reply};
 use crate::stored_text::worded;
@@ -37,6 +38,7 @@ impl Core {
         self.effects
             .note(Effect::QueueSet, u64::from(tenant) ^ text(&queue), digest);
         self.set_queue_paused(number, paused, note);
+        self.note_pause(self.tenants[tenant as usize].row.id, PauseTarget::Queue, &queue, paused);
         let kept = self.queues[number].has_row();
         self.dirty.queues.mark((tenant, queue), kept);
         self.release_queue(number);

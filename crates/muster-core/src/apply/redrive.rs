@@ -1,11 +1,11 @@
-//! Redrives jobs that finished unsuccessfully.
+//! Redrives jobs that finished unsuccessfully, and replays finished jobs.
 
 use super::out_of_range;
 use crate::core::Core;
 use crate::dead::RedriveId;
 use crate::ids::JobId;
 use crate::job::{JobSpec, JobState, Origin};
-use crate::level::SECOND_RELEASE;
+use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
 use crate::reply::{Enqueued, Refusal};
 
 impl Core {
@@ -13,6 +13,9 @@ impl Core {
     pub(super) fn redrive(&mut self, from: JobId, mut spec: JobSpec, by: RedriveId) -> Result<Enqueued, Refusal> {
         let tenant = self.tenant_number(&spec.tenant)?;
         self.check_redrive(by, self.tenants[tenant as usize].row.id, &spec)?;
+        if spec.origin == Origin::Replay {
+            return self.replay(spec, by);
+        }
         if let Some((owner, state, _)) = self.known(from) {
             if owner != tenant {
                 return Err(Refusal::UnknownJob(from));
@@ -25,6 +28,16 @@ impl Core {
         spec.origin = Origin::Redrive;
         self.yield_unique_key(tenant, &mut spec, from);
         let enqueued = self.enqueue_from(spec, Some(from))?;
+        if !enqueued.existed {
+            self.count_redriven(by);
+        }
+        Ok(enqueued)
+    }
+
+    /// A replay is an independent job, so the original stays as it is.
+    fn replay(&mut self, spec: JobSpec, by: RedriveId) -> Result<Enqueued, Refusal> {
+        self.needs_level(THIRD_RELEASE)?;
+        let enqueued = self.enqueue(spec)?;
         if !enqueued.existed {
             self.count_redriven(by);
         }
@@ -77,6 +90,37 @@ mod tests {
             bed.run_one_by_one()
         });
         assert_eq!(orders, (vec![], vec![11, 2]));
+    }
+
+    #[test]
+    fn a_replay_is_a_new_job_that_names_its_original_and_never_replaces_newer_data() {
+        let mut bed = Harness::new();
+        let replay = |bed: &mut Harness, original: &JobRow, id| {
+            let spec = Box::new(original.replayed(JobId(id), 1, u64::MAX));
+            bed.one(Command::Redrive {
+                from: original.spec.id,
+                spec,
+                by: 0,
+            })
+        };
+        bed.open(1, 2);
+        bed.enqueue(unique(1, "k", Until::Finished, OnConflict::Replace));
+        bed.end(1, succeeded());
+        let original = bed.ended(1);
+        assert!(matches!(replay(&mut bed, &original, 2), Reply::Enqueued(_)));
+        let spec = bed.row(2).spec;
+        assert_eq!(
+            (spec.origin, spec.pair(REPLAY_KEY)),
+            (Origin::Replay, Some(&*JobId(1).to_string()))
+        );
+        bed.end(2, succeeded());
+
+        bed.enqueue(unique(3, "k", Until::Finished, OnConflict::Replace));
+        assert!(matches!(
+            replay(&mut bed, &original, 4),
+            Reply::Refused(Refusal::UniqueConflict { .. })
+        ));
+        assert_eq!(bed.row(3).spec.payload.data, "3");
     }
 
     #[test]

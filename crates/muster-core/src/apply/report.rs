@@ -169,6 +169,8 @@ impl Core {
         }
         let learn = matches!(ending, Ending::Succeeded(_) | Ending::Failed { .. } | Ending::Cancelled);
         let (end, error) = ending.told(reported.is_some(), self.jobs[number].cancel_asked);
+        self.count_attempt(number, end, &error.class);
+        self.count_for_rollout(number, end);
         let sole_worker = self.keep_attempt(number, end, error);
         self.stop_attempt(number, learn);
         if let (Some((lease, digest)), false) = (reported, matches!(ending, Ending::Succeeded(_))) {

@@ -16,7 +16,7 @@ impl Core {
     pub(super) fn tick(&mut self) -> Reply {
         let now = self.meta.now;
         for _ in 0..TIMERS_MAX {
-            if self.free_due_key() || self.end_overdue() || self.expire_poller(now) {
+            if self.free_due_key() || self.end_overdue() || self.expire_poller(now) || self.end_due_hold() {
                 continue;
             }
             let gate = self.dispatch.first_timer().filter(|at| *at <= now);

@@ -4,17 +4,29 @@ use super::row::{Attempt, AttemptEnd};
 use crate::core::Core;
 use crate::ids::{Name, NodeId};
 use crate::job::JobError;
-use crate::level::SECOND_RELEASE;
+use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
+
+/// The worker of a first attempt that succeeded.
+pub(crate) struct SoleWorker {
+    pub(crate) name: Name,
+    pub(crate) node: NodeId,
+    pub(crate) build: Option<Name>,
+}
 
 impl Core {
     /// Keeps the attempt in progress, which ends like this. Call before it is taken off the job.
     /// Of a first one that succeeds it only returns worker and node: the job's row says the rest.
-    pub(crate) fn keep_attempt(&mut self, number: u32, end: AttemptEnd, error: JobError) -> Option<(Name, NodeId)> {
+    pub(crate) fn keep_attempt(&mut self, number: u32, end: AttemptEnd, error: JobError) -> Option<SoleWorker> {
         let job = &self.jobs[number];
         let run = job.run.as_ref().filter(|_| self.level() >= SECOND_RELEASE)?;
         let session = &self.sessions[run.session].row.spec;
+        let build = session.class.build().filter(|_| self.level() >= THIRD_RELEASE).cloned();
         if end == AttemptEnd::Succeeded && job.rare.as_ref().is_none_or(|rare| rare.past.is_empty()) {
-            return Some((session.worker.clone(), session.node));
+            return Some(SoleWorker {
+                name: session.worker.clone(),
+                node: session.node,
+                build,
+            });
         }
         let attempt = Attempt {
             number: job.attempts,
@@ -26,6 +38,7 @@ impl Core {
             end,
             error,
             again: false,
+            build,
         };
         self.change_rare(number, |rare| rare.past.push(attempt));
         None

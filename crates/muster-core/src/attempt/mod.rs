@@ -6,6 +6,7 @@
 mod apply;
 mod row;
 
+pub(crate) use apply::SoleWorker;
 pub use row::{Attempt, AttemptEnd, Attempts};
 
 #[cfg(test)]

@@ -42,6 +42,16 @@ pub enum AttemptEnd {
 }
 
 impl AttemptEnd {
+    /// Whether the attempt counts as failed in statistics.
+    pub fn is_failure(self) -> bool {
+        matches!(self, Self::Failed | Self::TimedOut | Self::Crashed)
+    }
+
+    /// Whether the attempt's duration indicates how long its kind runs.
+    pub(crate) fn has_run_time(self) -> bool {
+        matches!(self, Self::Succeeded | Self::Failed | Self::TimedOut)
+    }
+
     /// Nobody said how far it came; what it did outside may have happened or not.
     pub fn is_unknown(self) -> bool {
         matches!(
@@ -72,6 +82,8 @@ pub struct Attempt {
     pub error: JobError,
     /// What went wrong is what went wrong in the attempt before it in the list.
     pub again: bool,
+    /// The build id of its worker.
+    pub build: Option<Name>,
 }
 
 /// The attempts of a job, oldest first; of very many, some in the middle are left out.
@@ -181,6 +193,7 @@ mod tests {
                     details: letter.repeat(6_000).into(),
                 },
                 again: false,
+                build: None,
             });
         }
         let traces: Vec<_> = attempts.iter().map(|(_, error)| error.details.chars().next()).collect();

@@ -22,7 +22,9 @@ impl Core {
         // After a purge nobody knows whose tenant it was.
         let tenant = self.tenant_id(&call.tenant);
         let mut call = call;
+        self.entry.caller = Some(call.caller.clone());
         let reply = self.command(command);
+        self.entry.caller = None;
         let outcome = match &reply {
             // The caller searches and comes again.
             Reply::Refused(Refusal::SearchHistoryAgain { .. }) => return reply,

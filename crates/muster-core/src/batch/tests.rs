@@ -369,6 +369,7 @@ fn a_retry_revives_no_job_of_a_cancelled_batch_and_a_cancel_stops_those_within()
             rate: None,
             limit: 0,
             payload: None,
+            replay: false,
         };
         bed.one(DeadCommand::Redrive(Box::new(retry)).into());
         let revive = Command::Redrive {

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::row::{NewPayload, Seen, Skipped};
 use crate::command::Command;
-use crate::ids::Name;
+use crate::ids::{JobId, Name};
 use crate::limit::RateLimit;
 use crate::query::JobFilter;
 
@@ -43,6 +43,19 @@ pub struct Redrive {
     pub limit: u64,
     /// What they get instead of their payloads.
     pub payload: Option<NewPayload>,
+    /// Whether the jobs are replayed instead of redriven.
+    pub replay: bool,
+}
+
+impl Redrive {
+    /// The id of the job that this redrive or replay creates for `original`.
+    pub fn new_id(&self, original: JobId) -> JobId {
+        if self.replay {
+            original.replayed(self.id)
+        } else {
+            original.revived()
+        }
+    }
 }
 
 /// A part of a redrive is done.

@@ -9,7 +9,7 @@ use crate::gcra;
 use crate::hash::{Effect, digest};
 use crate::ids::{JobId, Name, TenantId};
 use crate::job::JobSpec;
-use crate::level::SECOND_RELEASE;
+use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
 use crate::reply::{Refusal, Reply};
 use crate::stored_text::worded;
 
@@ -70,6 +70,9 @@ impl Core {
                     ),
                 ))
             };
+        }
+        if what.replay {
+            self.needs_level(THIRD_RELEASE)?;
         }
         if what.id == 0 {
             return Err(out_of_range("id", 0, "at least 1"));
@@ -218,6 +221,7 @@ mod tests {
             rate,
             limit,
             payload: None,
+            replay: false,
         };
         bed.one(DeadCommand::Redrive(Box::new(redrive)).into())
     }

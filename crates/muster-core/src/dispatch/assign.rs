@@ -23,6 +23,7 @@ pub(crate) const GRANTS_MAX: u32 = 10_000;
 impl Core {
     /// Gives one job after the other, the classes in turn, until no class has both a job and a session left.
     pub(crate) fn assign(&mut self) {
+        self.mark_for_rollouts();
         loop {
             self.look_at_gathers();
             if self.dispatch.hot.is_empty() || self.entry.granted >= GRANTS_MAX {
@@ -198,6 +199,8 @@ impl Core {
         self.tenants[tenant as usize].row.totals.started += 1;
         let waited = now.saturating_sub(self.jobs[number].available_at);
         self.chart(tenant, |counts| counts.start(waited));
+        self.count_started(lane_number, waited);
+        self.debug_if_selected(tenant, number);
         self.take_tokens(lane_number);
         let (holder, held) = self.use_credit(session, number, slots);
         self.move_job(number, JobState::Running, |job| {
@@ -219,6 +222,7 @@ impl Core {
         self.begin_lease(number);
         if self.jobs[number].spec.unique().is_some() {
             self.start_frees_key(tenant, number);
+            self.mark_for_rollouts();
         }
         let job = &self.jobs[number];
         if job.rare.is_some() {

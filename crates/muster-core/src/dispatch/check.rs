@@ -30,8 +30,12 @@ impl Core {
     fn check_lanes(&self) -> Result<(), String> {
         let mut jobs: BTreeMap<u32, u32> = BTreeMap::new();
         let mut available = BTreeSet::new();
+        let mut running: BTreeMap<u32, u32> = BTreeMap::new();
         for (number, job) in self.jobs.iter() {
             *jobs.entry(job.lane).or_default() += 1;
+            *running.entry(job.lane).or_default() += u32::from(job.state == JobState::Running);
+            let canary = job.rare.as_ref().map_or(0, |rare| rare.canary);
+            same("a job's canary mark", canary, self.dispatch.lanes[job.lane].canary)?;
             if job.state == JobState::Available {
                 available.insert((job.lane, job.spec.priority, job.place(number)));
             }
@@ -47,6 +51,12 @@ impl Core {
         for (number, lane) in self.dispatch.lanes.iter() {
             same("jobs of a lane", Some(&lane.jobs), jobs.get(&number))?;
             same("lane index entry", self.lane_like(number), Some(number))?;
+            same("a lane's rollout", &lane.rollout, &self.rollout_for(lane))?;
+            same(
+                "running jobs of a lane",
+                lane.running,
+                running.get(&number).copied().unwrap_or(0),
+            )?;
             same(
                 "a lane's position",
                 self.queues[lane.queue].lanes.get(lane.held as usize),
@@ -135,6 +145,7 @@ impl Core {
             for (at, lane) in self.dispatch.lanes.iter() {
                 let route = &self.dispatch.routes.get(lane.route).key;
                 let serves = matches(&class.what, route) && class.accepts(&self.tenants[lane.tenant as usize].row.name);
+                let serves = serves && (lane.rollout.is_none() || self.classes_for(lane).contains(&number));
                 same("a lane's class", lane.classes.contains(&number), serves)?;
                 if let (Some(turn), true, LaneState::Ready) = (lane.head, serves, lane.stand) {
                     let shelf = heads.entry(lane.slots).or_default();

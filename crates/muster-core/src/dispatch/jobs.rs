@@ -43,6 +43,9 @@ impl Core {
         let (state, lane) = (job.state, job.lane);
         if state == JobState::Available {
             self.dispatch.lanes[lane].insert(job.spec.priority, job.place(number));
+            if self.dispatch.lanes[lane].rollout.is_some() {
+                self.entry.unmarked.push(number);
+            }
         }
         self.count(lane, state, 1);
     }
@@ -59,7 +62,7 @@ impl Core {
     }
 
     fn count(&mut self, lane: u32, state: JobState, change: i64) {
-        let lane = &self.dispatch.lanes[lane];
+        let lane = &mut self.dispatch.lanes[lane];
         let (tenant, slots) = (lane.tenant, i64::from(lane.slots));
         let owner = &mut self.tenants[tenant as usize];
         for counts in [&mut self.live, &mut owner.live, &mut self.queues[lane.queue].live] {
@@ -70,6 +73,7 @@ impl Core {
         match state {
             JobState::Running => {
                 kind.running = kind.running.saturating_add_signed(change);
+                lane.running = lane.running.saturating_add_signed(change as i32);
                 for gate in &lane.key_gates {
                     let running = &mut self.dispatch.gates[*gate].running;
                     *running = running.saturating_add_signed(change as i32);

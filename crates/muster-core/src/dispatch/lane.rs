@@ -3,10 +3,12 @@
 use smallvec::SmallVec;
 
 use crate::fifo::{Fifo, FifoKey};
-use crate::ids::{Millis, Timestamp};
+use crate::ids::{LogIndex, Millis, Timestamp};
 use crate::job::{JobOptions, Priority};
 use crate::limit::JobLimits;
+use crate::rollout::RolloutKey;
 use crate::shared::Shared;
+use crate::stats::StatsSlot;
 
 /// Turn of a job or lane within its line of its tenant: (`available_at + level × aging`, sequence). Least first.
 pub(crate) type Turn = (u64, u64);
@@ -26,7 +28,7 @@ pub(crate) enum LaneState {
     Never(u32),
 }
 
-/// The jobs of one tenant, route, cost and set of limit keys. Made with the first live job, gone with the last.
+/// The jobs of one tenant, route, cost, set of limit keys and canary mark. Made with the first live job, gone with the last.
 ///
 /// Each priority level has its own line in order of availability, so that a change of the tenant's aging touches one
 /// job per level and not all of them.
@@ -53,6 +55,14 @@ pub(crate) struct Lane {
     pub(crate) held: u32,
     /// Live jobs, whether they may start or not.
     pub(crate) jobs: u32,
+    /// How many of them are running.
+    pub(crate) running: u32,
+    /// The id of the rollout that marked its jobs as canary jobs; 0 for stable jobs.
+    pub(crate) canary: LogIndex,
+    /// The rollout that applies to its queue or kind.
+    pub(crate) rollout: Option<Box<RolloutKey>>,
+    /// Where its jobs are counted.
+    pub(crate) stats: StatsSlot,
     /// When an attempt ended last whose worker had fetched it, for views alone. It is not stored.
     pub(crate) fetcher_seen_at: Timestamp,
     /// Classes that serve it.
@@ -79,6 +89,10 @@ impl Lane {
             next: None,
             held: 0,
             jobs: 0,
+            running: 0,
+            canary: 0,
+            rollout: None,
+            stats: StatsSlot::default(),
             fetcher_seen_at: 0,
             classes: SmallVec::new(),
             head: None,

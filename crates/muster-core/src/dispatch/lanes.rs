@@ -4,7 +4,7 @@ use super::lane::Lane;
 use super::route::matches;
 use crate::core::Core;
 use crate::hash::text;
-use crate::ids::Name;
+use crate::ids::{LogIndex, Name};
 use crate::job::{JobOptions, JobSpec};
 use crate::limit::{JobLimits, LimitLevel};
 use crate::shared::Shared;
@@ -76,11 +76,11 @@ impl Core {
         self.tenants[tenant as usize].kinds.release(number);
     }
 
-    fn find_lane(&self, hash: u64, tenant: u32, route: u32, limits: &JobLimits) -> Option<u32> {
+    fn find_lane(&self, hash: u64, tenant: u32, route: u32, limits: &JobLimits, canary: LogIndex) -> Option<u32> {
         let mut next = self.dispatch.lane_of.get(&hash).copied();
         while let Some(number) = next {
             let lane = &self.dispatch.lanes[number];
-            if lane.tenant == tenant && lane.route == route && lane.limits == *limits {
+            if lane.tenant == tenant && lane.route == route && lane.canary == canary && lane.limits == *limits {
                 return Some(number);
             }
             next = lane.next;
@@ -92,11 +92,11 @@ impl Core {
     pub(super) fn lane_like(&self, number: u32) -> Option<u32> {
         let lane = &self.dispatch.lanes[number];
         let hash = lane_hash(lane.tenant, lane.route, &lane.limits);
-        self.find_lane(hash, lane.tenant, lane.route, &lane.limits)
+        self.find_lane(hash, lane.tenant, lane.route, &lane.limits, lane.canary)
     }
 
     /// Number of the lane for a job; made if it is not there.
-    pub(crate) fn lane_number(&mut self, tenant: u32, spec: &JobSpec) -> u32 {
+    pub(crate) fn lane_number(&mut self, tenant: u32, spec: &JobSpec, canary: LogIndex) -> u32 {
         let (route, new) = self.dispatch.routes.intern(spec);
         if new {
             for number in self.dispatch.class_of.values() {
@@ -110,24 +110,16 @@ impl Core {
         }
         let limits = &spec.options.limits;
         let hash = lane_hash(tenant, route, limits);
-        if let Some(lane) = self.find_lane(hash, tenant, route, limits) {
+        if let Some(lane) = self.find_lane(hash, tenant, route, limits, canary) {
             return lane;
         }
         let key = &self.dispatch.routes.get(route).key;
         let (queue, kind, slots) = (key.queue.clone(), key.kind.clone(), key.slots);
         let queue = self.queue_number(tenant, &queue);
-        let name = &self.tenants[tenant as usize].row.name;
-        let accepts = |class: &u32| self.dispatch.classes[*class].accepts(name);
         let mut lane = Lane::new(tenant, queue, route, limits.clone());
-        lane.classes = self
-            .dispatch
-            .routes
-            .get(route)
-            .classes
-            .iter()
-            .copied()
-            .filter(accepts)
-            .collect();
+        lane.canary = canary;
+        lane.rollout = self.rollout_for(&lane);
+        lane.classes = self.classes_for(&lane);
         lane.kind = self.hold_kind(tenant, &kind);
         lane.slots = slots;
         lane.line = self.line_of(queue);

@@ -22,6 +22,7 @@
 //! `docs/internals/scheduling.md` explains the rules.
 
 mod assign;
+mod builds;
 mod check;
 mod class;
 mod fair;
@@ -50,6 +51,7 @@ use crate::core::Core;
 use crate::ids::Timestamp;
 use crate::row::Changes;
 use crate::slab::Slab;
+use crate::stats::StatsSlot;
 use crate::table::Table;
 use crate::timer::Timers;
 
@@ -105,6 +107,10 @@ impl Dispatch {
     /// Keeps the lists of marks in proportion to what is marked.
     pub(crate) fn compact_marks(&mut self) {
         self.gates.compact_marks();
+    }
+
+    pub(crate) fn cache_stats_slot(&mut self, lane: u32, slot: StatsSlot) {
+        self.lanes[lane].stats = slot;
     }
 
     /// Number of rows that changed.

@@ -74,21 +74,14 @@ impl Core {
                 .join(FleetKey::of(&what), number, &mut self.meta.next_fleet, &mut self.timers);
         self.dispatch.routes.add_class(number, &what);
         self.dispatch.class_of.insert(what, number);
-        let lanes: Vec<u32> = self.dispatch.lanes.iter().map(|(lane, _)| lane).collect();
-        for lane in lanes {
-            let state = &self.dispatch.lanes[lane];
-            let name = &self.tenants[state.tenant as usize].row.name;
-            if self.dispatch.routes.get(state.route).classes.contains(&number)
-                && self.dispatch.classes[number].accepts(name)
-            {
-                self.serve_lane(number, lane);
-            }
-        }
+        let lanes = self.dispatch.lanes.iter();
+        let matching = lanes.filter(|(_, lane)| self.dispatch.routes.get(lane.route).classes.contains(&number));
+        self.match_classes(&matching.map(|(lane, _)| lane).collect::<Vec<_>>());
         number
     }
 
     /// The class serves this lane from now on.
-    fn serve_lane(&mut self, class: u32, number: u32) {
+    pub(super) fn serve_lane(&mut self, class: u32, number: u32) {
         let lane = &mut self.dispatch.lanes[number];
         lane.classes.push(class);
         let (tenant, stand, slots, line) = (lane.tenant, lane.stand, lane.slots, lane.line);
@@ -140,10 +133,13 @@ impl Core {
         self.dispatch.fleets.leave(fleet, number, now, &mut self.timers);
         self.dispatch.class_of.remove(&class.what);
         self.entry.may_stick = true;
+        if let Some(build) = class.what.build() {
+            self.hold_for_build(build);
+        }
     }
 
-    /// The class, which is going, serves this lane no longer.
-    fn leave_lane(&mut self, class: u32, number: u32) {
+    /// The class no longer serves this lane.
+    pub(super) fn leave_lane(&mut self, class: u32, number: u32) {
         let lane = &mut self.dispatch.lanes[number];
         let Some(at) = lane.classes.iter().position(|own| *own == class) else {
             return;

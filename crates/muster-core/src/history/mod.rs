@@ -4,10 +4,12 @@
 //! [`Core::history_time`], so all nodes return the same results regardless of when they reclaim disk space.
 
 mod command;
+mod quota;
 mod removal;
 mod row;
 
 pub use command::{HistoryCommand, SetHistory};
+pub use quota::HistoryQuotaRow;
 pub use removal::{Purge, Release, Removal, Removed, Retained, Revived};
 pub use row::{HELD, HistoryRow, KEPT_IDS, KEPT_KEYS, Keep};
 
@@ -15,6 +17,7 @@ use std::sync::Arc;
 
 use crate::apply::out_of_range;
 use crate::core::Core;
+use crate::debug::DEBUG_RETENTION;
 use crate::hash::{Effect, digest};
 use crate::ids::{JobId, Millis, Name, TenantId, Timestamp};
 use crate::job::{JobSpec, JobState};
@@ -86,7 +89,11 @@ impl Core {
     /// When a job of this tenant that ends now in this state leaves the history; 0: never.
     pub(crate) fn leaves_at(&self, tenant: u32, job: &JobSpec, state: JobState) -> Timestamp {
         let own = &self.tenants[tenant as usize].row.settings.retention;
-        let as_if = |state| leaves_at(own, &self.history.row.retention, job, state, self.meta.now);
+        let is_debug = job.is_debug() && self.level() >= THIRD_RELEASE;
+        let as_if = |state| match leaves_at(own, &self.history.row.retention, job, state, self.meta.now) {
+            time if time != 0 && is_debug => time.max(self.meta.now.saturating_add(DEBUG_RETENTION)),
+            time => time,
+        };
         match as_if(state) {
             time if time == 0 || job.extras.is_none() || self.level() < THIRD_RELEASE => time,
             time if self.is_step_of_tracked_workflow(tenant, job) => HELD + time,

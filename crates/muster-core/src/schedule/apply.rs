@@ -12,6 +12,7 @@ use crate::hash::{Effect, digest, text};
 use crate::ids::{Millis, Name, TenantId, Timestamp};
 use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
 use crate::memory::Demand;
+use crate::pauses::PauseTarget;
 use crate::quota::{Excess, QuotaBound};
 use crate::ranges::{BACKFILL_MAX, CALENDAR_DAYS_MAX, CALENDARS_MAX, SCHEDULES_DEFAULT};
 use crate::reply::{Refusal, Reply};
@@ -108,6 +109,7 @@ impl Core {
             live: Vec::new(),
             records: VecDeque::new(),
             set_back: 0,
+            last_run: None,
         };
         let schedules = &mut self.schedules;
         schedules.owned.add(&row);
@@ -179,6 +181,7 @@ impl Core {
             schedules.owned.remove(&row);
         }
         self.effects.note(Effect::ScheduleGone, id, 0);
+        self.note_pause(owner, PauseTarget::Schedule, name, false);
         Ok(Reply::Done)
     }
 
@@ -201,6 +204,7 @@ impl Core {
         let id = self.schedule_id(tenant, name)?;
         let note = paused.as_deref().map_or(0, |note| text(note) | 1);
         self.effects.note(Effect::SchedulePaused, id, note);
+        self.note_pause(self.owner(tenant)?, PauseTarget::Schedule, name, paused.is_some());
         let (now, index) = (self.time_of_day(), self.entry.index);
         let rested = self.schedules.change(id, |row, ticks| {
             let was = std::mem::replace(&mut row.paused, paused);
@@ -312,6 +316,7 @@ impl Core {
             );
             return Err(out_of_range("name", name, &allowed));
         }
+        self.check_memory(tenant, Demand::carried(size_of_val(&*days) as u64))?;
         self.effects.note(Effect::CalendarSet, text(&name), digest(&days));
         let row = CalendarRow {
             tenant,

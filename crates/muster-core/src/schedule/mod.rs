@@ -17,8 +17,8 @@ use std::sync::Arc;
 
 pub use command::{Advance, ScheduleCommand};
 pub use row::{
-    CalendarRow, CatchUp, Cause, Day, LATE, NEVER, Overlap, SCHEDULE_KEY, SCHEDULED_FOR_KEY, ScheduleId, ScheduleRow,
-    ScheduleSpec, ScheduledRun, TickOutcome, TickRecord, TicksRow, Timing, instant_text, scheduled_job,
+    CalendarRow, CatchUp, Cause, Day, FinishedRun, LATE, NEVER, Overlap, SCHEDULE_KEY, SCHEDULED_FOR_KEY, ScheduleId,
+    ScheduleRow, ScheduleSpec, ScheduledRun, TickOutcome, TickRecord, TicksRow, Timing, instant_text, scheduled_job,
 };
 
 use crate::check::{holds, same};

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128};
 
 use crate::ids::{JobId, LogIndex, Millis, Name, TenantId, Timestamp};
-use crate::job::JobSpec;
+use crate::job::{JobSpec, JobState};
 
 /// Identity of a schedule: never reused, so one that is deleted and made again under its old name is another one.
 pub type ScheduleId = u64;
@@ -204,6 +204,17 @@ pub struct TickRecord {
     pub outcome: TickOutcome,
 }
 
+/// A finished job of a schedule, or the redrive of one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FinishedRun {
+    /// The job.
+    pub job: JobId,
+    /// Its final state.
+    pub state: JobState,
+    /// The time of day at which it finished.
+    pub at: Timestamp,
+}
+
 /// Where a schedule stands. All instants are times of day.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TicksRow {
@@ -223,6 +234,8 @@ pub struct TicksRow {
     pub records: VecDeque<TickRecord>,
     /// Tells its ticks from those for the same instants before the clock was last set back by hours; 0: it never was.
     pub set_back: u64,
+    /// The run that finished most recently. Recorded from [`crate::THIRD_RELEASE`] on.
+    pub last_run: Option<FinishedRun>,
 }
 
 /// Days on which schedules do not tick.

@@ -8,7 +8,7 @@ use super::{Advance, marks, scheduled_job};
 use crate::core::Core;
 use crate::hash::{Effect, digest};
 use crate::ids::{Millis, Name, TenantId, Timestamp};
-use crate::job::{JobSpec, Origin};
+use crate::job::{JobSpec, JobState, Origin};
 use crate::level::THIRD_RELEASE;
 use crate::query::Acceptance;
 use crate::ranges::BACKFILL_MAX;
@@ -351,11 +351,19 @@ impl Core {
     }
 
     /// A job that a schedule made has ended: the next run may wait for that. It starts at the end of the entry.
-    pub(crate) fn scheduled_job_ended(&mut self, tenant: TenantId, spec: &JobSpec) {
+    pub(crate) fn scheduled_job_ended(&mut self, tenant: TenantId, spec: &JobSpec, state: JobState) {
         let name = spec.run_of().map(|(name, _)| Name::from(name));
         let Some(id) = name.and_then(|name| self.schedules.id(tenant, &name)) else {
             return;
         };
+        if self.level() >= THIRD_RELEASE {
+            let run = super::FinishedRun {
+                job: spec.id,
+                state,
+                at: self.time_of_day(),
+            };
+            self.schedules.ticks.change(&id, |ticks| ticks.last_run = Some(run));
+        }
         let is_its = |run: &ScheduledRun| run.job == spec.id;
         if self
             .schedules

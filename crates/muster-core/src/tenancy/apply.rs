@@ -12,6 +12,7 @@ use crate::ids::{JobId, Name};
 use crate::job::JobState;
 use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
 use crate::limit::{LimitLevel, LimitSelector};
+use crate::pauses::PauseTarget;
 use crate::query::JobFilter;
 use crate::reply::{Event, Refusal, Reply};
 use crate::stored_text::worded;
@@ -68,6 +69,12 @@ impl Core {
         if note.is_none() && self.level() >= THIRD_RELEASE {
             self.wake_schedules_of(self.tenants[tenant as usize].row.id);
         }
+        self.note_pause(
+            self.tenants[tenant as usize].row.id,
+            PauseTarget::Tenant,
+            &"".into(),
+            note.is_some(),
+        );
         self.pause_tenant(tenant, note);
         Ok(Reply::Done)
     }
@@ -225,6 +232,11 @@ impl Core {
         self.forget_schedules_of(owner, name)?;
         self.set_tenant_settings(tenant, TenantSettings::default());
         self.pause_tenant(tenant, None);
+        self.note_pause(owner, PauseTarget::Tenant, &"".into(), false);
+        self.forget_alerts_of(owner);
+        self.history_quotas.remove(&owner);
+        self.forget_debug_modes_of(owner);
+        self.forget_rollouts_of(owner, name);
         Ok(())
     }
 

@@ -179,7 +179,7 @@ impl Core {
         let own = Arc::clone(&self.jobs[number].spec);
         self.count_bytes(tenant, number);
         // Its schema version may be another, and so its lane.
-        let other = self.lane_number(tenant, &own);
+        let other = self.lane_number(tenant, &own, self.dispatch.lanes()[lane].canary);
         self.jobs[number].lane = other;
         if other != lane {
             self.hold_lane(other);
@@ -246,7 +246,7 @@ impl Core {
     }
 
     /// Takes what a job came with out of the sums, since it changes.
-    fn forget_bytes(&mut self, tenant: u32, number: u32) {
+    pub(crate) fn forget_bytes(&mut self, tenant: u32, number: u32) {
         let job = &mut self.jobs[number];
         if job.kept == Persistence::Paged {
             self.paged -= job.spec.payload.data.len() as u64;
@@ -256,7 +256,7 @@ impl Core {
         self.tenants[tenant as usize].bytes -= job.spec.bytes();
     }
 
-    fn count_bytes(&mut self, tenant: u32, number: u32) {
+    pub(crate) fn count_bytes(&mut self, tenant: u32, number: u32) {
         let job = &self.jobs[number];
         self.job_bytes += job.memory();
         self.tenants[tenant as usize].bytes += job.spec.bytes();
@@ -349,6 +349,8 @@ impl Core {
             redriven_as: None,
             logs: Vec::new(),
             sole_worker: None,
+            sole_build: None,
+            canary: 0,
         };
         self.entry.events.push(Event::CallMerged(Arc::new(row)));
     }

@@ -3,6 +3,7 @@
 mod explain;
 mod kinds;
 mod limits;
+pub(crate) mod load;
 mod orders;
 
 use std::collections::{BTreeMap, BinaryHeap};

@@ -282,6 +282,7 @@ impl Resolver {
                 limits: limits(job),
                 preferred_labels: if job.prefers { vec![label()] } else { vec![] },
                 slots: job.slots,
+                enqueued_by: None,
             }
             .into(),
             ordering: job.ordering.map(|(key, strict)| {

@@ -10,6 +10,7 @@ mod key;
 mod meta;
 mod replies;
 mod row;
+mod stats;
 mod value;
 
 #[cfg(test)]
@@ -26,3 +27,4 @@ pub use key::{decode_key, encode_key};
 pub(crate) use meta::{Meta, decode_meta, encode_meta};
 pub use replies::{decode_replies, encode_replies};
 pub use row::{decode_row, encode_row};
+pub(crate) use stats::{decode_stats, encode_stats};

@@ -154,7 +154,10 @@ fn row() -> impl Strategy<Value = Row> {
             JobState::Expired,
         ];
         let state = *state.get(&states);
-        let mut row = samples::rows().swap_remove(at).1;
+        let mut row = [samples::rows(), crate::operations_samples::rows()]
+            .concat()
+            .swap_remove(at)
+            .1;
         match &mut row {
             Row::Meta(row) => (row.cluster, row.now, row.next_fleet) = (c, a, b),
             Row::Tenant(row) => (row.id, row.shares[0].tag, row.name) = (TenantId(a), b, name),
@@ -197,6 +200,15 @@ fn row() -> impl Strategy<Value = Row> {
             Row::JobLog(row) => (row.job, row.lease, row.log.before) = (JobId(c), LeaseId::from_fence(a), b),
             Row::Workflow(row) => (row.id, row.created_at, row.name) = (JobId(c), a, name),
             Row::WorkflowParent(row) => (row.workflow, row.end.name) = (JobId(c), name),
+            Row::Stats(row) => {
+                (row.tenant, row.series[0].counts.stored_byte_seconds, row.series[0].kind) = (TenantId(a), c, name)
+            }
+            Row::Alert(row) => (row.tenant, row.revision, row.rule.name) = (TenantId(a), b, name),
+            Row::Rollout(row) => (row.tenant, row.hold_until, row.automatic, row.name) = (TenantId(a), b, flag, name),
+            Row::Debug(row) => (row.tenant, row.until, row.kind) = (TenantId(a), b, name),
+            Row::Settings(row) => (row.prices.slot_hour, row.prices.currency) = (a, name),
+            Row::Pause(row) => (row.tenant, row.at, row.name) = (TenantId(a), b, name),
+            Row::HistoryQuota(row) => (row.tenant, row.added) = (TenantId(a), b),
             Row::Chart(row) => (row.until, row.all.waited, row.left_out) = (a, b, flag),
             Row::Batch(row) => (row.id, row.created_at, row.name) = (JobId(c), a, name),
             Row::KeptEvent(row) => (row.until, row.key) = (a, name),

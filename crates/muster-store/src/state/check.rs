@@ -8,6 +8,7 @@ use rocksdb::{ColumnFamily, IteratorMode, ReadOptions};
 use super::audit;
 use super::generation::Generation;
 use super::history;
+use super::stats;
 use crate::codec::{decode_row, encode_key};
 use crate::{Error, Result};
 
@@ -117,6 +118,9 @@ fn ended_records(
     }
     if flow.is_continue() {
         audit::check(state, report)?;
+        if let Err(error) = stats::check(state) {
+            let _last = report(error);
+        }
     }
     Ok(())
 }

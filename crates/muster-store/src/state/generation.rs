@@ -18,7 +18,7 @@ use crate::codec::{Meta, decode_meta, decode_row, encode_key};
 use crate::database::{self, FEW_FILES};
 use crate::{Error, Result, files};
 
-/// Position and membership, purges under way, and the audit log.
+/// Position and membership, purges in progress, the audit log and statistics.
 const META: &str = "default";
 /// State rows but those of jobs, by [`crate::codec::encode_key`].
 const ROWS: &str = "rows";

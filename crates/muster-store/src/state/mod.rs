@@ -15,6 +15,7 @@ mod overlay;
 pub(crate) mod pack;
 mod pager;
 mod snapshot;
+mod stats;
 mod types;
 
 #[cfg(test)]
@@ -276,6 +277,8 @@ impl StateStore {
         }
         self.write_history(&state, &mut batch, &checkpoint.ended, &checkpoint.removed)?;
         audit::put(&state, &mut batch, &checkpoint.audited, checkpoint.changes.put.iter())?;
+        self.shared
+            .read(stats::put(&state, &mut batch, &checkpoint.changes.minutes))?;
         batch.put(generation::META_KEY, encode_meta(&meta)?);
         let bytes = batch.size_in_bytes();
         failpoint!("checkpoint.write.before", Error::injected);

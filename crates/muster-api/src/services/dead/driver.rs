@@ -1,4 +1,4 @@
-//! Runs bulk redrives on the leader. Every bulk retry takes this path: of a dead-job group, of a filter and of a batch. The position of each
+//! Runs bulk redrives on the leader. Every bulk retry takes this path: of a dead-job group, a filter or a batch, and a replay. The position of each
 //! redrive is replicated, so that the next leader continues from there.
 
 use std::collections::HashMap;
@@ -102,10 +102,10 @@ impl Api {
         let read = blocking(move || {
             let mut page = taken.page(&store, &redrive, most as usize)?;
             if let Some(page) = &mut page {
-                // Release 0.1 did not mark the jobs that it redrove.
+                // Replays do not mark their originals, and neither did the redrives of release 0.1.
                 let mut jobs = Vec::with_capacity(page.jobs.len());
                 for (position, job) in page.jobs.drain(..) {
-                    if store.known_job(job.spec.id.revived())?.is_none() {
+                    if store.known_job(redrive.what.new_id(job.spec.id))?.is_none() {
                         jobs.push((position, job));
                     }
                 }
@@ -128,7 +128,7 @@ impl Api {
             None => Some(row.seen),
         };
         for visit in &visits[..settled] {
-            copies.remove(&visit.job.revived());
+            copies.remove(&what.new_id(visit.job));
             if let Some(error) = &visit.skipped {
                 tried.skip(visit.job, error);
             }
@@ -154,7 +154,12 @@ impl Api {
         let (mut visits, mut bytes) = (Vec::<Visit>::new(), 0);
         let mut rounds: HashMap<(Name, Name), usize> = HashMap::new();
         for (position, job) in page.jobs {
-            let spec = job.revived(job.spec.id.revived(), mint.seed(), searched, level);
+            let id = row.what.new_id(job.spec.id);
+            let spec = if row.what.replay {
+                job.replayed(id, mint.seed(), searched)
+            } else {
+                job.revived(id, mint.seed(), searched, level)
+            };
             let mut spec = with_payload(&job, spec, row.what.payload.as_ref(), bytes_max);
             // Copying a large payload takes time, whatever its size.
             let copied = |spec: &JobSpec| {

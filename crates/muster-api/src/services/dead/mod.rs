@@ -5,5 +5,6 @@ mod groups;
 mod merge;
 mod order;
 mod redrives;
+mod replay;
 
 pub(crate) use driver::drive;

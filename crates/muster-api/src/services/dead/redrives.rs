@@ -66,6 +66,7 @@ impl Api {
             rate: rate.transpose()?,
             limit: request.limit,
             payload,
+            replay: false,
         };
         self.await_second_release(caller.deadline).await;
         self.done(DeadCommand::Redrive(Box::new(redrive)).into(), caller)
@@ -109,7 +110,7 @@ impl Api {
     }
 }
 
-fn name(id: RedriveId) -> String {
+pub(super) fn name(id: RedriveId) -> String {
     format!("{id:016x}")
 }
 
@@ -125,6 +126,7 @@ fn shown(row: &RedriveRow, time: TimeOfDay) -> v1::Redrive {
         begun_at: time.of(row.begun_at),
         ended_at: time.of(row.ended_at),
         stopped: row.stopped,
+        replay: row.what.replay,
         skipped: row.skipped.iter().map(skipped).collect(),
     }
 }

@@ -27,7 +27,7 @@ impl Api {
         request: v1::PublishEventRequest,
     ) -> Result<v1::PublishEventResponse, Error> {
         let owner = self.tenant(&caller.tenant, caller.deadline).await?;
-        let event = described(request, &mut self.context_of(&owner))?;
+        let event = described(request, &mut self.context_of(&owner, &caller.access))?;
         let _room = self
             .job_bytes()
             .enter_with_jobs(&owner.name, event.call.memory() as usize)?;

@@ -19,7 +19,10 @@ impl Api {
         request: v1::SetEventRuleRequest,
     ) -> Result<v1::SetEventRuleResponse, Error> {
         let owner = self.tenant(&caller.tenant, caller.deadline).await?;
-        let rule = described(request.rule.unwrap_or_default(), &mut self.context_of(&owner));
+        let rule = described(
+            request.rule.unwrap_or_default(),
+            &mut self.context_of(&owner, &caller.access),
+        );
         let rule = rule.map_err(|violation| violation.within("rule"))?;
         self.require_upgrade_for(std::slice::from_ref(&rule.job), caller.deadline)
             .await?;

@@ -94,6 +94,9 @@ impl Api {
         if jobs.as_of != 0 {
             self.require_upgrade("jobs.as_of", deadline).await?;
         }
+        if jobs.origin >= v1::JobOrigin::Replay.into() && v1::JobOrigin::try_from(jobs.origin).is_ok() {
+            self.require_upgrade("jobs.origin", deadline).await?;
+        }
         let states = validate::states(&jobs.states)?;
         if let Some(live) = states.iter().find(|state| !state.is_terminal()) {
             let allowed = "final states only: succeeded, dead, cancelled or expired";

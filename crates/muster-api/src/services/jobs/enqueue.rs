@@ -84,6 +84,7 @@ impl Api {
         }
         let mut context = Context::new(self.raft().clock(), 0);
         context.large = self.large_payloads();
+        context.enqueued_by = self.enqueuer(caller);
         let mut outcomes: Vec<Option<Outcome>> = Vec::with_capacity(jobs.len());
         let mut wanted = Vec::with_capacity(jobs.len());
         for (position, job) in jobs.into_iter().enumerate() {

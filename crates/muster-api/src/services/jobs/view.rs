@@ -13,7 +13,10 @@ impl Api {
     pub(crate) fn told(&self, row: &JobRow, access: &Access) -> v1::Job {
         let mut job = if access.sees_payloads() {
             self.notes().shown(access, row);
-            convert::job(row)
+            v1::Job {
+                checkpoint: self.raft().read(|core| core.checkpoint_of(row.spec.id)),
+                ..convert::job(row)
+            }
         } else {
             convert::job_withheld(row)
         };
@@ -29,6 +32,11 @@ impl Api {
         job.lease_until = TimeOfDay(row.clock_offset).of(until);
         job.suspected_stuck = self.raft().read(|core| core.is_stuck(id, now));
         let holder = self.raft().read(|core| core.session_holder(lease.session));
+        let build = holder
+            .as_ref()
+            .and_then(|holder| holder.build.as_deref())
+            .unwrap_or_default()
+            .to_owned();
         let (worker, node_id) = holder.map_or_else(Default::default, |holder| (holder.worker.to_string(), holder.node));
         job.attempt_history.push(v1::Attempt {
             number: row.attempts,
@@ -40,6 +48,7 @@ impl Api {
             end: v1::AttemptEnd::Unspecified.into(),
             error: None,
             log: logged(row, lease.id),
+            build,
         });
     }
 }

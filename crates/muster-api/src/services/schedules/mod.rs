@@ -89,6 +89,7 @@ impl Api {
         let owner = self.tenant(&caller.tenant, caller.deadline).await?;
         let mut context = Context::new(0, 0);
         context.serve(&caller.tenant, owner.settings.payload_bytes_max);
+        context.enqueued_by = self.enqueuer(&caller.access);
         let (name, mut spec) = schedule_spec(given, &mut context).map_err(|violation| violation.within("schedule"))?;
         if let Timing::Cron { pattern, rule_by_times } = &mut spec.timing {
             self.await_second_release(caller.deadline).await;

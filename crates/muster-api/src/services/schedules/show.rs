@@ -25,6 +25,11 @@ impl Api {
             live: ticks.live.iter().map(|run| run.job.to_string()).collect(),
             waiting: ticks.waiting.len() as u32,
             ticks: records.map(tick).collect(),
+            last_run: ticks.last_run.map(|run| v1::FinishedRun {
+                job_id: run.job.to_string(),
+                state: convert::state(run.state),
+                at: convert::timestamp(run.at),
+            }),
             ..described(&row.name, &row.spec, whole)
         }
     }

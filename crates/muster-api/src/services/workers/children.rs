@@ -58,7 +58,7 @@ impl Api {
         let Some(owner) = owner.filter(|owner| access.may(Right::Work, owner.id)) else {
             return Ok(());
         };
-        let mut context = self.context_of(&owner);
+        let mut context = self.context_of(&owner, access);
         context.large = self.large_payloads();
         let children = given.into_iter().enumerate().map(|(at, job)| {
             child(job, &owner.name, &mut context)

@@ -39,7 +39,7 @@ impl Api {
         };
         let name = validate::text("name", &request.name, TITLE_BYTES_MAX)?;
         let owner = self.tenant(&caller.tenant, caller.deadline).await?;
-        let mut context = self.context_of(&owner);
+        let mut context = self.context_of(&owner, &caller.access);
         context.large = self.large_payloads();
         let mut graph = graph(request.jobs, id, &caller.tenant, &mut context)?;
         self.prepare(&owner, &mut graph.jobs, caller.deadline).await?;

@@ -54,6 +54,7 @@ impl Core {
             session: spec.session,
             worker: spec.worker.clone(),
             node: spec.node,
+            build: spec.class.build().cloned(),
         })
     }
 

@@ -33,6 +33,14 @@ impl Core {
                 }
             }
         }
+        if lane.rollout.is_some() {
+            let serving: u64 = lane
+                .classes
+                .iter()
+                .map(|class| self.dispatch.classes()[*class].workers())
+                .sum();
+            (found.other_build, found.accept) = (found.accept - serving, serving);
+        }
         if lane.classes.is_empty() {
             return found;
         }

@@ -35,6 +35,38 @@ impl Api {
         caller: Caller,
         request: v1::ListJobsRequest,
     ) -> Result<v1::ListJobsResponse, Error> {
+        self.list_with_keys(caller, request, JobFilter::default()).await
+    }
+
+    pub(crate) async fn find_jobs(
+        &self,
+        caller: Caller,
+        request: v1::FindJobsRequest,
+    ) -> Result<v1::FindJobsResponse, Error> {
+        let keys = JobFilter {
+            idempotency_key: optional_text("idempotency_key", &request.idempotency_key)?,
+            unique_key: optional_text("unique_key", &request.unique_key)?,
+            id_suffix: filter::id_suffix(&request.id_suffix)?,
+            ..JobFilter::default()
+        };
+        if keys == JobFilter::default() {
+            return Err(validate::required("idempotency_key", "a key, unless unique_key or id_suffix is set").into());
+        }
+        let page = self
+            .list_with_keys(caller, request.list.unwrap_or_default(), keys)
+            .await?;
+        Ok(v1::FindJobsResponse {
+            jobs: page.jobs,
+            next_page_token: page.next_page_token,
+        })
+    }
+
+    async fn list_with_keys(
+        &self,
+        caller: Caller,
+        request: v1::ListJobsRequest,
+        keys: JobFilter,
+    ) -> Result<v1::ListJobsResponse, Error> {
         let mut filter = JobFilter {
             queue: optional_name("queue", &request.queue)?,
             kind: optional_name("kind", &request.kind)?,
@@ -46,6 +78,9 @@ impl Api {
             group: group_id("group", &request.group)?,
             unrevived: request.not_redriven,
             stuck_at: u64::from(request.suspected_stuck),
+            idempotency_key: keys.idempotency_key,
+            unique_key: keys.unique_key,
+            id_suffix: keys.id_suffix,
             ..filter::filter(&request.batch, &request.parent, request.origin)?
         };
         if request.suspected_stuck {

@@ -67,6 +67,10 @@ pub(crate) fn query(tenant: TenantId, filter: &JobFilter) -> u64 {
         filter.origin,
     )
         .hash(&mut hasher);
+    // Hashed only when set, so that the tokens of release 0.2 stay valid during an upgrade.
+    if filter.idempotency_key.is_some() || filter.unique_key.is_some() || filter.id_suffix.is_some() {
+        (&filter.idempotency_key, &filter.unique_key, filter.id_suffix).hash(&mut hasher);
+    }
     hasher.finish()
 }
 

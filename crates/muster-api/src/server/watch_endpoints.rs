@@ -1,0 +1,99 @@
+//! The endpoints for watch tokens. They are the only ones that pages of other origins may call, and they accept no other credential.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use tonic::Code;
+use tonic::codegen::http::{HeaderValue, Method, Request, StatusCode, header, request::Parts};
+
+use crate::api::Api;
+use crate::caller::guard::Guard;
+use crate::caller::peer::Peer;
+use crate::errors::Error;
+use crate::server::json::JsonLayer;
+use crate::validate::shown;
+
+struct Endpoints {
+    api: Api,
+    guard: Arc<Guard>,
+    json: JsonLayer,
+}
+
+/// Serves `GET /watch` and `POST /watch/cancel`.
+pub(super) fn router(api: &Api, guard: &Arc<Guard>, json: &JsonLayer) -> Router {
+    let endpoints = Arc::new(Endpoints {
+        api: api.clone(),
+        guard: Arc::clone(guard),
+        json: json.clone(),
+    });
+    let serve = move |request: Request<Body>| async move { endpoints.serve(request.into_parts().0).await };
+    Router::new()
+        .route("/watch", get(serve.clone()).options(serve.clone()))
+        .route("/watch/cancel", post(serve.clone()).options(serve))
+}
+
+impl Endpoints {
+    async fn serve(&self, request: Parts) -> Response {
+        let origin = request.headers.get(header::ORIGIN);
+        let is_allowed = |origin: &&HeaderValue| self.api.watch_origins().iter().any(|allowed| allowed == *origin);
+        let mut response = match origin {
+            Some(origin) if !is_allowed(&origin) => {
+                let origin = shown(&String::from_utf8_lossy(origin.as_bytes()));
+                self.json.refuse(
+                    &Error::WatchForbidden(format!("the origin {origin} is not listed in api.watch_origins")).into(),
+                )
+            }
+            _ if request.method == Method::OPTIONS => {
+                let headers = [
+                    (header::ACCESS_CONTROL_ALLOW_METHODS, "GET, POST"),
+                    (header::ACCESS_CONTROL_ALLOW_HEADERS, "authorization"),
+                    (header::ACCESS_CONTROL_MAX_AGE, "600"),
+                ];
+                (StatusCode::NO_CONTENT, headers).into_response()
+            }
+            _ => self
+                .watch(&request)
+                .await
+                .unwrap_or_else(|error| self.json.refuse(&error.into())),
+        };
+        let headers = response.headers_mut();
+        headers.insert(header::VARY, HeaderValue::from_static("origin"));
+        headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        if let Some(origin) = origin.filter(is_allowed) {
+            headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
+        }
+        response
+    }
+
+    async fn watch(&self, request: &Parts) -> Result<Response, Error> {
+        let credential = request
+            .headers
+            .get(header::AUTHORIZATION)
+            .and_then(|value| value.to_str().ok()?.split_once(' '));
+        let token = credential
+            .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
+            .map_or("", |(_, token)| token.trim());
+        let from = self
+            .guard
+            .address_of(request.extensions.get::<Peer>(), &request.headers);
+        let progress = match self.api.watch(token, request.method == Method::POST, from).await {
+            Ok(progress) => progress,
+            Err(error)
+                if error.reason().code() == Code::Unauthenticated || matches!(error, Error::WatchForbidden(_)) =>
+            {
+                return Err(error);
+            }
+            // Other errors can name tenants and nodes, which end users must not see.
+            Err(error) if error.reason().code() == Code::NotFound => return Err(Error::WatchTargetGone),
+            Err(error) => {
+                tracing::debug!(%error, "a watch request failed");
+                return Err(Error::NotDone("the progress is temporarily unavailable".to_owned()));
+            }
+        };
+        let body = serde_json::to_string(&progress).map_err(|error| Error::Internal(error.to_string()))?;
+        Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
+    }
+}

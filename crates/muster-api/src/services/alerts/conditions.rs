@@ -1,0 +1,318 @@
+//! Decides for which subjects a rule's condition holds, and describes each problem.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use muster_core::{
+    AlertCondition, AlertGrouping, AlertRow, AlertRule, Counts, JobState, LaneLoad, Millis, Name, Resolution,
+    ScheduleView, StatsRow, TickOutcome, Timestamp, instant_text,
+};
+
+use crate::convert::state_name;
+
+/// The available jobs of one queue and kind.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Waiting {
+    available: u64,
+    /// The longest wait of a job that is not paused.
+    longest: Option<Millis>,
+    /// The same among the jobs that no worker accepts.
+    longest_unserved: Option<Millis>,
+}
+
+impl Waiting {
+    pub(super) fn of(lane: &LaneLoad, now: Timestamp) -> Self {
+        let longest = lane
+            .oldest
+            .filter(|_| !lane.paused)
+            .map(|since| now.saturating_sub(since));
+        Self {
+            available: lane.available,
+            longest,
+            longest_unserved: longest.filter(|_| !lane.served),
+        }
+    }
+
+    pub(super) fn add(&mut self, other: &Self) {
+        self.available += other.available;
+        self.longest = self.longest.max(other.longest);
+        self.longest_unserved = self.longest_unserved.max(other.longest_unserved);
+    }
+}
+
+/// What the rules of one tenant are evaluated against.
+#[derive(Default)]
+pub(super) struct Observations {
+    /// The time of day.
+    pub(super) now: Timestamp,
+    pub(super) minutes: Vec<StatsRow>,
+    /// By queue and kind.
+    pub(super) waiting: BTreeMap<(Name, Name), Waiting>,
+    /// The schedules that have a failed run or a missed tick.
+    pub(super) schedules: Vec<ScheduleView>,
+    /// The queues and kinds of notification jobs. Rules ignore them, so that a failing notification cannot cause another one.
+    pub(super) notifications: BTreeSet<(Name, Name)>,
+}
+
+fn readable(time: Millis) -> String {
+    muster_text::duration::show(Duration::from_secs(time / 1_000))
+}
+
+/// Names the jobs of a subject, as the end of a phrase such as "3 jobs".
+fn scope(rule: &AlertRule, subject: &str) -> String {
+    let name = |grouping, selected: &str| {
+        if rule.grouping == grouping {
+            subject.to_owned()
+        } else {
+            selected.to_owned()
+        }
+    };
+    let part = |prefix: &str, name: String| {
+        if name.is_empty() {
+            name
+        } else {
+            format!(" {prefix} {name}")
+        }
+    };
+    part("of kind", name(AlertGrouping::Kind, &rule.kind)) + &part("in queue", name(AlertGrouping::Queue, &rule.queue))
+}
+
+/// The problem of a schedule, if it has one. `from` is the time of day since which missed ticks count.
+pub(super) fn schedule_problem(schedule: &ScheduleView, from: Timestamp) -> Option<String> {
+    let name = &schedule.row.name;
+    let mut recent = schedule
+        .ticks
+        .records
+        .iter()
+        .rev()
+        .take_while(|record| record.at >= from);
+    let missed = recent.find_map(|record| match &record.outcome {
+        TickOutcome::Missed => Some(format!(
+            "Schedule {name} missed its tick at {}.",
+            instant_text(record.last)
+        )),
+        TickOutcome::Refused(reason) => Some(format!(
+            "The job of schedule {name} for {} was rejected: {reason}.",
+            instant_text(record.last)
+        )),
+        _ => None,
+    });
+    let failed = schedule
+        .ticks
+        .last_run
+        .as_ref()
+        .filter(|run| matches!(run.state, JobState::Dead | JobState::Expired));
+    let failed = failed.map(|run| {
+        format!(
+            "The latest run of schedule {name}, job {}, is {}.",
+            run.job,
+            state_name(run.state)
+        )
+    });
+    failed.or(missed).filter(|_| schedule.row.paused.is_none())
+}
+
+impl Observations {
+    /// The subject under which a rule counts a queue and kind, unless it ignores them.
+    fn subject(&self, rule: &AlertRule, queue: &Name, kind: &Name) -> Option<Name> {
+        let selects = |selected: &Name, name: &Name| selected.is_empty() || selected == name;
+        let is_selected = selects(&rule.queue, queue) && selects(&rule.kind, kind);
+        (is_selected && !self.notifications.contains(&(queue.clone(), kind.clone()))).then(|| match rule.grouping {
+            AlertGrouping::Kind => kind.clone(),
+            AlertGrouping::Queue => queue.clone(),
+            AlertGrouping::Total => Name::default(),
+        })
+    }
+
+    /// The subjects for which the rule's condition holds, each with a description of the problem.
+    pub(super) fn problems(&self, row: &AlertRow) -> BTreeMap<Name, String> {
+        let rule = &row.rule;
+        let from = self.now.saturating_sub(rule.window);
+        if rule.condition == AlertCondition::Schedule {
+            let selected = self.schedules.iter().filter(|schedule| {
+                let job = &schedule.row.spec.job;
+                (rule.schedule.is_empty() || rule.schedule == schedule.row.name)
+                    && self.subject(rule, &job.queue, &job.kind).is_some()
+            });
+            return selected
+                .filter_map(|schedule| Some((schedule.row.name.clone(), schedule_problem(schedule, from)?)))
+                .collect();
+        }
+        let mut subjects: BTreeMap<Name, (Counts, Waiting)> = BTreeMap::new();
+        let minutes = self
+            .minutes
+            .iter()
+            .filter(|minute| minute.from >= Resolution::Minute.floor(from));
+        for series in minutes.flat_map(|minute| &minute.series) {
+            if let Some(subject) = self.subject(rule, &series.queue, &series.kind) {
+                subjects.entry(subject).or_default().0.add(&series.counts);
+            }
+        }
+        for ((queue, kind), waiting) in &self.waiting {
+            if let Some(subject) = self.subject(rule, queue, kind) {
+                subjects.entry(subject).or_default().1.add(waiting);
+            }
+        }
+        let problems = subjects.into_iter().filter_map(|(subject, (counts, waiting))| {
+            let is_firing = row.firing.iter().any(|alert| alert.subject == subject);
+            let summary = problem(rule, &scope(rule, &subject), &counts, &waiting, is_firing)?;
+            Some((subject, summary))
+        });
+        problems.collect()
+    }
+}
+
+fn problem(rule: &AlertRule, scope: &str, counts: &Counts, waiting: &Waiting, is_firing: bool) -> Option<String> {
+    let window = readable(rule.window);
+    let cause = counts
+        .last_failure
+        .as_ref()
+        .map(|failure| format!(" The latest error is {:?} in job {}.", failure.class, failure.job));
+    let cause = cause.unwrap_or_default();
+    let (failed, attempts) = (counts.failed, counts.failed + counts.succeeded);
+    match rule.condition {
+        AlertCondition::FailureRate { percent, min_attempts } => {
+            // Backoff reduces the number of attempts, which must not resolve an alert while they still fail.
+            let is_enough = is_firing || attempts >= min_attempts.into();
+            (is_enough && failed * 100 > attempts * u64::from(percent))
+                .then(|| format!("{failed} of {attempts} attempts{scope} failed in the last {window}.{cause}"))
+        }
+        AlertCondition::DeadJobs(least) => (counts.dead >= least).then(|| {
+            let jobs = if counts.dead == 1 { "job" } else { "jobs" };
+            format!("{} {jobs}{scope} became dead in the last {window}.{cause}", counts.dead)
+        }),
+        AlertCondition::Latency(most) => waiting.longest.filter(|wait| *wait > most).map(|wait| {
+            format!(
+                "The oldest available job{scope} has waited for {}; the threshold is {}.",
+                readable(wait),
+                readable(most)
+            )
+        }),
+        AlertCondition::Backlog(most) => (waiting.available > most).then(|| {
+            format!(
+                "The number of available jobs{scope} is {}; the threshold is {most}.",
+                waiting.available
+            )
+        }),
+        AlertCondition::NoWorkers(most) => waiting.longest_unserved.filter(|wait| *wait > most).map(|wait| {
+            format!(
+                "No connected worker accepts jobs{scope}. The oldest has waited for {}.",
+                readable(wait)
+            )
+        }),
+        AlertCondition::Schedule => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use muster_core::{FiringAlert, Series, TenantId};
+
+    use super::*;
+
+    const NOW: Timestamp = 6_000_000;
+
+    fn row(condition: AlertCondition, grouping: AlertGrouping) -> AlertRow {
+        let none = Name::default;
+        let rule = AlertRule {
+            name: "rule".into(),
+            condition,
+            window: 120_000,
+            queue: none(),
+            kind: none(),
+            schedule: none(),
+            grouping,
+            notify: Vec::new(),
+        };
+        AlertRow {
+            tenant: TenantId(1),
+            rule,
+            revision: 1,
+            firing: Vec::new(),
+            silenced_until: 0,
+            silence_note: none(),
+        }
+    }
+
+    fn minute(age: Millis, kind: &str, failed: u64, succeeded: u64) -> StatsRow {
+        let counts = Counts {
+            failed,
+            succeeded,
+            ..Counts::default()
+        };
+        let series = vec![Series {
+            tenant: TenantId(1),
+            queue: "q".into(),
+            kind: kind.into(),
+            counts,
+        }];
+        StatsRow {
+            tenant: TenantId(1),
+            from: NOW - age,
+            minute: 0,
+            series,
+        }
+    }
+
+    #[test]
+    fn a_failure_rate_fires_per_kind_within_its_window_and_ignores_notifications() {
+        let minutes = vec![
+            minute(0, "mail", 6, 4),
+            minute(0, "sms", 2, 0),
+            minute(180_000, "old", 9, 0),
+            minute(0, "page", 9, 0),
+            minute(0, "ok", 0, 90),
+        ];
+        let seen = Observations {
+            now: NOW,
+            minutes,
+            notifications: [("q".into(), "page".into())].into(),
+            ..Observations::default()
+        };
+        let mut rule = row(
+            AlertCondition::FailureRate {
+                percent: 50,
+                min_attempts: 5,
+            },
+            AlertGrouping::Kind,
+        );
+        assert_eq!(
+            seen.problems(&rule),
+            [(
+                "mail".into(),
+                "6 of 10 attempts of kind mail failed in the last 2m.".to_owned()
+            )]
+            .into()
+        );
+
+        rule.firing.push(FiringAlert {
+            subject: "sms".into(),
+            since: 0,
+            summary: "".into(),
+        });
+        assert!(
+            seen.problems(&rule).contains_key("sms"),
+            "a firing alert does not need the minimum sample"
+        );
+        rule.rule.grouping = AlertGrouping::Total;
+        assert!(seen.problems(&rule).is_empty());
+    }
+
+    #[test]
+    fn waiting_jobs_are_compared_with_each_threshold() {
+        let waiting = Waiting {
+            available: 10,
+            longest: Some(9_000),
+            longest_unserved: Some(3_000),
+        };
+        let seen = Observations {
+            now: NOW,
+            waiting: [(("q".into(), "mail".into()), waiting)].into(),
+            ..Observations::default()
+        };
+        let fires = |condition| seen.problems(&row(condition, AlertGrouping::Queue)).contains_key("q");
+        assert!(fires(AlertCondition::Backlog(9)) && !fires(AlertCondition::Backlog(10)));
+        assert!(fires(AlertCondition::Latency(8_999)) && !fires(AlertCondition::Latency(9_000)));
+        assert!(fires(AlertCondition::NoWorkers(2_999)) && !fires(AlertCondition::NoWorkers(3_000)));
+    }
+}

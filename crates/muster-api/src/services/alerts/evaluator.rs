@@ -1,0 +1,212 @@
+//! Evaluates alert rules on the leader, and proposes the alerts that fire or resolve.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use muster_core::ranges::ALERTS_FIRING_MAX;
+use muster_core::{
+    AlertAction, AlertChange, AlertCommand, AlertCondition, AlertRow, Core, LaneLoad, Name, Resolution, ScheduleView,
+    StatsScope, TenantId, Timestamp,
+};
+use muster_raft::Role;
+use tokio::time::Instant;
+
+use super::conditions::{Observations, Waiting, schedule_problem};
+use super::notify::{EVENTS, Notice, Status, route};
+use crate::api::{Api, WeakApi};
+use crate::errors::Error;
+
+/// The pause between two evaluations.
+const INTERVAL: Duration = Duration::from_secs(2);
+/// The deadline for counting waiting jobs, and for evaluating one tenant.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The schedules that are examined under one lock of the state.
+const SCHEDULES_PER_LOCK: usize = 200;
+
+/// Evaluates all rules repeatedly, until the node stops.
+pub(crate) async fn evaluate(api: WeakApi) {
+    while let Some(api) = api.upgrade() {
+        let started = Instant::now();
+        if let Err(error) = api.evaluate_alerts().await {
+            tracing::warn!(%error, "could not evaluate the alert rules; retrying");
+        }
+        drop(api);
+        // With very many rules, evaluation takes at most a fifth of the time.
+        tokio::time::sleep(INTERVAL.max(started.elapsed().min(TIMEOUT) * 4)).await;
+    }
+}
+
+/// The first tenant after `tenant` that has rules.
+fn next_with_rules(core: &Core, tenant: TenantId) -> Option<TenantId> {
+    let mut later = core.alert_rules_after(Some((TenantId(tenant.0 + 1), Name::default())));
+    later.next().map(|row| row.tenant)
+}
+
+/// The queues and kinds of the jobs that alerts create in a tenant, directly or through event rules.
+fn notification_routes(core: &Core, tenant: TenantId) -> BTreeSet<(Name, Name)> {
+    let direct = core
+        .alert_rules(tenant)
+        .flat_map(|row| row.rule.notify.iter().map(route));
+    let on_events = core
+        .event_rules(tenant, Name::default())
+        .filter(|row| EVENTS.contains(&&*row.rule.event));
+    direct
+        .chain(on_events.map(|row| (row.rule.job.queue.clone(), row.rule.job.kind.clone())))
+        .collect()
+}
+
+impl Api {
+    async fn evaluate_alerts(&self) -> Result<(), Error> {
+        let is_leader = matches!(*self.raft().role().borrow(), Role::Leader { .. });
+        let mut next = self
+            .raft()
+            .read(|core| next_with_rules(core, TenantId(0)))
+            .filter(|_| is_leader);
+        if next.is_none() {
+            return Ok(());
+        }
+        let deadline = Instant::now() + TIMEOUT;
+        self.linearize(deadline).await?;
+        let mut waiting: BTreeMap<TenantId, BTreeMap<(Name, Name), Waiting>> = BTreeMap::new();
+        let now = self.raft().clock();
+        let add = |lane: LaneLoad| {
+            if lane.available > 0 {
+                let own = Waiting::of(&lane, now);
+                waiting
+                    .entry(lane.tenant)
+                    .or_default()
+                    .entry((lane.queue, lane.kind))
+                    .or_default()
+                    .add(&own);
+            }
+        };
+        self.visit_lanes(None, deadline, add).await?;
+        while let Some(tenant) = next {
+            self.evaluate_tenant(tenant, waiting.remove(&tenant).unwrap_or_default())
+                .await?;
+            next = self.raft().read(|core| next_with_rules(core, tenant));
+        }
+        Ok(())
+    }
+
+    async fn evaluate_tenant(&self, tenant: TenantId, waiting: BTreeMap<(Name, Name), Waiting>) -> Result<(), Error> {
+        let (deadline, now) = (Instant::now() + TIMEOUT, self.now());
+        let (rows, notifications) = self.raft().read(|core| {
+            (
+                core.alert_rules(tenant).cloned().collect::<Vec<_>>(),
+                notification_routes(core, tenant),
+            )
+        });
+        let earliest = |needs: fn(&AlertCondition) -> bool| {
+            let windows = rows
+                .iter()
+                .filter(|row| needs(&row.rule.condition))
+                .map(|row| row.rule.window);
+            windows.max().map(|window| now.saturating_sub(window))
+        };
+        let mut seen = Observations {
+            now,
+            waiting,
+            notifications,
+            ..Observations::default()
+        };
+        if let Some(from) = earliest(|condition| {
+            matches!(
+                condition,
+                AlertCondition::FailureRate { .. } | AlertCondition::DeadJobs(_)
+            )
+        }) {
+            let source = (StatsScope::Tenant(tenant), Resolution::Minute, from..now + 1);
+            seen.minutes = self.fold_stats(source, deadline, Vec::new(), Vec::push).await?;
+        }
+        if let Some(from) = earliest(|condition| *condition == AlertCondition::Schedule) {
+            seen.schedules = self.troubled_schedules(tenant, from).await;
+        }
+        let name = Name::from(self.tenant_name(tenant));
+        for row in &rows {
+            let changes = self.changes(&name, row, seen.problems(row))?;
+            if !changes.is_empty() {
+                let action = AlertAction::Transition {
+                    revision: row.revision,
+                    changes,
+                };
+                let command = AlertCommand {
+                    tenant: name.clone(),
+                    rule: row.rule.name.clone(),
+                    action,
+                };
+                // A rejection means that the rule or its tenant has been deleted.
+                self.raft().propose(command.into(), deadline).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn troubled_schedules(&self, tenant: TenantId, from: Timestamp) -> Vec<ScheduleView> {
+        let (mut troubled, mut after) = (Vec::new(), Name::default());
+        loop {
+            let page = self
+                .raft()
+                .read(|core| core.schedules_after(tenant, &after, SCHEDULES_PER_LOCK));
+            let Some(last) = page.last() else { return troubled };
+            after = last.row.name.clone();
+            troubled.extend(
+                page.into_iter()
+                    .filter(|schedule| schedule_problem(schedule, from).is_some()),
+            );
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// The differences between a rule's firing alerts and its current problems.
+    fn changes(
+        &self,
+        tenant: &Name,
+        row: &AlertRow,
+        mut problems: BTreeMap<Name, String>,
+    ) -> Result<Vec<AlertChange>, Error> {
+        let (now, offset) = (self.now(), self.raft().clock_offset());
+        let change = |status, subject: &Name, summary: &str, since| {
+            let notice = Notice {
+                id: rand::random(),
+                status,
+                tenant,
+                rule: &row.rule,
+                subject,
+                summary,
+                since,
+                at: now,
+            };
+            Ok(AlertChange {
+                subject: subject.clone(),
+                summary: (status == Status::Firing).then(|| summary.into()),
+                event: notice.event()?,
+                notifications: notice.jobs(self.webhooks(), 0)?,
+            })
+        };
+        let resolved: Vec<_> = row
+            .firing
+            .iter()
+            .filter(|alert| problems.remove(&alert.subject).is_none())
+            .collect();
+        let is_silenced = row.silenced_until > self.raft().clock();
+        let capacity = if is_silenced {
+            0
+        } else {
+            ALERTS_FIRING_MAX + resolved.len() - row.firing.len()
+        };
+        let resolved = resolved.into_iter().map(|alert| {
+            change(
+                Status::Resolved,
+                &alert.subject,
+                &alert.summary,
+                alert.since.saturating_add_signed(offset),
+            )
+        });
+        let fired = problems
+            .iter()
+            .take(capacity)
+            .map(|(subject, summary)| change(Status::Firing, subject, summary, now));
+        resolved.chain(fired).collect()
+    }
+}

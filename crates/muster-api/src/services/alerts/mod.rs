@@ -1,0 +1,166 @@
+//! `AlertService`: manages alert rules. The leader evaluates them in `evaluator`.
+
+mod conditions;
+mod evaluator;
+mod notify;
+mod rule;
+
+use muster_core::ranges::SPAN_MAX;
+use muster_core::{AlertAction, AlertCommand, AlertRow, Command, Name, Refusal};
+use muster_proto::v1;
+
+pub(crate) use self::evaluator::evaluate;
+pub use self::notify::{ALERTS_QUEUE, WEBHOOK_LABEL, Webhook, WebhookFormat};
+use self::notify::{Notice, Status};
+use crate::api::Api;
+use crate::bounds::NOTE_BYTES_MAX;
+use crate::caller::Caller;
+use crate::errors::Error;
+use crate::validate;
+
+const LISTED_MAX: usize = 1_000;
+
+impl Api {
+    fn webhook_names(&self, tenant: &Name) -> Vec<Name> {
+        let usable = self.webhooks().iter().filter(|webhook| webhook.serves(tenant));
+        usable.map(|webhook| webhook.name.clone()).collect()
+    }
+
+    async fn change_alert_rule(&self, caller: Caller, name: &str, action: AlertAction) -> Result<(), Error> {
+        let command = AlertCommand {
+            tenant: caller.tenant.clone(),
+            rule: validate::name("name", name)?,
+            action,
+        };
+        self.require_upgrade("alert", caller.deadline).await?;
+        self.done(command.into(), caller).await
+    }
+
+    pub(crate) async fn set_alert_rule(
+        &self,
+        caller: Caller,
+        request: v1::SetAlertRuleRequest,
+    ) -> Result<v1::SetAlertRuleResponse, Error> {
+        let rule = rule::validated(request.rule.unwrap_or_default(), &self.webhook_names(&caller.tenant));
+        let rule = rule.map_err(|violation| violation.within("rule"))?;
+        self.change_alert_rule(caller, &rule.name.clone(), AlertAction::Set(rule))
+            .await?;
+        Ok(v1::SetAlertRuleResponse {})
+    }
+
+    pub(crate) async fn delete_alert_rule(
+        &self,
+        caller: Caller,
+        request: v1::DeleteAlertRuleRequest,
+    ) -> Result<v1::DeleteAlertRuleResponse, Error> {
+        self.change_alert_rule(caller, &request.name, AlertAction::Delete)
+            .await?;
+        Ok(v1::DeleteAlertRuleResponse {})
+    }
+
+    pub(crate) async fn silence_alert_rule(
+        &self,
+        caller: Caller,
+        request: v1::SilenceAlertRuleRequest,
+    ) -> Result<v1::SilenceAlertRuleResponse, Error> {
+        let duration = request
+            .duration
+            .ok_or_else(|| validate::required("duration", "up to 31 days, or 0 to end the silence"))?;
+        let action = AlertAction::Silence {
+            duration: validate::span("duration", Some(&duration), 0, SPAN_MAX, 0)?,
+            note: validate::text("note", &request.note, NOTE_BYTES_MAX)?,
+        };
+        self.change_alert_rule(caller, &request.name, action).await?;
+        Ok(v1::SilenceAlertRuleResponse {})
+    }
+
+    pub(crate) async fn test_alert_rule(
+        &self,
+        caller: Caller,
+        request: v1::TestAlertRuleRequest,
+    ) -> Result<v1::TestAlertRuleResponse, Error> {
+        let name = validate::name("name", &request.name)?;
+        self.linearize(caller.deadline).await?;
+        let tenant = self.tenant_of_read(&caller.tenant)?;
+        let row = self
+            .raft()
+            .read(|core| core.alert_rules(tenant).find(|row| row.rule.name == name).cloned());
+        let row = row.ok_or_else(|| Refusal::NotFound {
+            what: "the alert rule".into(),
+            name: name.clone(),
+        })?;
+        if row.rule.notify.is_empty() {
+            return Err(validate::required("notify", "a rule with at least one destination").into());
+        }
+        let now = self.now();
+        let notice = Notice {
+            id: caller.request.0,
+            status: Status::Test,
+            tenant: &caller.tenant,
+            rule: &row.rule,
+            subject: "",
+            summary: "This is a test notification.",
+            since: now,
+            at: now,
+        };
+        let jobs = notice.jobs(self.webhooks(), self.raft().read(|core| core.meta().applied))?;
+        let job_ids = jobs.iter().map(|job| job.id.to_string()).collect();
+        // The ids of the jobs follow from the request, which makes a retry harmless.
+        let command = AlertCommand {
+            tenant: caller.tenant.clone(),
+            rule: name,
+            action: AlertAction::Test(jobs),
+        };
+        self.propose(Command::from(command), caller.deadline).await?;
+        Ok(v1::TestAlertRuleResponse { job_ids })
+    }
+
+    pub(crate) async fn list_alerts(
+        &self,
+        caller: Caller,
+        request: v1::ListAlertsRequest,
+    ) -> Result<v1::ListAlertsResponse, Error> {
+        let read = self.begin_read(request.consistency, caller.deadline).await?;
+        let tenant = self.tenant_or_all(&caller, request.all_tenants)?;
+        let mut rows: Vec<AlertRow> = self.raft().read(|core| {
+            let from = core.alert_rules_after(tenant.map(|tenant| (tenant, Name::default())));
+            let own = from.take_while(|row| tenant.is_none_or(|tenant| row.tenant == tenant));
+            own.filter(|row| !request.firing_only || !row.firing.is_empty())
+                .take(LISTED_MAX + 1)
+                .cloned()
+                .collect()
+        });
+        let more = rows.len() > LISTED_MAX;
+        rows.truncate(LISTED_MAX);
+        Ok(v1::ListAlertsResponse {
+            rules: rows.iter().map(|row| self.rule_status(row)).collect(),
+            more,
+            webhooks: self
+                .webhook_names(&caller.tenant)
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
+            freshness: read.freshness(),
+        })
+    }
+
+    fn rule_status(&self, row: &AlertRow) -> v1::AlertRuleStatus {
+        let (time, is_silenced) = (self.time_of_day(), row.silenced_until > self.raft().clock());
+        let firing = row.firing.iter().map(|alert| v1::FiringAlert {
+            subject: alert.subject.to_string(),
+            since: time.of(alert.since),
+            summary: alert.summary.to_string(),
+        });
+        v1::AlertRuleStatus {
+            tenant: self.tenant_name(row.tenant),
+            rule: Some(rule::described(&row.rule)),
+            firing: firing.collect(),
+            silenced_until: time.of(row.silenced_until).filter(|_| is_silenced),
+            silence_note: if is_silenced {
+                row.silence_note.to_string()
+            } else {
+                String::new()
+            },
+        }
+    }
+}

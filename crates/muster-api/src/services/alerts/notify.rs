@@ -1,0 +1,233 @@
+//! Builds the event and the notification jobs for a change of an alert.
+//!
+//! A webhook notification is a job of the system tenant, which the nodes' webhook workers deliver. Its tenant can therefore neither forge nor
+//! block it, and its failures do not count in that tenant's statistics.
+
+use muster_core::{
+    AlertCondition, AlertDestination, AlertGrouping, AlertRule, JobId, JobSpec, LogIndex, Millis, Name, NewEvent,
+    Origin, SYSTEM_TENANT, Timestamp, instant_text,
+};
+use muster_proto::v1;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::convert;
+use crate::errors::Violation;
+use crate::validate::{self, Context};
+
+/// The queue of webhook notifications, and the default queue of other notifications.
+pub const ALERTS_QUEUE: &str = "alerts";
+/// The worker label that a webhook's jobs require. Its value is the webhook's name, which is also the kind of its jobs.
+pub const WEBHOOK_LABEL: &str = "muster.webhook";
+/// The names of the events that alerts publish.
+pub(super) const EVENTS: [&str; 2] = ["muster.alert.firing", "muster.alert.resolved"];
+
+/// A notification that has not been delivered after this time expires.
+const DELIVERY_MAX: Millis = 24 * 3_600_000;
+const PAYLOAD_BYTES_MAX: u32 = 64 << 10;
+
+/// The format of a webhook's request body.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum WebhookFormat {
+    /// A JSON object that describes the alert.
+    #[default]
+    Json,
+    /// A message for Slack's incoming webhooks and compatible services.
+    Slack,
+}
+
+/// A webhook that alert rules can name.
+#[derive(Clone, Debug)]
+pub struct Webhook {
+    /// The name.
+    pub name: Name,
+    /// The format of the request body.
+    pub format: WebhookFormat,
+    /// The tenants that may use it; empty means all.
+    pub tenants: Vec<Name>,
+}
+
+impl Webhook {
+    pub(super) fn serves(&self, tenant: &Name) -> bool {
+        self.tenants.is_empty() || self.tenants.contains(tenant)
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Status {
+    Firing,
+    Resolved,
+    Test,
+}
+
+/// A change of an alert, as its recipients see it. The times are times of day.
+pub(super) struct Notice<'a> {
+    /// Unique to this change.
+    pub(super) id: u128,
+    pub(super) status: Status,
+    pub(super) tenant: &'a Name,
+    pub(super) rule: &'a AlertRule,
+    pub(super) subject: &'a str,
+    pub(super) summary: &'a str,
+    pub(super) since: Timestamp,
+    pub(super) at: Timestamp,
+}
+
+/// The queue and kind of the jobs that deliver notifications to a destination.
+pub(super) fn route(destination: &AlertDestination) -> (Name, Name) {
+    match destination {
+        AlertDestination::Webhook(name) => (ALERTS_QUEUE.into(), name.clone()),
+        AlertDestination::Job { queue, kind } => (queue.clone(), kind.clone()),
+    }
+}
+
+impl Notice<'_> {
+    fn status(&self) -> &'static str {
+        match self.status {
+            Status::Firing => "firing",
+            Status::Resolved => "resolved",
+            Status::Test => "test",
+        }
+    }
+
+    fn body(&self) -> Value {
+        let rule = self.rule;
+        let condition = match rule.condition {
+            AlertCondition::FailureRate { .. } => "failure_rate",
+            AlertCondition::DeadJobs(_) => "dead_jobs",
+            AlertCondition::Latency(_) => "latency",
+            AlertCondition::Backlog(_) => "backlog",
+            AlertCondition::NoWorkers(_) => "no_workers",
+            AlertCondition::Schedule => "schedule",
+        };
+        let per_schedule = rule.condition == AlertCondition::Schedule;
+        let name = |is_subject: bool, selected: &str| {
+            let name = if is_subject && !self.subject.is_empty() {
+                self.subject
+            } else {
+                selected
+            };
+            (!name.is_empty()).then(|| name.to_owned())
+        };
+        json!({
+            "id": JobId(self.id).to_string(),
+            "status": self.status(),
+            "tenant": self.tenant,
+            "rule": rule.name,
+            "condition": condition,
+            "queue": name(!per_schedule && rule.grouping == AlertGrouping::Queue, &rule.queue),
+            "kind": name(!per_schedule && rule.grouping == AlertGrouping::Kind, &rule.kind),
+            "schedule": name(per_schedule, &rule.schedule),
+            "summary": self.summary,
+            "since": instant_text(self.since),
+            "at": instant_text(self.at),
+        })
+    }
+
+    fn slack_body(&self) -> Value {
+        let (status, since) = (
+            self.status().to_uppercase(),
+            instant_text(self.since - self.since % 1_000),
+        );
+        let text = format!(
+            "[{status}] {} (tenant {}, since {since}): {}",
+            self.rule.name, self.tenant, self.summary
+        );
+        // Slack treats these three characters as markup for links and mentions.
+        let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+        json!({ "text": text, "mrkdwn": false, "unfurl_links": false })
+    }
+
+    /// Validates a job of `tenant` that carries `body`. `position` distinguishes it from the other jobs of this notice.
+    fn spec(
+        &self,
+        tenant: &Name,
+        position: u64,
+        body: &Value,
+        job: v1::JobSpec,
+        applied: LogIndex,
+    ) -> Result<JobSpec, Violation> {
+        let mut context = Context::new(self.at, applied);
+        context.serve(tenant, PAYLOAD_BYTES_MAX);
+        let payload = v1::Payload {
+            data: body.to_string().into(),
+            content_type: "application/json".to_owned(),
+            ..v1::Payload::default()
+        };
+        let id = JobId(self.id).replayed(position).to_string();
+        let spec = validate::job_spec(
+            v1::JobSpec {
+                id,
+                payload: Some(payload),
+                ..job
+            },
+            &mut context,
+        )?;
+        Ok(JobSpec {
+            origin: Origin::Alert,
+            ..spec
+        })
+    }
+
+    pub(super) fn event(&self) -> Result<NewEvent, Violation> {
+        let call = v1::JobSpec {
+            kind: EVENTS[usize::from(self.status == Status::Resolved)].to_owned(),
+            metadata: [
+                ("rule".to_owned(), self.rule.name.to_string()),
+                ("subject".to_owned(), self.subject.to_owned()),
+            ]
+            .into(),
+            ..v1::JobSpec::default()
+        };
+        let call = self.spec(self.tenant, 0, &self.body(), call, 0)?;
+        Ok(NewEvent::new(
+            JobId(self.id).to_string().into(),
+            self.rule.name.clone(),
+            0,
+            call,
+        ))
+    }
+
+    /// One job per destination. A webhook that the tenant may no longer use gets none.
+    pub(super) fn jobs(&self, webhooks: &[Webhook], applied: LogIndex) -> Result<Vec<JobSpec>, Violation> {
+        let mut jobs = Vec::new();
+        for (position, destination) in (1..).zip(&self.rule.notify) {
+            let (queue, kind) = route(destination);
+            // The key delivers an alert's resolution after its firing.
+            let alert = blake3::hash(format!("{} {} {} {kind}", self.tenant, self.rule.name, self.subject).as_bytes());
+            let mut job = v1::JobSpec {
+                queue: queue.to_string(),
+                kind: kind.to_string(),
+                ordering_key: if self.status == Status::Test {
+                    String::new()
+                } else {
+                    format!("alert:{}", &alert.to_hex()[..16])
+                },
+                deadline: Some(convert::millis(DELIVERY_MAX)),
+                ..v1::JobSpec::default()
+            };
+            let (tenant, body) = match destination {
+                AlertDestination::Job { .. } => (self.tenant.clone(), self.body()),
+                AlertDestination::Webhook(name) => {
+                    let Some(webhook) = webhooks
+                        .iter()
+                        .find(|webhook| webhook.name == *name && webhook.serves(self.tenant))
+                    else {
+                        tracing::warn!(tenant = %self.tenant, rule = %self.rule.name, webhook = %name, "an alert was not sent, because this node's configuration does not define its webhook");
+                        continue;
+                    };
+                    job.required_labels.insert(WEBHOOK_LABEL.to_owned(), name.to_string());
+                    let body = if webhook.format == WebhookFormat::Slack {
+                        self.slack_body()
+                    } else {
+                        self.body()
+                    };
+                    (SYSTEM_TENANT.into(), body)
+                }
+            };
+            jobs.push(self.spec(&tenant, position, &body, job, applied)?);
+        }
+        Ok(jobs)
+    }
+}

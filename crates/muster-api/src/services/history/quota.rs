@@ -1,0 +1,144 @@
+//! Sets history quotas, and enforces them on the leader by purging each tenant's oldest finished jobs.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use muster_core::{HistoryCommand, HistoryQuotaRow, JobFilter, LogIndex, SettingsCommand, TenantId};
+use muster_proto::v1;
+use muster_raft::Role;
+use tokio::time::Instant;
+
+use crate::api::{Api, WeakApi};
+use crate::caller::Caller;
+use crate::errors::Error;
+use crate::services::jobs::list::HISTORY_BUDGET;
+use crate::validate;
+
+/// The pause between two checks.
+const INTERVAL: Duration = Duration::from_secs(2);
+/// The deadline for reading one page, and for a proposal.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The jobs that are read at a time. Each can have a payload of several MiB.
+const PAGE: usize = 32;
+/// Measuring reads up to a whole quota, so it is repeated only after the history has grown by this fraction of the quota.
+const GROWTH_DIVISOR: u64 = 10;
+
+/// The last measurement of each tenant: its quota row at that time, and the size that remained.
+type Measured = BTreeMap<TenantId, (HistoryQuotaRow, u64)>;
+
+/// Enforces all quotas repeatedly, until the node stops.
+pub(crate) async fn enforce(api: WeakApi) {
+    let mut measured = Measured::new();
+    while let Some(api) = api.upgrade() {
+        if let Err(error) = api.enforce_history_quotas(&mut measured).await {
+            tracing::warn!(%error, "could not enforce a history quota; retrying");
+        }
+        drop(api);
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+fn needs_measuring(quota: &HistoryQuotaRow, last: Option<&(HistoryQuotaRow, u64)>) -> bool {
+    let last = last.filter(|(then, _)| then.bytes_max == quota.bytes_max && then.added <= quota.added);
+    last.is_none_or(|(then, size)| {
+        let growth = quota.added - then.added;
+        size + growth > quota.bytes_max && growth >= quota.bytes_max / GROWTH_DIVISOR
+    })
+}
+
+impl Api {
+    pub(crate) async fn set_history_quota(
+        &self,
+        caller: Caller,
+        request: v1::SetHistoryQuotaRequest,
+    ) -> Result<v1::SetHistoryQuotaResponse, Error> {
+        let tenant = validate::name("name", &request.name)?;
+        self.require_upgrade("history quota", caller.deadline).await?;
+        self.done(
+            SettingsCommand::SetHistoryQuota {
+                tenant,
+                bytes_max: request.bytes_max,
+            }
+            .into(),
+            caller,
+        )
+        .await?;
+        Ok(v1::SetHistoryQuotaResponse {})
+    }
+
+    pub(crate) async fn get_history_quota(
+        &self,
+        caller: Caller,
+        _: v1::GetHistoryQuotaRequest,
+    ) -> Result<v1::GetHistoryQuotaResponse, Error> {
+        self.linearize(caller.deadline).await?;
+        let tenant = self.tenant_of_read(&caller.tenant)?;
+        let bytes_max = self
+            .raft()
+            .read(|core| core.history_quota(tenant).map_or(0, |quota| quota.bytes_max));
+        Ok(v1::GetHistoryQuotaResponse { bytes_max })
+    }
+
+    async fn enforce_history_quotas(&self, measured: &mut Measured) -> Result<(), Error> {
+        if !matches!(*self.raft().role().borrow(), Role::Leader { .. }) {
+            measured.clear();
+            return Ok(());
+        }
+        let due: Vec<HistoryQuotaRow> = self.raft().read(|core| {
+            measured.retain(|tenant, _| core.history_quota(*tenant).is_some());
+            core.history_quotas()
+                .filter(|quota| needs_measuring(quota, measured.get(&quota.tenant)))
+                .copied()
+                .collect()
+        });
+        for quota in due {
+            let (size, excess) = self.measure_history(quota).await?;
+            let deadline = Instant::now() + TIMEOUT;
+            self.linearize(deadline).await?;
+            // An operator may have raised the quota while the history was being measured.
+            let is_current = self.raft().read(|core| {
+                core.history_quota(quota.tenant)
+                    .is_some_and(|now| now.bytes_max == quota.bytes_max)
+            });
+            if let Some(as_of) = excess.filter(|_| is_current) {
+                let tenant = self.tenant_name(quota.tenant);
+                tracing::info!(
+                    tenant,
+                    quota = quota.bytes_max,
+                    "the history exceeds its quota; removing the oldest finished jobs"
+                );
+                let purge = HistoryCommand::Purge {
+                    tenant: tenant.into(),
+                    filter: JobFilter {
+                        as_of,
+                        ..JobFilter::default()
+                    },
+                };
+                self.propose(purge.into(), deadline).await?;
+            }
+            measured.insert(quota.tenant, (quota, size));
+        }
+        Ok(())
+    }
+
+    /// Sums the newest jobs that fit into the quota. Also returns the log index at which the first job that does not fit finished.
+    async fn measure_history(&self, quota: HistoryQuotaRow) -> Result<(u64, Option<LogIndex>), Error> {
+        let (mut size, mut cursor) = (0, None);
+        loop {
+            let read = move |store: &muster_store::StateStore| {
+                store.history_list(quota.tenant, &JobFilter::default(), cursor, PAGE, HISTORY_BUDGET)
+            };
+            let (jobs, next) = self.ended(Instant::now() + TIMEOUT, read).await?;
+            for job in jobs {
+                if size + job.history_bytes() > quota.bytes_max {
+                    return Ok((size, Some(job.changed_index)));
+                }
+                size += job.history_bytes();
+            }
+            cursor = next;
+            if cursor.is_none() {
+                return Ok((size, None));
+            }
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Reads the two sources of statistics: the stored intervals, and the current load of the lanes.
+
+use std::ops::Range;
+
+use muster_core::{Core, LaneLoad, Resolution, StatsRow, StatsScope, TenantId, Timestamp};
+use tokio::time::Instant;
+
+use crate::api::Api;
+use crate::errors::Error;
+
+/// The lanes that are examined under one lock of the state.
+const LANES_PER_LOCK: usize = 2_000;
+
+impl Api {
+    /// The cluster's current time of day, by which intervals are labelled.
+    pub(crate) fn now(&self) -> Timestamp {
+        let clock = self.raft().clock().saturating_add_signed(self.raft().clock_offset());
+        clock.max(self.raft().read(Core::time_of_day))
+    }
+
+    /// Folds the statistics of `period` into `state`. An interval can arrive in several rows.
+    pub(crate) async fn fold_stats<S: Send + 'static>(
+        &self,
+        (scope, resolution, period): (StatsScope, Resolution, Range<Timestamp>),
+        deadline: Instant,
+        mut state: S,
+        add: impl Fn(&mut S, StatsRow) + Send + 'static,
+    ) -> Result<S, Error> {
+        let recent = self.raft().read(|core| core.recent_stats(scope));
+        self.ended(deadline, move |store| {
+            store.statistics(resolution, period, recent, &mut |row| add(&mut state, row))?;
+            Ok(state)
+        })
+        .await
+    }
+
+    /// Visits the lanes of one tenant, or of all, in steps that are short enough not to delay `apply`.
+    pub(crate) async fn visit_lanes(
+        &self,
+        tenant: Option<TenantId>,
+        deadline: Instant,
+        mut visit: impl FnMut(LaneLoad) + Send,
+    ) -> Result<(), Error> {
+        let mut position = Some(0);
+        while let Some(from) = position {
+            if Instant::now() >= deadline {
+                return Err(Error::DeadlinePassed("timed out counting live jobs"));
+            }
+            let (loads, next) = self.raft().read(|core| core.lane_loads(tenant, from, LANES_PER_LOCK));
+            loads.into_iter().for_each(&mut visit);
+            position = next;
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,250 @@
+//! Alert rules and their replicated state.
+//!
+//! The leader evaluates the rules and proposes each change between firing and resolved. A proposal names the revision of the rule that it
+//! was computed from, so a duplicate or a proposal of a deposed leader changes nothing, and each alert fires and resolves once.
+
+mod row;
+#[cfg(test)]
+mod tests;
+
+use serde::{Deserialize, Serialize};
+
+pub use row::{AlertCondition, AlertDestination, AlertGrouping, AlertRow, AlertRule, FiringAlert};
+
+use crate::apply::out_of_range;
+use crate::command::Command;
+use crate::core::Core;
+use crate::event::{EventCommand, NewEvent};
+use crate::hash::{Effect, digest, text};
+use crate::ids::{LogIndex, Millis, Name, TenantId};
+use crate::job::JobSpec;
+use crate::level::THIRD_RELEASE;
+use crate::ranges::{self, ALERT_DESTINATIONS_MAX, ALERT_RULES_MAX, ALERT_WINDOW, ALERTS_FIRING_MAX, SPAN_MAX};
+use crate::reply::{Refusal, Reply};
+
+/// A change to one alert rule of a tenant.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AlertCommand {
+    /// The tenant.
+    pub tenant: Name,
+    /// The name of the rule.
+    pub rule: Name,
+    /// The change.
+    pub action: AlertAction,
+}
+
+/// A change to an alert rule or its state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AlertAction {
+    /// Creates or replaces the rule. Its firing alerts remain until the next evaluation resolves them.
+    Set(AlertRule),
+    /// Deletes the rule and its alerts, without notifications.
+    Delete,
+    /// Prevents new alerts for a time; 0 ends the silence. Firing alerts still resolve.
+    Silence {
+        /// The length of the silence.
+        duration: Millis,
+        /// The reason.
+        note: Name,
+    },
+    /// Fires and resolves alerts. It does nothing unless the rule is at `revision`.
+    Transition {
+        /// The revision that the leader evaluated.
+        revision: LogIndex,
+        /// The changes.
+        changes: Vec<AlertChange>,
+    },
+    /// Enqueues test notifications without changing the rule's state.
+    Test(Vec<JobSpec>),
+}
+
+/// An alert that starts to fire or resolves.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AlertChange {
+    /// As in [`FiringAlert`].
+    pub subject: Name,
+    /// The description of the problem, or `None` if the alert resolves.
+    pub summary: Option<Name>,
+    /// The event to publish in the tenant. It is dropped if the tenant's quota or memory rejects it.
+    pub event: NewEvent,
+    /// The notification jobs. Quotas do not apply to them, because a full queue is a reason for an alert.
+    pub notifications: Vec<JobSpec>,
+}
+
+impl From<AlertCommand> for Command {
+    fn from(command: AlertCommand) -> Self {
+        Self::Alert(Box::new(command))
+    }
+}
+
+impl AlertCommand {
+    /// The jobs and events that it carries.
+    pub(crate) fn specs(&self) -> Vec<&JobSpec> {
+        match &self.action {
+            AlertAction::Test(jobs) => jobs.iter().collect(),
+            AlertAction::Transition { changes, .. } => changes
+                .iter()
+                .flat_map(|change| change.notifications.iter().chain([&change.event.call]))
+                .collect(),
+            _ => Vec::new(),
+        }
+    }
+}
+
+impl AlertRule {
+    fn check(&self) -> Result<(), Refusal> {
+        if !ALERT_WINDOW.contains(&self.window) {
+            return Err(out_of_range(
+                "rule.window",
+                format!("{} ms", self.window),
+                "1 minute to 6 hours",
+            ));
+        }
+        if self.notify.len() > ALERT_DESTINATIONS_MAX {
+            let allowed = format!("at most {ALERT_DESTINATIONS_MAX} destinations");
+            return Err(out_of_range(
+                "rule.notify",
+                format!("a list of {}", self.notify.len()),
+                &allowed,
+            ));
+        }
+        if let AlertCondition::FailureRate { percent, .. } = self.condition {
+            ranges::check("rule.failure_rate.percent", percent, &(0..=99))?;
+        }
+        Ok(())
+    }
+}
+
+impl Core {
+    /// The alert rules of a tenant, by name.
+    pub fn alert_rules(&self, tenant: TenantId) -> impl Iterator<Item = &AlertRow> {
+        self.alerts
+            .between((tenant, Name::default()), (TenantId(tenant.0 + 1), Name::default()))
+    }
+
+    /// The alert rules of all tenants that follow the given tenant and rule.
+    pub fn alert_rules_after(&self, after: Option<(TenantId, Name)>) -> impl Iterator<Item = &AlertRow> {
+        self.alerts.after(after)
+    }
+
+    pub(crate) fn alert_command(&mut self, command: AlertCommand) -> Result<Reply, Refusal> {
+        self.needs_level(THIRD_RELEASE)?;
+        let key = (self.owner(&command.tenant)?, command.rule.clone());
+        let row = match (command.action, self.alerts.get(&key).cloned()) {
+            (AlertAction::Set(rule), current) => self.with_rule(
+                key.0,
+                current,
+                AlertRule {
+                    name: command.rule,
+                    ..rule
+                },
+            )?,
+            (_, None) => {
+                return Err(Refusal::NotFound {
+                    what: "the alert rule".into(),
+                    name: command.rule,
+                });
+            }
+            (AlertAction::Delete, Some(_)) => {
+                self.alerts.remove(&key);
+                self.effects.note(Effect::AlertSet, key.0.0, text(&key.1));
+                return Ok(Reply::Done);
+            }
+            (AlertAction::Test(jobs), Some(_)) => {
+                if let Some((_, refusal)) = self.first_refusal(&jobs, None) {
+                    return Err(refusal);
+                }
+                self.notify(jobs);
+                return Ok(Reply::Done);
+            }
+            (AlertAction::Silence { duration, .. }, Some(_)) if duration > SPAN_MAX => {
+                return Err(out_of_range("duration", format!("{duration} ms"), "at most 31 days"));
+            }
+            (AlertAction::Silence { duration, note }, Some(row)) => AlertRow {
+                silenced_until: if duration == 0 { 0 } else { self.meta.now + duration },
+                silence_note: note,
+                ..row
+            },
+            (AlertAction::Transition { revision, .. }, Some(row)) if revision != row.revision => {
+                return Ok(Reply::Done);
+            }
+            (AlertAction::Transition { changes, .. }, Some(mut row)) => {
+                changes
+                    .into_iter()
+                    .for_each(|change| self.change_alert(&mut row, change));
+                row
+            }
+        };
+        self.effects.note(Effect::AlertSet, key.0.0, digest(&row));
+        let revision = (row.revision + 1).max(self.entry.index);
+        self.alerts.insert(AlertRow { revision, ..row });
+        Ok(Reply::Done)
+    }
+
+    fn with_rule(&self, tenant: TenantId, current: Option<AlertRow>, rule: AlertRule) -> Result<AlertRow, Refusal> {
+        rule.check()?;
+        if let Some(row) = current {
+            return Ok(AlertRow { rule, ..row });
+        }
+        if self.alert_rules(tenant).count() >= ALERT_RULES_MAX {
+            let allowed = format!("at most {ALERT_RULES_MAX} alert rules per tenant");
+            return Err(out_of_range("rule.name", &rule.name, &allowed));
+        }
+        Ok(AlertRow {
+            tenant,
+            rule,
+            revision: 0,
+            firing: Vec::new(),
+            silenced_until: 0,
+            silence_note: Name::default(),
+        })
+    }
+
+    fn change_alert(&mut self, row: &mut AlertRow, change: AlertChange) {
+        let AlertChange {
+            subject,
+            summary,
+            mut event,
+            notifications,
+        } = change;
+        let since = self.meta.now;
+        let may_fire = row.silenced_until <= since && row.firing.len() < ALERTS_FIRING_MAX;
+        match (
+            row.firing.binary_search_by(|alert| alert.subject.cmp(&subject)),
+            summary,
+        ) {
+            (Err(at), Some(summary)) if may_fire => row.firing.insert(
+                at,
+                FiringAlert {
+                    subject,
+                    since,
+                    summary,
+                },
+            ),
+            (Ok(at), None) => drop(row.firing.remove(at)),
+            _ => return,
+        }
+        // The revision already prevents duplicates.
+        event.call.history_searched = self.entry.index;
+        let _rejected = self.event_command(EventCommand::Publish(event));
+        self.notify(notifications);
+    }
+
+    fn notify(&mut self, jobs: Vec<JobSpec>) {
+        for job in jobs {
+            if self.known_number(job.id).is_none() && job.options.check().is_ok() {
+                self.accept_promised(job);
+            }
+        }
+    }
+
+    pub(crate) fn forget_alerts_of(&mut self, tenant: TenantId) {
+        for name in self
+            .alert_rules(tenant)
+            .map(|row| row.rule.name.clone())
+            .collect::<Vec<_>>()
+        {
+            self.alerts.remove(&(tenant, name));
+        }
+    }
+}

@@ -1,0 +1,93 @@
+use crate::testing::*;
+use crate::*;
+
+fn send(bed: &mut Harness, action: AlertAction) -> Reply {
+    bed.one(
+        AlertCommand {
+            tenant: "default".into(),
+            rule: "backlog".into(),
+            action,
+        }
+        .into(),
+    )
+}
+
+fn with_rule() -> Harness {
+    let mut bed = Harness::new();
+    let rule = AlertRule {
+        name: "backlog".into(),
+        condition: AlertCondition::Backlog(0),
+        window: 60_000,
+        queue: "".into(),
+        kind: "".into(),
+        schedule: "".into(),
+        grouping: AlertGrouping::Kind,
+        notify: Vec::new(),
+    };
+    assert_eq!(send(&mut bed, AlertAction::Set(rule)), Reply::Done);
+    bed
+}
+
+fn row(bed: &Harness) -> AlertRow {
+    bed.core.alert_rules(TenantId(1)).next().unwrap().clone()
+}
+
+/// A transition from the current revision, whose notification is the job `id`.
+fn transition(bed: &Harness, firing: bool, id: u128) -> AlertAction {
+    let change = AlertChange {
+        subject: "mail".into(),
+        summary: firing.then(|| "too many".into()),
+        event: NewEvent::new(id.to_string().into(), "".into(), 0, job(1_000 + id)),
+        notifications: vec![job(id)],
+    };
+    AlertAction::Transition {
+        revision: row(bed).revision,
+        changes: vec![change],
+    }
+}
+
+/// The numbers of events and notifications that the action causes.
+fn effects(bed: &mut Harness, action: AlertAction) -> (usize, usize) {
+    assert_eq!(send(bed, action), Reply::Done);
+    let events = bed.events.iter().filter(|event| matches!(event, Event::Published(_)));
+    (events.count(), bed.made().len())
+}
+
+#[test]
+fn an_alert_fires_once_and_resolves_once_whatever_two_leaders_propose() {
+    let mut bed = with_rule();
+    let (fire, of_other_leader) = (transition(&bed, true, 1), transition(&bed, true, 2));
+    assert_eq!(effects(&mut bed, fire.clone()), (1, 1));
+    assert_eq!(effects(&mut bed, fire), (0, 0));
+    let resolve = transition(&bed, false, 3);
+    assert_eq!(effects(&mut bed, resolve.clone()), (1, 1));
+    assert_eq!(effects(&mut bed, resolve), (0, 0));
+    assert_eq!(effects(&mut bed, of_other_leader), (0, 0), "it arrives late");
+    assert!(row(&bed).firing.is_empty());
+}
+
+#[test]
+fn a_silence_holds_back_new_alerts_until_it_ends() {
+    let mut bed = with_rule();
+    send(
+        &mut bed,
+        AlertAction::Silence {
+            duration: 1_000,
+            note: "".into(),
+        },
+    );
+    let fire = transition(&bed, true, 1);
+    assert_eq!(effects(&mut bed, fire), (0, 0));
+    bed.now += 1_000;
+    let fire = transition(&bed, true, 2);
+    assert_eq!(effects(&mut bed, fire), (1, 1));
+}
+
+#[test]
+fn a_full_quota_does_not_block_the_notification() {
+    let mut bed = with_rule();
+    bed.jobs_max(1);
+    bed.enqueue(job(9));
+    let fire = transition(&bed, true, 1);
+    assert_eq!(effects(&mut bed, fire).1, 1);
+}

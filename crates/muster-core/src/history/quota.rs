@@ -1,0 +1,73 @@
+//! Quotas on the size of a tenant's history.
+//!
+//! `apply` cannot see the history, so it only counts what is added. The leader uses that count to decide when to measure, and proposes a purge.
+
+use serde::{Deserialize, Serialize};
+
+use crate::apply::out_of_range;
+use crate::core::Core;
+use crate::ids::{Name, TenantId};
+use crate::job::JobRow;
+use crate::ranges::HISTORY_QUOTA_MIN;
+use crate::reply::Refusal;
+
+/// The size of a finished job apart from its variable parts.
+const FIXED_BYTES: u64 = 256;
+
+/// A tenant's history quota.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HistoryQuotaRow {
+    /// The tenant.
+    pub tenant: TenantId,
+    /// The limit on the sum of [`JobRow::history_bytes`].
+    pub bytes_max: u64,
+    /// The bytes of all jobs that have finished since the tenant got a quota.
+    pub added: u64,
+}
+
+impl JobRow {
+    /// The size that counts towards the history quota: the job's input, result, errors and log lines, without a large payload's object.
+    pub fn history_bytes(&self) -> u64 {
+        let lines = self.logs.iter().flat_map(|attempt| &attempt.log.lines);
+        let logged: usize = lines.map(|line| line.text.len()).sum();
+        FIXED_BYTES + self.spec.bytes() + (self.result.len() + self.past.memory() + logged) as u64
+    }
+}
+
+impl Core {
+    /// A tenant's history quota.
+    pub fn history_quota(&self, tenant: TenantId) -> Option<&HistoryQuotaRow> {
+        self.history_quotas.get(&tenant)
+    }
+
+    /// The history quotas of all tenants.
+    pub fn history_quotas(&self) -> impl Iterator<Item = &HistoryQuotaRow> {
+        self.history_quotas.iter()
+    }
+
+    /// Sets a quota, or removes it if `bytes_max` is 0.
+    pub(crate) fn set_history_quota(&mut self, tenant: &Name, bytes_max: u64) -> Result<(), Refusal> {
+        let tenant = self.owner(tenant)?;
+        if (1..HISTORY_QUOTA_MIN).contains(&bytes_max) {
+            return Err(out_of_range(
+                "bytes_max",
+                bytes_max,
+                "at least 65536 (64 KiB), or 0 for no quota",
+            ));
+        }
+        let added = self.history_quotas.remove(&tenant).map_or(0, |row| row.added);
+        if bytes_max != 0 {
+            self.history_quotas.insert(HistoryQuotaRow {
+                tenant,
+                bytes_max,
+                added,
+            });
+        }
+        Ok(())
+    }
+
+    pub(crate) fn count_for_history_quota(&mut self, job: &JobRow) {
+        self.history_quotas
+            .change(&job.tenant, |row| row.added += job.history_bytes());
+    }
+}

@@ -1,0 +1,344 @@
+//! Rollouts, which send a share of a queue's or kind's jobs to a new worker build.
+//!
+//! A job is marked as a canary job when it becomes available, and the mark is part of its lane's identity. A rollout's state decides which
+//! worker classes serve each lane (`dispatch/builds.rs`), so promotion and rollback never rewrite jobs.
+
+mod command;
+mod row;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+pub use command::{RolloutAction, RolloutCommand, RolloutSettings};
+pub use row::{BUILD_LABEL, BuildResults, RolloutKey, RolloutRow, RolloutState};
+
+use crate::apply::out_of_range;
+use crate::attempt::AttemptEnd;
+use crate::core::Core;
+use crate::hash::{Effect, digest};
+use crate::ids::{Name, TenantId, Timestamp};
+use crate::level::THIRD_RELEASE;
+use crate::limit::LimitLevel;
+use crate::ranges::{self, PERCENT, ROLLOUT_ATTEMPTS, ROLLOUT_FALLBACK, ROLLOUT_TENANTS_MAX, ROLLOUTS_MAX};
+use crate::reply::{Refusal, Reply};
+use crate::rows::{Rows, Stored};
+use crate::stats::{ALL_TENANTS, MINUTE};
+
+/// The most rolled-back builds that a queue or kind remembers.
+const REJECTED_MAX: usize = 16;
+
+/// All rollouts.
+#[derive(Debug, Default)]
+pub(crate) struct Rollouts {
+    pub(crate) rows: Rows<RolloutRow>,
+    /// The rollouts that wait for workers of their build, by the end of the wait.
+    holds: BTreeSet<(Timestamp, RolloutKey)>,
+}
+
+impl Rollouts {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.rows.len() == 0
+    }
+
+    /// The rollout that applies to such jobs. A tenant's own takes precedence over one for all tenants, and a kind's over a queue's.
+    pub(crate) fn find(&self, tenant: TenantId, queue: &Name, kind: &Name) -> Option<RolloutKey> {
+        if self.is_empty() {
+            return None;
+        }
+        let keys = [tenant, ALL_TENANTS].into_iter().flat_map(|tenant| {
+            [
+                (tenant, LimitLevel::Kind, kind.clone()),
+                (tenant, LimitLevel::Queue, queue.clone()),
+            ]
+        });
+        keys.into_iter().find(|key| self.rows.contains(key))
+    }
+
+    pub(crate) fn first_hold(&self) -> Option<Timestamp> {
+        self.holds.first().map(|(until, _)| *until)
+    }
+
+    pub(crate) fn restore(&mut self, row: RolloutRow) -> Result<(), String> {
+        if row.hold_until != 0 {
+            self.holds.insert((row.hold_until, row.key()));
+        }
+        self.rows.restore(row)
+    }
+
+    fn put(&mut self, row: RolloutRow) {
+        self.remove(&row.key());
+        if row.hold_until != 0 {
+            self.holds.insert((row.hold_until, row.key()));
+        }
+        self.rows.insert(row);
+    }
+
+    fn remove(&mut self, key: &RolloutKey) {
+        if let Some(row) = self.rows.remove(key) {
+            self.holds.remove(&(row.hold_until, key.clone()));
+        }
+    }
+}
+
+impl RolloutSettings {
+    fn apply_to(self, row: &mut RolloutRow) -> Result<(), Refusal> {
+        row.percent = self.percent.unwrap_or(row.percent);
+        row.fallback_after = self.fallback_after.unwrap_or(row.fallback_after);
+        row.max_failure_percent = self.max_failure_percent.unwrap_or(row.max_failure_percent);
+        row.min_attempts = self.min_attempts.unwrap_or(row.min_attempts);
+        if let Some(tenants) = self.tenants {
+            row.tenants = BTreeSet::from_iter(tenants).into_iter().collect();
+        }
+        ranges::check("percent", row.percent, &PERCENT)?;
+        ranges::check("max_failure_percent", row.max_failure_percent, &(0..=99))?;
+        ranges::check("min_attempts", row.min_attempts, &ROLLOUT_ATTEMPTS)?;
+        if !ROLLOUT_FALLBACK.contains(&row.fallback_after) {
+            return Err(out_of_range(
+                "fallback_after",
+                format!("{} ms", row.fallback_after),
+                "1 ms to 31 days",
+            ));
+        }
+        if row.tenants.len() > ROLLOUT_TENANTS_MAX {
+            let allowed = format!("at most {ROLLOUT_TENANTS_MAX} tenants");
+            return Err(out_of_range(
+                "tenants",
+                format!("a list of {}", row.tenants.len()),
+                &allowed,
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl Core {
+    /// The rollouts of one tenant, or for [`ALL_TENANTS`] those that span all tenants.
+    pub fn rollouts(&self, tenant: TenantId) -> impl Iterator<Item = &RolloutRow> {
+        let start = |tenant| (tenant, LimitLevel::Cluster, Name::default());
+        self.rollouts.rows.between(start(tenant), start(TenantId(tenant.0 + 1)))
+    }
+
+    /// The number of connected workers that report `build` (empty for none) and serve the rollout's tenant and its queue or kind.
+    pub fn workers_of_build(&self, (tenant, level, name): &RolloutKey, build: &str) -> u64 {
+        let classes = self.dispatch.classes().iter().map(|(_, class)| class);
+        let matching = classes.filter(|class| {
+            let what = &class.what;
+            what.build().map_or("", |own| own) == build
+                && self.tenant_name(*tenant).is_none_or(|tenant| class.accepts(tenant))
+                && match level {
+                    LimitLevel::Kind => what.kinds.iter().any(|kind| kind.names(name)),
+                    _ => what.queues.is_empty() || what.queues.iter().any(|queue| crate::dispatch::fits(queue, name)),
+                }
+        });
+        matching.map(crate::dispatch::Class::workers).sum()
+    }
+
+    pub(crate) fn rollout_command(&mut self, command: RolloutCommand) -> Result<Reply, Refusal> {
+        self.needs_level(THIRD_RELEASE)?;
+        let print = digest(&command);
+        let tenant = command
+            .tenant
+            .as_ref()
+            .map_or(Ok(ALL_TENANTS), |name| self.owner(name))?;
+        if !matches!(command.level, LimitLevel::Queue | LimitLevel::Kind) {
+            return Err(out_of_range("level", command.level.as_str(), "queue or kind"));
+        }
+        let key = (tenant, command.level, command.name);
+        let current = self.rollouts.rows.get(&key).cloned();
+        match (command.action, current) {
+            (RolloutAction::Set(settings), current) => {
+                let row = self.with_settings(&key, current, settings)?;
+                self.rollouts.put(row);
+            }
+            (_, None) => {
+                let what = format!("a rollout of the {}", key.1.as_str()).into();
+                return Err(Refusal::NotFound { what, name: key.2 });
+            }
+            (RolloutAction::Promote, Some(row)) if row.state == RolloutState::RolledBack => {
+                let allowed = "a build that was not rolled back; start the rollout again first";
+                return Err(out_of_range("build", row.build, allowed));
+            }
+            (RolloutAction::Promote, Some(row)) => self.end_rollout(row, RolloutState::Promoted),
+            (RolloutAction::RollBack, Some(row)) => self.end_rollout(row, RolloutState::RolledBack),
+            (RolloutAction::Delete, Some(_)) => self.rollouts.remove(&key),
+        }
+        self.effects.note(Effect::RolloutSet, tenant.0, print);
+        self.reroute_lanes(&key);
+        Ok(Reply::Done)
+    }
+
+    /// The rollout that results from `settings`.
+    fn with_settings(
+        &self,
+        key: &RolloutKey,
+        current: Option<RolloutRow>,
+        settings: RolloutSettings,
+    ) -> Result<RolloutRow, Refusal> {
+        for name in settings.tenants.iter().flatten() {
+            if key.0 != ALL_TENANTS {
+                return Err(out_of_range(
+                    "tenants",
+                    name,
+                    "no value, unless the rollout is for all tenants",
+                ));
+            }
+            self.owner(name)?;
+        }
+        let mut row = match (current, settings.build.clone()) {
+            (Some(row), build) if row.state == RolloutState::Active => match build {
+                Some(other) if other != row.build => {
+                    let allowed = format!(
+                        "{:?}, whose rollout is active; promote it or roll it back first",
+                        row.build
+                    );
+                    return Err(out_of_range("build", other, &allowed));
+                }
+                _ => row,
+            },
+            (previous, Some(build)) => self.new_rollout(key, build, previous)?,
+            (_, None) => {
+                return Err(out_of_range(
+                    "build",
+                    "missing",
+                    "a build id, because no rollout is active",
+                ));
+            }
+        };
+        settings.apply_to(&mut row)?;
+        Ok(row)
+    }
+
+    fn new_rollout(&self, key: &RolloutKey, build: Name, previous: Option<RolloutRow>) -> Result<RolloutRow, Refusal> {
+        if build.is_empty() || self.workers_of_build(key, &build) == 0 {
+            let allowed = format!(
+                "the build id of a connected worker that serves the {} {:?}",
+                key.1.as_str(),
+                key.2
+            );
+            return Err(out_of_range("build", build, &allowed));
+        }
+        if previous.is_none() && self.rollouts(key.0).count() >= ROLLOUTS_MAX {
+            let allowed = format!("at most {ROLLOUTS_MAX} rollouts per tenant; delete one first");
+            return Err(out_of_range(key.1.as_str(), &key.2, &allowed));
+        }
+        let mut rejected = Vec::new();
+        if let Some(previous) = previous {
+            rejected = previous.rejected;
+            rejected.extend((previous.state == RolloutState::RolledBack).then_some(previous.build));
+            rejected.retain(|other| *other != build);
+            rejected.drain(..rejected.len().saturating_sub(REJECTED_MAX));
+        }
+        Ok(RolloutRow {
+            tenant: key.0,
+            level: key.1,
+            name: key.2.clone(),
+            id: self.entry.index,
+            results: vec![BuildResults {
+                build: build.clone(),
+                ..BuildResults::default()
+            }],
+            build,
+            state: RolloutState::Active,
+            percent: 0,
+            tenants: Vec::new(),
+            fallback_after: MINUTE,
+            max_failure_percent: 0,
+            min_attempts: 20,
+            started_at: self.meta.now,
+            ended_at: 0,
+            automatic: false,
+            hold_until: 0,
+            rejected,
+        })
+    }
+
+    fn end_rollout(&mut self, row: RolloutRow, state: RolloutState) {
+        if row.state != state {
+            self.rollouts.put(RolloutRow {
+                state,
+                ended_at: self.meta.now,
+                ..row
+            });
+        }
+    }
+
+    /// Counts the running attempt of a job for its rollout, and rolls back a build that fails too often.
+    pub(crate) fn count_for_rollout(&mut self, number: u32, end: AttemptEnd) {
+        let job = &self.jobs[number];
+        let (Some(key), Some(run)) = (&self.dispatch.lanes()[job.lane].rollout, &job.run) else {
+            return;
+        };
+        let is_active = self
+            .rollouts
+            .rows
+            .get(key)
+            .is_some_and(|row| row.state == RolloutState::Active);
+        if !is_active || !(end.is_failure() || end == AttemptEnd::Succeeded) {
+            return;
+        }
+        let (key, now) = (RolloutKey::clone(key), self.meta.now);
+        let build = self.sessions[run.session]
+            .row
+            .spec
+            .class
+            .build()
+            .cloned()
+            .unwrap_or_default();
+        let rolled_back = self.rollouts.rows.change(&key, |row| {
+            row.automatic = row.count(&build, end, now.saturating_sub(job.started_at));
+            if row.automatic {
+                (row.state, row.ended_at) = (RolloutState::RolledBack, now);
+            }
+            row.automatic
+        });
+        if rolled_back == Some(true) {
+            self.effects.note(Effect::RolloutSet, key.0.0, digest(&key));
+            self.reroute_lanes(&key);
+        }
+    }
+
+    /// Starts the wait for a build whose workers have disconnected. A wait in progress is not extended, so that a crash loop cannot stall jobs.
+    pub(crate) fn hold_for_build(&mut self, build: &Name) {
+        let affected = self
+            .rollouts
+            .rows
+            .iter()
+            .filter(|row| row.build == *build && row.hold_until == 0);
+        for row in affected.cloned().collect::<Vec<_>>() {
+            let (key, hold_until) = (row.key(), self.meta.now.saturating_add(row.fallback_after));
+            self.rollouts.put(RolloutRow { hold_until, ..row });
+            self.reroute_lanes(&key);
+        }
+    }
+
+    /// Ends the earliest wait for a build if it is due. Returns whether there was one.
+    pub(crate) fn end_due_hold(&mut self) -> bool {
+        let Some((_, key)) = self
+            .rollouts
+            .holds
+            .first()
+            .filter(|(until, _)| *until <= self.meta.now)
+            .cloned()
+        else {
+            return false;
+        };
+        self.rollouts.holds.pop_first();
+        self.rollouts.rows.change(&key, |row| row.hold_until = 0);
+        self.reroute_lanes(&key);
+        true
+    }
+
+    /// Removes the rollouts of a purged tenant, and its name from the others, which would otherwise apply to a new tenant of that name.
+    pub(crate) fn forget_rollouts_of(&mut self, tenant: TenantId, name: &Name) {
+        for key in self.rollouts(tenant).map(Stored::key).collect::<Vec<_>>() {
+            self.rollouts.remove(&key);
+        }
+        let naming = self.rollouts(ALL_TENANTS).filter(|row| row.tenants.contains(name));
+        for key in naming.map(Stored::key).collect::<Vec<_>>() {
+            self.rollouts
+                .rows
+                .change(&key, |row| row.tenants.retain(|other| other != name));
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! The stored form of a rollout, and its routing rules.
+
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::attempt::AttemptEnd;
+use crate::command::WorkerClass;
+use crate::hash::text;
+use crate::ids::{LogIndex, Millis, Name, TenantId, Timestamp};
+use crate::job::JobSpec;
+use crate::limit::LimitLevel;
+use crate::stats::Histogram;
+
+/// The worker label that holds the worker's build id.
+pub const BUILD_LABEL: &str = "muster.build";
+
+/// The most builds whose attempts a rollout counts, in addition to its own.
+const COMPARED_BUILDS_MAX: usize = 8;
+
+/// Identifies a rollout by its tenant (or [`crate::ALL_TENANTS`]) and its queue or kind.
+pub type RolloutKey = (TenantId, LimitLevel, Name);
+
+impl WorkerClass {
+    /// The build id that these workers report.
+    pub fn build(&self) -> Option<&Name> {
+        let label = self.labels.iter().find(|(key, _)| &**key == BUILD_LABEL);
+        label.map(|(_, build)| build)
+    }
+}
+
+/// The phase of a rollout.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RolloutState {
+    /// Canary jobs run on the new build, and stable jobs on other builds.
+    #[default]
+    Active,
+    /// All jobs run on the new build.
+    Promoted,
+    /// No job runs on the new build.
+    RolledBack,
+}
+
+/// The attempts that one build has completed since a rollout started.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BuildResults {
+    /// The build id; empty for workers without one.
+    pub build: Name,
+    /// The number of attempts that succeeded.
+    pub succeeded: u64,
+    /// The number of attempts that failed, timed out or lost their worker.
+    pub failed: u64,
+    /// Their run times.
+    pub run: Histogram,
+}
+
+/// A rollout of a worker build to the jobs of a queue or kind.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RolloutRow {
+    /// The tenant, or [`crate::ALL_TENANTS`].
+    pub tenant: TenantId,
+    /// [`LimitLevel::Queue`] or [`LimitLevel::Kind`].
+    pub level: LimitLevel,
+    /// The queue or kind.
+    pub name: Name,
+    /// The log index at which it started. Its canary jobs are marked with this number.
+    pub id: LogIndex,
+    /// The new build.
+    pub build: Name,
+    /// The phase.
+    pub state: RolloutState,
+    /// The percentage of jobs that are marked as canary jobs when they become available.
+    pub percent: u32,
+    /// The tenants whose jobs are all canary jobs, in ascending order.
+    pub tenants: Vec<Name>,
+    /// How long jobs wait for the new build after its workers disconnect, before other builds run them.
+    pub fallback_after: Millis,
+    /// The failure rate above which it is rolled back automatically; 0 means never.
+    pub max_failure_percent: u32,
+    /// The attempts that the new build must complete before that rate is checked.
+    pub min_attempts: u32,
+    /// When it started.
+    pub started_at: Timestamp,
+    /// When it was promoted or rolled back; 0 while it is active.
+    pub ended_at: Timestamp,
+    /// Whether it was rolled back because of its failure rate.
+    pub automatic: bool,
+    /// The end of the current wait for the new build's workers; 0 if there is none.
+    pub hold_until: Timestamp,
+    /// The builds of earlier rollouts that were rolled back. They receive no jobs.
+    pub rejected: Vec<Name>,
+    /// The results of each build, starting with the new one.
+    pub results: Vec<BuildResults>,
+}
+
+impl RolloutRow {
+    /// Whether a job that becomes available now is a canary job. Jobs with the same ordering key get the same result.
+    pub(crate) fn selects(&self, spec: &JobSpec) -> bool {
+        let seed = text(&self.build);
+        let hash = match &spec.ordering {
+            Some(ordering) => xxh3_64_with_seed(ordering.key.as_bytes(), seed),
+            None => xxh3_64_with_seed(&spec.id.0.to_le_bytes(), seed),
+        };
+        self.state == RolloutState::Active
+            && (hash % 100 < self.percent.into() || self.tenants.binary_search(&spec.tenant).is_ok())
+    }
+
+    /// Whether jobs with this mark belong on the new build.
+    pub(crate) fn sends_to_new_build(&self, mark: LogIndex) -> bool {
+        match self.state {
+            RolloutState::Active => mark == self.id,
+            RolloutState::Promoted => true,
+            RolloutState::RolledBack => false,
+        }
+    }
+
+    /// Counts a completed attempt, and returns whether the new build now exceeds its failure threshold.
+    pub(super) fn count(&mut self, build: &Name, end: AttemptEnd, run: Millis) -> bool {
+        let known = self.results.iter().position(|results| results.build == *build);
+        let at = known.unwrap_or(self.results.len());
+        if known.is_none() && at <= COMPARED_BUILDS_MAX {
+            self.results.push(BuildResults {
+                build: build.clone(),
+                ..BuildResults::default()
+            });
+        }
+        let Some(results) = self.results.get_mut(at) else {
+            return false;
+        };
+        results.succeeded += u64::from(!end.is_failure());
+        results.failed += u64::from(end.is_failure());
+        if end.has_run_time() {
+            results.run.record(run);
+        }
+        let attempts = results.succeeded + results.failed;
+        *build == self.build
+            && self.max_failure_percent != 0
+            && attempts >= self.min_attempts.into()
+            && results.failed * 100 > attempts * u64::from(self.max_failure_percent)
+    }
+}

@@ -1,0 +1,150 @@
+//! Counts the events of jobs and attempts into the open minute.
+
+use super::{Counts, DAY, LastFailure, MINUTE, OVERSIZED_BYTES, Resolution};
+use crate::attempt::AttemptEnd;
+use crate::core::{Core, SYSTEM_TENANT};
+use crate::hash::Effect;
+use crate::history::HELD;
+use crate::ids::{Millis, Name, Timestamp};
+use crate::job::{JobRow, JobSpec, JobState};
+use crate::level::THIRD_RELEASE;
+
+/// The storage time that is metered for a job that is retained indefinitely.
+const INDEFINITE: Millis = 365 * DAY;
+/// The longest error class that statistics retain.
+const CLASS_BYTES_MAX: usize = 64;
+
+fn payload_bytes(spec: &JobSpec) -> u64 {
+    spec.blob().map_or(spec.payload.data.len() as u64, |blob| blob.bytes)
+}
+
+impl Core {
+    fn count_in_lane(&mut self, number: u32, add: impl FnOnce(&mut Counts)) {
+        if self.level() < THIRD_RELEASE {
+            return;
+        }
+        let lane = &self.dispatch.lanes()[number];
+        let mut slot = lane.stats;
+        if !self.stats.is_current(slot) {
+            let route = &self.dispatch.routes().get(lane.route).key;
+            let key = (self.tenants[lane.tenant as usize].row.id, &route.queue, &route.kind);
+            slot = self
+                .stats
+                .slot(key, Resolution::Minute.floor(self.time_of_day()), self.entry.index);
+            self.dispatch.cache_stats_slot(number, slot);
+        }
+        add(self.stats.counts(slot));
+    }
+
+    pub(crate) fn count_enqueued(&mut self, job: u32) {
+        let (lane, bytes) = (self.jobs[job].lane, payload_bytes(&self.jobs[job].spec));
+        self.count_in_lane(lane, |counts| {
+            counts.enqueued += 1;
+            counts.payload_bytes += bytes;
+            counts.oversized += u64::from(bytes > OVERSIZED_BYTES);
+            counts.oversized_bytes += bytes.saturating_sub(OVERSIZED_BYTES);
+        });
+    }
+
+    pub(crate) fn count_started(&mut self, lane: u32, waited: Millis) {
+        self.count_in_lane(lane, |counts| {
+            counts.started += 1;
+            counts.wait.record(waited);
+        });
+    }
+
+    /// Counts the running attempt of a job, which is about to end.
+    pub(crate) fn count_attempt(&mut self, number: u32, end: AttemptEnd, class: &Name) {
+        let job = &self.jobs[number];
+        let run = self.meta.now.saturating_sub(job.started_at);
+        let slot_ms = run.saturating_mul(job.spec.options.slots.into());
+        let failure = end.is_failure().then(|| {
+            let class = match end {
+                AttemptEnd::TimedOut => "timeout".into(),
+                AttemptEnd::Crashed => "crashed".into(),
+                _ => class[..class.floor_char_boundary(CLASS_BYTES_MAX)].into(),
+            };
+            Box::new(LastFailure {
+                at: self.time_of_day(),
+                job: job.spec.id,
+                class,
+            })
+        });
+        self.count_in_lane(job.lane, |counts| {
+            counts.slot_ms = counts.slot_ms.saturating_add(slot_ms);
+            if end.has_run_time() {
+                counts.run.record(run);
+            }
+            if failure.is_some() {
+                counts.failed += 1;
+                counts.failed_slot_ms = counts.failed_slot_ms.saturating_add(slot_ms);
+                counts.last_failure = failure;
+            } else if !matches!(
+                end,
+                AttemptEnd::Succeeded | AttemptEnd::Cancelled | AttemptEnd::GraceOver
+            ) {
+                counts.repeated += 1;
+                counts.repeated_slot_ms = counts.repeated_slot_ms.saturating_add(slot_ms);
+            }
+        });
+    }
+
+    /// Counts a finished job, and meters its storage until the end of its retention.
+    pub(crate) fn count_finished(&mut self, lane: u32, row: &JobRow) {
+        let until = match row.leaves_at {
+            0 => row.ended_at.saturating_add(INDEFINITE),
+            time => time % HELD,
+        };
+        let bytes = payload_bytes(&row.spec) + row.result.len() as u64;
+        self.count_in_lane(lane, |counts| {
+            counts.stored_byte_seconds += u128::from(bytes) * u128::from(until.saturating_sub(row.enqueued_at) / 1_000);
+            match row.state {
+                JobState::Succeeded => counts.succeeded += 1,
+                JobState::Dead => counts.dead += 1,
+                JobState::Cancelled => counts.cancelled += 1,
+                _ => counts.expired += 1,
+            }
+        });
+    }
+
+    /// Starts a new minute if necessary. `before` is the replicated time of the previous entry.
+    pub(crate) fn turn_minute(&mut self, before: Timestamp) {
+        if self.level() < THIRD_RELEASE {
+            return;
+        }
+        let current = Resolution::Minute.floor(self.time_of_day());
+        if let Some(minute) = self.stats.close_unless(current) {
+            let series = minute.tenants.iter().flat_map(|row| &row.series);
+            let digest = series.fold(0_u64, |sum, series| {
+                sum.wrapping_add(series.counts.activity())
+                    .wrapping_add(series.counts.slot_ms)
+            });
+            self.effects.note(Effect::MinuteCounted, minute.from, digest);
+        }
+        if before / MINUTE != self.meta.now / MINUTE {
+            self.sample_idle_slots(current);
+            self.forget_expired_debug_modes();
+        }
+    }
+
+    /// Charges a minute for each free slot, to the worker's tenant. The slots of workers that serve several tenants go to the system tenant.
+    fn sample_idle_slots(&mut self, current: Timestamp) {
+        let unnamed = Name::default();
+        for session in self.session_of.values().map(|number| &self.sessions[*number]) {
+            let class = &session.row.spec.class;
+            let idle = u64::from(class.slots).saturating_sub(session.held);
+            let owner = match &class.tenants[..] {
+                // These are the nodes' own webhook workers.
+                [only] if &**only == SYSTEM_TENANT => continue,
+                [only] => only,
+                _ => SYSTEM_TENANT,
+            };
+            let is_streaming = !session.row.detached && !session.row.poller;
+            if let Some(tenant) = self.tenant_of.get(owner).filter(|_| idle > 0 && is_streaming) {
+                let key = (self.tenants[*tenant as usize].row.id, &unnamed, &unnamed);
+                let slot = self.stats.slot(key, current, self.entry.index);
+                self.stats.counts(slot).idle_slot_ms += idle * MINUTE;
+            }
+        }
+    }
+}

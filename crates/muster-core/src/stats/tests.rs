@@ -1,0 +1,133 @@
+use super::*;
+use crate::testing::*;
+use crate::*;
+
+/// The series of the tenant `default` that are in memory.
+fn recent(bed: &Harness) -> Vec<Series> {
+    let rows = bed.core.recent_stats(StatsScope::Tenant(TenantId(1))).after(0);
+    rows.flat_map(|row| row.series).collect()
+}
+
+#[test]
+fn every_event_of_a_job_is_counted_once() {
+    let mut bed = Harness::new();
+    let mut spec = job(1);
+    spec.options.slots = 2;
+    bed.enqueue(spec.clone());
+    bed.one(Command::Enqueue(Box::new(spec)));
+    bed.now += 40;
+    bed.open(1, 99);
+    bed.now += 300;
+    bed.end(1, failed(true, 0));
+    bed.tick();
+    bed.now += 7;
+    bed.end(1, AttemptOutcome::Preempted);
+    bed.now += 500;
+    bed.end(1, succeeded());
+
+    let [
+        Series {
+            queue, kind, counts, ..
+        },
+    ] = &recent(&bed)[..]
+    else {
+        panic!("expected one series")
+    };
+    assert_eq!((&**queue, &**kind), ("q", "mail"));
+    assert_eq!(
+        (
+            counts.enqueued,
+            counts.started,
+            counts.succeeded,
+            counts.failed,
+            counts.repeated
+        ),
+        (1, 3, 1, 1, 1)
+    );
+    assert_eq!(
+        (counts.slot_ms, counts.failed_slot_ms, counts.repeated_slot_ms),
+        (1_614, 600, 14)
+    );
+    assert_eq!((counts.wait.max(), counts.run.count(), counts.run.sum()), (40, 2, 800));
+    assert_eq!(
+        (counts.payload_bytes, counts.stored_byte_seconds),
+        (5, 9 * 365 * 86_400)
+    );
+    assert_eq!(&*counts.last_failure.as_ref().unwrap().class, "oops");
+}
+
+#[test]
+fn a_closed_minute_stays_readable_until_the_checkpoint_after_its_own() {
+    let mut bed = Harness::new();
+    bed.enqueue(job(1));
+    bed.now += MINUTE;
+    bed.enqueue(job(2));
+    let minutes = bed.core.take_changes().minutes;
+    assert_eq!((minutes.len(), recent(&bed).len()), (1, 2));
+    let unwritten = bed.core.recent_stats(StatsScope::Summary).after(minutes[0].number);
+    assert_eq!(
+        unwritten.map(|row| row.from).collect::<Vec<_>>(),
+        [minutes[0].from + MINUTE]
+    );
+    assert!(bed.core.take_changes().minutes.is_empty());
+    assert_eq!(recent(&bed).len(), 1);
+}
+
+#[test]
+fn kinds_beyond_the_limit_share_one_series_and_keep_the_total_exact() {
+    let mut bed = Harness::new();
+    let jobs = (1..=300).map(|id| JobSpec {
+        kind: format!("kind-{id}").into(),
+        ..job(id)
+    });
+    bed.one(Command::EnqueueMany {
+        jobs: jobs.collect(),
+        all_or_nothing: false,
+    });
+    let series = recent(&bed);
+    assert_eq!(series.len(), TENANT_SERIES_MAX + 1);
+    assert_eq!(series.iter().map(|series| series.counts.enqueued).sum::<u64>(), 300);
+
+    let failing = Series {
+        kind: "rare".into(),
+        counts: Counts {
+            failed: 1,
+            ..Counts::default()
+        },
+        ..series[0].clone()
+    };
+    let combined = StatsRow::combine(TenantId(1), Resolution::Hour, 0, series.iter().chain([&failing]));
+    assert_eq!(combined.series.len(), TENANT_SERIES_MAX + 1);
+    assert_eq!(
+        combined.series.iter().map(|series| series.counts.enqueued).sum::<u64>(),
+        300
+    );
+    assert!(combined.series.contains(&failing), "a failing series keeps its name");
+}
+
+#[test]
+fn free_slots_are_sampled_once_per_minute() {
+    let mut bed = Harness::new();
+    bed.open(1, 16);
+    bed.enqueue(job(1));
+    bed.now += MINUTE;
+    bed.all(vec![]);
+    bed.all(vec![]);
+    let rows = bed.core.recent_stats(StatsScope::EveryTenant).after(0);
+    let idle = rows
+        .flat_map(|row| row.series)
+        .map(|series| (series.tenant, series.counts.idle_slot_ms));
+    assert_eq!(
+        idle.filter(|(_, idle)| *idle > 0).collect::<Vec<_>>(),
+        [(TenantId(2), 15 * MINUTE)]
+    );
+}
+
+#[test]
+fn nothing_is_counted_before_the_upgrade() {
+    let counted = before_and_after(|bed| {
+        bed.enqueue(job(1));
+        bed.core.rows().iter().any(|row| matches!(row, Row::Stats(_)))
+    });
+    assert_eq!(counted, (false, true));
+}

@@ -1,0 +1,104 @@
+//! The current load of each lane, from which queue depths, alerts and scaling advice are computed.
+
+use crate::core::Core;
+use crate::dispatch::Lane;
+use crate::ids::{Millis, Name, TenantId, Timestamp};
+use crate::limit::{LimitLevel, RateLimit};
+
+/// The live jobs of one lane. Several lanes can have the same tenant, queue and kind.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LaneLoad {
+    /// The tenant.
+    pub tenant: TenantId,
+    /// The queue.
+    pub queue: Name,
+    /// The kind.
+    pub kind: Name,
+    /// The number of available jobs.
+    pub available: u64,
+    /// The number of running jobs.
+    pub running: u64,
+    /// The number of scheduled, retrying and blocked jobs.
+    pub delayed: u64,
+    /// The replicated time at which the oldest available job became available.
+    pub oldest: Option<Timestamp>,
+    /// The slots that each job occupies.
+    pub slots: u32,
+    /// The recent mean run time of the kind, once an attempt has finished.
+    pub mean_run: Option<Millis>,
+    /// Whether a connected worker accepts these jobs.
+    pub served: bool,
+    /// The slots of each worker in the largest group of equivalent workers that accept them; 0 if there is none.
+    pub worker_slots: u32,
+    /// Whether the queue or kind is paused, or the tenant is suspended.
+    pub paused: bool,
+    /// The limits that apply to these jobs.
+    pub limits: Vec<LaneLimit>,
+}
+
+/// A limit on the jobs of a lane. Lanes share a limiter if its level, tenant and name are equal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LaneLimit {
+    /// The level.
+    pub level: LimitLevel,
+    /// The queue, kind or limit key; empty for the cluster and the tenant.
+    pub name: Name,
+    /// The most jobs that may run at a time; 0 means unlimited.
+    pub concurrency: u32,
+    /// The rate limit.
+    pub rate: Option<RateLimit>,
+    /// The tokens that each start takes.
+    pub cost: u32,
+    /// Whether a worker has reported the key as throttled.
+    pub throttled: bool,
+}
+
+impl Core {
+    /// Examines at most `budget` lanes from the position `from`, and returns the loads of those that belong to `tenant`, or of all. The second
+    /// value is the position at which to continue.
+    pub fn lane_loads(&self, tenant: Option<TenantId>, from: u32, budget: usize) -> (Vec<LaneLoad>, Option<u32>) {
+        let mut lanes = self.dispatch.lanes().iter_from(from);
+        let examined = lanes.by_ref().take(budget).map(|(_, lane)| lane);
+        let own = examined.filter(|lane| tenant.is_none_or(|id| self.tenants[lane.tenant as usize].row.id == id));
+        let loads = own.map(|lane| self.lane_load(lane)).collect();
+        (loads, lanes.next().map(|(number, _)| number))
+    }
+
+    fn lane_load(&self, lane: &Lane) -> LaneLoad {
+        let route = &self.dispatch.routes().get(lane.route).key;
+        let gates = || {
+            self.gates_of(lane)
+                .map(|(gate, cost)| (&self.dispatch.gates()[gate], cost))
+        };
+        let limits = gates().filter(|(gate, _)| !gate.limit.is_none() || gate.throttled_until != 0);
+        let limits = limits.map(|(gate, cost)| LaneLimit {
+            level: gate.key.level,
+            name: gate.key.name.clone(),
+            concurrency: gate.limit.concurrency,
+            rate: gate.limit.rate,
+            cost,
+            throttled: gate.throttled_until != 0,
+        });
+        let classes = lane.classes.iter().map(|class| &self.dispatch.classes()[*class]);
+        let (available, running) = (lane.available() as u64, u64::from(lane.running));
+        LaneLoad {
+            tenant: self.tenants[lane.tenant as usize].row.id,
+            queue: route.queue.clone(),
+            kind: route.kind.clone(),
+            available,
+            running,
+            delayed: u64::from(lane.jobs) - available - running,
+            oldest: lane.oldest(),
+            slots: lane.slots,
+            mean_run: self.tenants[lane.tenant as usize].kinds.mean_run(lane.kind),
+            worker_slots: classes
+                .map(|class| (class.workers(), class.what.slots))
+                .max()
+                .unwrap_or_default()
+                .1,
+            served: !lane.classes.is_empty(),
+            paused: gates().any(|(gate, _)| self.pause_note(gate).is_some()),
+            limits: limits.collect(),
+        }
+    }
+}

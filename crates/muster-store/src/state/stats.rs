@@ -1,0 +1,234 @@
+//! Stores closed minutes of statistics at each resolution, in the column family of the applied position.
+//!
+//! A key is `stats`, the resolution, the start of the interval and the tenant, so one range deletion removes the expired intervals of all tenants.
+//! Minutes are added in the checkpoint's batch, so replaying the log after a crash never adds one twice.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use muster_core::{
+    ALL_TENANTS, LogIndex, Minute, RecentStats, Resolution, Series, StatsRow, StatsScope, TenantId, Timestamp,
+};
+use rocksdb::{IteratorMode, ReadOptions, Snapshot, WriteBatch};
+
+use super::StateStore;
+use super::generation::Generation;
+use crate::codec::{decode_stats, encode_stats};
+use crate::{Error, Result};
+
+const PREFIX: &[u8] = b"stats";
+/// Holds the number and the start of the last minute that was added.
+const LAST_MINUTE: &[u8] = b"last-minute";
+const READING: &str = "reading statistics";
+
+fn key(resolution: Resolution, from: Timestamp, tenant: TenantId) -> Vec<u8> {
+    [
+        PREFIX,
+        &[resolution as u8],
+        &from.to_be_bytes(),
+        &tenant.0.to_be_bytes(),
+    ]
+    .concat()
+}
+
+fn last_minute(disk: &Snapshot<'_>) -> Result<(LogIndex, Timestamp)> {
+    let Some(bytes) = disk.get(LAST_MINUTE).map_err(Error::database(READING))? else {
+        return Ok((0, 0));
+    };
+    let both = bytes.try_into().map(u128::from_be_bytes);
+    let both =
+        both.map_err(|_| Error::damaged("statistics", "the position of the last minute has the wrong length"))?;
+    Ok(((both >> 64) as u64, both as u64))
+}
+
+fn get(disk: &Snapshot<'_>, key: &[u8]) -> Result<Option<StatsRow>> {
+    let bytes = disk.get(key).map_err(Error::database(READING))?;
+    bytes.map(|bytes| decode_stats(&bytes)).transpose()
+}
+
+/// Adds closed minutes to their intervals, and removes expired intervals once per hour.
+pub(super) fn put(state: &Generation, batch: &mut WriteBatch, minutes: &[Arc<Minute>]) -> Result<()> {
+    let Some(last) = minutes.last() else { return Ok(()) };
+    let disk = state.db.snapshot();
+    let summaries: Vec<StatsRow> = minutes
+        .iter()
+        .flat_map(|minute| minute.rows(StatsScope::Summary))
+        .collect();
+    for resolution in Resolution::ALL {
+        let mut intervals: BTreeMap<(Timestamp, TenantId), Vec<&Series>> = BTreeMap::new();
+        for row in minutes.iter().flat_map(|minute| &minute.tenants).chain(&summaries) {
+            intervals
+                .entry((resolution.floor(row.from), row.tenant))
+                .or_default()
+                .extend(&row.series);
+        }
+        for ((from, tenant), added) in intervals {
+            let key = key(resolution, from, tenant);
+            let stored = get(&disk, &key)?;
+            let series = stored.iter().flat_map(|row| &row.series).chain(added);
+            batch.put(key, encode_stats(&StatsRow::combine(tenant, resolution, from, series))?);
+        }
+    }
+    if Resolution::Hour.floor(last_minute(&disk)?.1) != Resolution::Hour.floor(last.from) {
+        for resolution in Resolution::ALL {
+            let expired = resolution.floor(last.from.saturating_sub(resolution.retention()));
+            batch.delete_range(key(resolution, 0, ALL_TENANTS), key(resolution, expired, ALL_TENANTS));
+        }
+    }
+    batch.put(
+        LAST_MINUTE,
+        (u128::from(last.number) << 64 | u128::from(last.from)).to_be_bytes(),
+    );
+    Ok(())
+}
+
+fn scan(disk: &Snapshot<'_>, keys: Range<Vec<u8>>, visit: &mut dyn FnMut(StatsRow)) -> Result<()> {
+    let mut options = ReadOptions::default();
+    options.set_iterate_range(keys);
+    options.fill_cache(false);
+    for item in disk.iterator_opt(IteratorMode::Start, options) {
+        visit(decode_stats(&item.map_err(Error::database(READING))?.1)?);
+    }
+    Ok(())
+}
+
+/// Decodes every stored interval.
+pub(super) fn check(state: &Generation) -> Result<()> {
+    let disk = state.db.snapshot();
+    last_minute(&disk)?;
+    scan(&disk, PREFIX.to_vec()..[PREFIX, &[u8::MAX]].concat(), &mut drop)
+}
+
+fn read(
+    state: &Generation,
+    resolution: Resolution,
+    period: Range<Timestamp>,
+    recent: RecentStats,
+    visit: &mut dyn FnMut(StatsRow),
+) -> Result<()> {
+    let disk = state.db.snapshot();
+    let period = resolution.floor(period.start)..period.end;
+    let mut read_tenant = |tenant| {
+        for from in period.clone().step_by(resolution.step() as usize) {
+            get(&disk, &key(resolution, from, tenant))?
+                .into_iter()
+                .for_each(&mut *visit);
+        }
+        Ok(())
+    };
+    match recent.scope {
+        StatsScope::Tenant(tenant) => read_tenant(tenant),
+        StatsScope::Summary => read_tenant(ALL_TENANTS),
+        StatsScope::EveryTenant => period.clone().step_by(resolution.step() as usize).try_for_each(|from| {
+            scan(
+                &disk,
+                key(resolution, from, TenantId(1))..key(resolution, from + 1, ALL_TENANTS),
+                visit,
+            )
+        }),
+    }?;
+    let unwritten = recent.after(last_minute(&disk)?.0);
+    for row in unwritten.filter(|row| period.contains(&resolution.floor(row.from))) {
+        visit(StatsRow::combine(row.tenant, resolution, row.from, &row.series));
+    }
+    Ok(())
+}
+
+impl StateStore {
+    /// Passes the statistics of the intervals that overlap `period`, a range of times of day, to `visit`. An interval can arrive in several
+    /// rows, which the caller adds up. `recent` selects the tenants. The cost grows with the length of the period. Blocks on the disk.
+    pub fn statistics(
+        &self,
+        resolution: Resolution,
+        period: Range<Timestamp>,
+        recent: RecentStats,
+        visit: &mut dyn FnMut(StatsRow),
+    ) -> Result<()> {
+        self.shared.read(read(&self.state(), resolution, period, recent, visit))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use muster_core::{Changes, Core, Counts};
+
+    use super::*;
+    use crate::state::Checkpoint;
+    use crate::state::tests::open;
+
+    const MINUTE: u64 = 60_000;
+    const DAY: u64 = 1_440 * MINUTE;
+    const START: Timestamp = 20_000 * DAY;
+
+    /// Writes minutes in which the tenants 1 and 2 each enqueued one job.
+    fn write(store: &StateStore, starts: &[Timestamp]) {
+        let minute = |from: &Timestamp| {
+            let tenants = [1, 2].map(TenantId).map(|tenant| {
+                let counts = Counts {
+                    enqueued: 1,
+                    ..Counts::default()
+                };
+                let series = vec![Series {
+                    tenant,
+                    queue: "q".into(),
+                    kind: "mail".into(),
+                    counts,
+                }];
+                StatsRow {
+                    tenant,
+                    from: *from,
+                    minute: *from,
+                    series,
+                }
+            });
+            Arc::new(Minute {
+                number: *from,
+                from: *from,
+                tenants: tenants.into(),
+            })
+        };
+        let changes = Changes {
+            minutes: starts.iter().map(minute).collect(),
+            ..Changes::default()
+        };
+        store
+            .write(Checkpoint {
+                changes,
+                ..Checkpoint::default()
+            })
+            .unwrap();
+    }
+
+    /// The enqueued jobs in each row of the first two days.
+    fn enqueued(store: &StateStore, scope: StatsScope, resolution: Resolution) -> Vec<u64> {
+        let mut rows = Vec::new();
+        let mut add = |row: StatsRow| rows.push(row.series.iter().map(|series| series.counts.enqueued).sum());
+        store
+            .statistics(
+                resolution,
+                START..START + 2 * DAY,
+                Core::new().recent_stats(scope),
+                &mut add,
+            )
+            .unwrap();
+        rows
+    }
+
+    #[test]
+    fn minutes_are_added_to_every_resolution_and_expire_from_the_finest() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = &open(dir.path());
+        write(store, &[START, START + MINUTE]);
+        write(store, &[START + 10 * MINUTE]);
+        let own = |resolution| enqueued(store, StatsScope::Tenant(TenantId(1)), resolution);
+        assert_eq!(Resolution::ALL.map(own), [vec![1, 1, 1], vec![2, 1], vec![3], vec![3]]);
+        assert_eq!(enqueued(store, StatsScope::Summary, Resolution::Hour), [6]);
+        assert_eq!(enqueued(store, StatsScope::EveryTenant, Resolution::Day), [3, 3]);
+        write(store, &[START + 4 * DAY]);
+        assert_eq!(Resolution::ALL.map(own), [vec![], vec![], vec![3], vec![3]]);
+        write(store, &[START + 400 * DAY]);
+        assert_eq!(Resolution::ALL.map(own), [vec![], vec![], vec![], vec![3]]);
+        check(&store.state()).unwrap();
+    }
+}
