@@ -13,7 +13,12 @@ use crate::reply::Refusal;
 
 /// What the earlier items of an all-or-nothing call would use, by tenant: all in all, and of their own.
 #[derive(Default)]
-pub(super) struct Planned(HashMap<u32, (QuotaUse, (u64, u64)), FixedState>, Demand);
+pub(super) struct Planned {
+    quotas: HashMap<u32, (QuotaUse, (u64, u64)), FixedState>,
+    demand: Demand,
+    /// The memory of a job that finishes before the items are accepted.
+    freed: u64,
+}
 
 impl Core {
     /// Rejects a job that exceeds its tenant's share of memory or its quota. Changes nothing. `instead_of`: a live job that it replaces.
@@ -46,13 +51,16 @@ impl Core {
         planned: &mut Planned,
     ) -> Result<(), Refusal> {
         let owner = &self.tenants[tenant as usize];
-        planned.1 = planned.1 + self.demand_of(owner.row.id, spec);
-        self.check_memory(owner.row.id, planned.1)?;
+        planned.demand = planned.demand + self.demand_of(owner.row.id, spec);
+        self.check_memory(owner.row.id, planned.demand.less(planned.freed))?;
         let quota = &owner.row.settings.quota;
         if quota.is_unbounded() {
             return Ok(());
         }
-        let (used, own) = planned.0.entry(tenant).or_insert_with(|| (owner.quota_use(), (0, 0)));
+        let (used, own) = planned
+            .quotas
+            .entry(tenant)
+            .or_insert_with(|| (owner.quota_use(), (0, 0)));
         used.jobs -= u64::from(takes_place);
         let bytes = self.bytes_of_new(tenant, spec);
         let admitted = quota.admit(used, *own, bytes, self.meta.now);
@@ -78,7 +86,12 @@ impl Core {
         let mut used = self.tenants[tenant as usize].quota_use();
         used.jobs -= 1;
         used.bytes -= job.spec.bytes();
-        Planned(HashMap::from_iter([(tenant, (used, (0, 0)))]), Demand::default())
+        Planned {
+            quotas: HashMap::from_iter([(tenant, (used, (0, 0)))]),
+            demand: Demand::default(),
+            // The allowance covers a child that is slightly larger than its parent, if only by the link to it.
+            freed: 2 * job.spec.memory(),
+        }
     }
 
     /// Counts an accepted job for the enqueue rate. Jobs and bytes follow from the jobs that are there.

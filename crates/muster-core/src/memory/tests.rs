@@ -221,3 +221,46 @@ fn errors_are_truncated_when_memory_is_exhausted() {
     let message = bed.row(1).error.unwrap().message;
     assert!(message.len() < 200 && message.contains("truncated"), "{message}");
 }
+
+#[test]
+fn a_tenant_at_its_share_can_replace_a_job_with_its_child() {
+    let mut bed = limited(LEVEL_MAX);
+    let jobs = (1..=200).map(|id| large(job(id), PAYLOAD)).collect();
+    bed.one(Command::EnqueueMany {
+        jobs,
+        all_or_nothing: false,
+    });
+    assert!(bed.core.live().total() < 200);
+    bed.open(1, 1);
+    let reply = bed.end(1, with_children(vec![large(job(999), PAYLOAD)]));
+    assert_eq!(reply, ReportReply::Accepted(JobState::Succeeded));
+}
+
+#[test]
+fn steps_and_checkpoints_do_not_grow_once_memory_is_exhausted() {
+    let mut bed = limited(LEVEL_MAX);
+    bed.open(1, 1);
+    bed.enqueue(large(job(1), PAYLOAD));
+    bed.memory_limit = PAYLOAD as u64;
+    let (job, lease) = (JobId(1), bed.row(1).lease.unwrap().id);
+    let step = Step {
+        name: "charge".into(),
+        result: vec![1; 100].into(),
+    };
+    let reply = bed.one(Command::KeepStep(Box::new(StepReport {
+        tenant: "default".into(),
+        job,
+        lease,
+        step,
+    })));
+    assert!(matches!(reply, Reply::Refused(Refusal::MemoryFull(_))), "{reply:?}");
+    let notes = vec![Note {
+        job,
+        lease,
+        checkpoint: Some(vec![1; 100].into()),
+        progress: None,
+        lines: None,
+    }];
+    bed.one(Command::Notes { said_at: 1, notes });
+    assert!(bed.core.checkpoint_of(job).is_empty());
+}

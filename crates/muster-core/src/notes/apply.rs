@@ -58,7 +58,9 @@ impl Core {
     fn keep_checkpoint(&mut self, number: u32, said_at: Timestamp, data: Bytes) {
         let job = self.jobs[number].spec.id;
         let before = self.notes.checkpoints.get(&job);
-        if before.is_some_and(|before| before.said_at > said_at) {
+        let grows = data.len() > before.map_or(0, |before| before.data.len());
+        // Without memory the job keeps its earlier checkpoint, as it would if the note had been lost.
+        if before.is_some_and(|before| before.said_at > said_at) || (grows && self.is_memory_exhausted()) {
             return;
         }
         self.jobs[number].rare();

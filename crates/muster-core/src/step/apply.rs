@@ -5,6 +5,7 @@ use crate::apply::out_of_range;
 use crate::core::Core;
 use crate::hash::{Effect, digest};
 use crate::level::SECOND_RELEASE;
+use crate::memory::Demand;
 use crate::reply::{Refusal, Reply};
 
 impl Core {
@@ -33,6 +34,13 @@ impl Core {
             };
         }
         check_steps(steps, &report.step)?;
+        // Steps help jobs to finish, so a tenant may store them beyond its share, but not beyond the limit.
+        if self.is_memory_exhausted() {
+            self.check_memory(
+                self.tenants[owner as usize].row.id,
+                Demand::carried(report.step.memory() as u64),
+            )?;
+        }
         let id = report.job.0;
         self.effects
             .note(Effect::StepKept, (id >> 64) as u64 ^ id as u64, digest(&report.step));
