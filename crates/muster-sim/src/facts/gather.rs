@@ -185,6 +185,8 @@ impl Facts {
                 cap,
                 jitter_percent,
             } => base.min(cap) / 100 * u64::from(100 - jitter_percent.min(100)),
+            #[allow(unreachable_patterns, reason = "the workload generates no other policy")]
+            _ => 0,
         };
         let claims = &args.claims;
         let limit_keys = (self.limit_keys.len() as u32, claims.limit_keys.len() as u32);
