@@ -12,7 +12,7 @@ export const startProvider = async () => {
   /** Those that still count. */
   const refreshTokens = new Set<string | null>();
   const token = (): string => {
-    const claims = { iss: issuer, aud: 'muster', exp: Math.floor(Date.now() / 1000) + 600, email: 'ada@example.com', groups: ['ops'], jti: randomUUID() };
+    const claims = { iss: issuer, aud: 'muster', exp: Math.floor(Date.now() / 1000) + 600, email: 'ada@example.com', email_verified: true, groups: ['ops'], jti: randomUUID() };
     const signed = [{ alg: 'EdDSA', kid: '1' }, claims].map((part) => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.');
     return `${signed}.${sign(null, Buffer.from(signed), privateKey).toString('base64url')}`;
   };
