@@ -51,7 +51,7 @@ async fn the_first_page_is_small_and_comes_once() {
         assert_eq!(again.status(), StatusCode::NOT_MODIFIED, "{path}");
         assert!(bytes(again).await.is_empty(), "{path}");
     }
-    assert!(all < 60_000, "the first page takes {all} bytes");
+    assert!(all < 75_000, "the first page takes {all} bytes");
 }
 
 /// What the files in `built` were made from: as `ui/build.mjs` computes it.

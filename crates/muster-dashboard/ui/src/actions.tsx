@@ -81,6 +81,11 @@ export interface Field {
   long?: boolean;
   /** A number from this one on, or nothing. It is whole if this is. */
   least?: number;
+  /** The maximum of a number. */
+  most?: number;
+  /** Allows a number to have any precision. */
+  step?: 'any';
+  required?: boolean;
 }
 
 interface Question {
@@ -126,7 +131,7 @@ export const Dialog = () => {
     if (done) close();
   };
   return (
-    <dialog ref={dialog} onClose={close} aria-label={asked.title}>
+    <dialog key={asked.title} ref={dialog} onClose={close} aria-label={asked.title}>
       <form onSubmit={submit}>
         <h2>{asked.title}</h2>
         {asked.text && <p>{asked.text}</p>}
@@ -144,9 +149,9 @@ export const Dialog = () => {
             ) : field.long ? (
               <textarea name={field.name} rows={6} spellcheck={false} defaultValue={field.value} />
             ) : field.least !== undefined ? (
-              <input name={field.name} type="number" min={field.least} step={field.least % 1 || 1} defaultValue={field.value} autoComplete="off" />
+              <input name={field.name} type="number" min={field.least} max={field.most} step={field.step ?? (field.least % 1 || 1)} required={field.required} defaultValue={field.value} autoComplete="off" />
             ) : (
-              <input name={field.name} defaultValue={field.value} autoComplete="off" />
+              <input name={field.name} required={field.required} defaultValue={field.value} autoComplete="off" />
             )}
             {field.hint && <small>{field.hint}</small>}
           </label>

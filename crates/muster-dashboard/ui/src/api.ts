@@ -30,11 +30,11 @@ const ask = async (name: string, request: object, signal: AbortSignal, owner = t
   });
 };
 
-/** Keeps the digits of numbers that JavaScript would round, where the browser can. */
-const exact = (_: string, value: unknown, context?: { source?: string }): unknown => {
+/** Keeps the digits of a user-supplied number that JavaScript would round, where the browser can. */
+const exact = (field: string, value: unknown, context?: { source?: string }): unknown => {
   const { rawJSON } = JSON as unknown as { rawJSON?: (text: string) => unknown };
   const source = context?.source;
-  return typeof value === 'number' && source && rawJSON && String(value) !== source ? rawJSON(source) : value;
+  return typeof value === 'number' && /json$/i.test(field) && source && rawJSON && String(value) !== source ? rawJSON(source) : value;
 };
 
 /** One call for one answer. */
@@ -101,9 +101,9 @@ export const may = (right: string): boolean =>
 const isLeaderless = (): boolean => Boolean(status.value && !leads(status.value));
 
 /** A read that needs a leader. Without one it is not sent: it would hold one of the browser's six connections until its deadline. */
-export const readFresh = async <T>(name: string, request: object = {}): Promise<T> => {
+export const readFresh = async <T>(name: string, request: object = {}, owner?: string): Promise<T> => {
   if (isLeaderless()) throw new CallError('unavailable', 'this information is unavailable while the cluster has no leader');
-  return call<T>(name, request);
+  return call<T>(name, request, owner);
 };
 
 /** A read that also works without a leader, with what this node knows. */

@@ -10,6 +10,7 @@ import { count, span } from './format';
 import { faults, leads } from './health';
 import { useLive } from './live';
 import { Pill, Problem, To } from './parts';
+import { AlertsPage } from './pages/alerts';
 import { AuditPage } from './pages/audit';
 import { BackupsPage } from './pages/backups';
 import { BatchesPage, BatchPage } from './pages/batches';
@@ -24,8 +25,11 @@ import { LimitPage, LimitsPage } from './pages/limits';
 import { LoginPage } from './pages/login';
 import { Overview } from './pages/overview';
 import { QueuePage, QueuesPage } from './pages/queues';
+import { RolloutsPage } from './pages/rollouts';
 import { SchedulePage, SchedulesPage } from './pages/schedules';
+import { StatsPage } from './pages/stats';
 import { TenantsPage } from './pages/tenants';
+import { UsagePage } from './pages/usage';
 import { WorkersPage } from './pages/workers';
 import { WorkflowPage, WorkflowsPage } from './pages/workflows';
 import { address, go, listen, param, route, tenant } from './route';
@@ -51,6 +55,10 @@ const PAGES: Record<string, Page> = {
   queue: { title: 'Queue', show: QueuePage, within: 'queues' },
   kinds: { title: 'Kinds', show: KindsPage, right: 'READ' },
   kind: { title: 'Kind', show: KindPage, within: 'kinds' },
+  stats: { title: 'Statistics', show: StatsPage, right: 'READ' },
+  alerts: { title: 'Alerts', show: AlertsPage, right: 'READ' },
+  usage: { title: 'Usage', show: UsagePage, right: 'READ' },
+  rollouts: { title: 'Rollouts', show: RolloutsPage, right: 'READ' },
   tenants: { title: 'Tenants', show: TenantsPage, right: 'READ' },
   limits: { title: 'Limits', show: LimitsPage, right: 'READ' },
   limit: { title: 'Limit', show: LimitPage, within: 'limits' },
@@ -68,10 +76,10 @@ const PAGES: Record<string, Page> = {
 };
 
 const MENU: [string, string[]][] = [
-  ['', ['', 'jobs', 'dead', 'queues', 'kinds']],
+  ['', ['', 'jobs', 'dead', 'queues', 'kinds', 'stats', 'alerts']],
   ['Automation', ['schedules', 'workflows', 'batches', 'events']],
-  ['Capacity', ['tenants', 'limits']],
-  ['Operations', ['workers', 'cluster', 'backups', 'audit']],
+  ['Capacity', ['tenants', 'limits', 'usage']],
+  ['Operations', ['workers', 'rollouts', 'cluster', 'backups', 'audit']],
 ];
 
 /** Staleness that nobody would notice. */
@@ -127,7 +135,7 @@ const Header = ({ silent }: { silent: boolean }) => (
   <header>
     <To page="" class="name">Muster</To>
     <form class="find" role="search" onSubmit={find}>
-      <input name="find" type="search" placeholder="Search by ID, tag, error or name" aria-label="Search by ID, tag, error or name" maxLength={256} autoComplete="off" />
+      <input name="find" type="search" placeholder="Search by ID, key, tag, error or name" aria-label="Search by ID, key, tag, error or name" maxLength={256} autoComplete="off" />
       <kbd>/</kbd>
     </form>
     <div class="right">

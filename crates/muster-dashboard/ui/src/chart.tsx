@@ -1,6 +1,7 @@
 // Lines over time, with a scale. The pointer and the arrow keys choose a step, whose values the legend shows.
 
 import { useState } from 'preact/hooks';
+import { formatTime } from './time';
 import type { Time } from './types';
 
 export interface Series {
@@ -11,7 +12,7 @@ export interface Series {
   whole: string;
 }
 
-const hour = (at: Time | undefined): string => (at ? new Date(at).toLocaleTimeString('en-GB', { hour: '2-digit', minute: '2-digit' }) : '');
+const hour = (at: Time | undefined): string => formatTime(at, 'minute');
 
 /** The next round number whose half is one too. */
 const ceiling = (value: number): number => {
@@ -19,11 +20,12 @@ const ceiling = (value: number): number => {
   return unit * ([1.2, 1.6, 2, 3, 4, 5, 6, 8].find((times) => times * unit >= value && (times * unit) % 2 === 0) ?? 10);
 };
 
-export const Chart = ({ times, series, show }: { times: Time[]; series: Series[]; show: (value: number) => string }) => {
+/** `past`: the period does not extend to the present. `most`: the scale does not exceed this value. */
+export const Chart = ({ times, series, show, past, most = Infinity }: { times: Time[]; series: Series[]; show: (value: number) => string; past?: boolean; most?: number }) => {
   const [wanted, choose] = useState<number | undefined>(undefined);
   const last = times.length - 1;
   const chosen = wanted === undefined ? undefined : Math.max(0, Math.min(last, wanted));
-  const top = ceiling(Math.max(...series.flatMap((one) => one.values)));
+  const top = Math.min(most, ceiling(Math.max(...series.flatMap((one) => one.values))));
   const line = (values: number[], from: number, to: number) => values.slice(from, to).map((value, at) => `${from + at},${(100 - (100 * value) / top).toFixed(1)}`).join('L');
   const point = (event: PointerEvent) => {
     const { left, width } = (event.currentTarget as Element).getBoundingClientRect();
@@ -40,7 +42,7 @@ export const Chart = ({ times, series, show }: { times: Time[]; series: Series[]
         {series.map((one) => (
           <span key={one.name}><i class={`dot ${one.tone}`} /> {one.name} <b>{chosen === undefined ? one.whole : show(one.values[chosen] ?? 0)}</b></span>
         ))}
-        {chosen !== undefined && <span>at {hour(times[chosen])}{chosen === last && ' (in progress)'}</span>}
+        {chosen !== undefined && <span>at {hour(times[chosen])}{chosen === last && !past && ' (in progress)'}</span>}
       </p>
       <small class="scale"><span>{show(top)}</span><span>{show(top / 2)}</span><span>0</span></small>
       <div role="img" aria-label={series.map((one) => `${one.name}: ${one.whole}`).join(', ')} tabIndex={0} onPointerMove={point} onPointerLeave={leave} onKeyDown={press} onBlur={leave}>
@@ -55,7 +57,7 @@ export const Chart = ({ times, series, show }: { times: Time[]; series: Series[]
           ))}
         </svg>
       </div>
-      <small class="times"><span>{hour(times[0])}</span><span>{hour(times[Math.round(last / 2)])}</span><span>now</span></small>
+      <small class="times"><span>{hour(times[0])}</span><span class="wide">{hour(times[Math.round(last / 2)])}</span><span>{past ? hour(times[last]) : 'now'}</span></small>
     </div>
   );
 };

@@ -37,7 +37,7 @@ const failedPart = (points: Point[]): number => {
   return failed && failed / (failed + sum(points, (point) => point.succeeded));
 };
 
-const Figure = ({ name, value, unit, children }: { name: string; value?: string; unit: string; children: ComponentChildren }) => (
+export const Figure = ({ name, value, unit, children }: { name: string; value?: string; unit: string; children?: ComponentChildren }) => (
   <div class="card figure">
     <span>{name}</span>
     <b>{value ?? '–'}</b>

@@ -7,6 +7,7 @@ import { ago, capital, count, counted, millis, number, pairs, perTime, plain, sp
 import { gather } from './gather';
 import { useLive } from './live';
 import { JobLink, To } from './parts';
+import { PausedBy } from './pauses';
 import type { Explanation, Job, LimitWait, Unroutable, WaitReason, WorkerMatch } from './types';
 
 export interface Sentence {
@@ -25,6 +26,7 @@ export const lack = (match: WorkerMatch | undefined, job: Pick<Job & Unroutable,
   if (!has(match?.kind)) return `no worker has a handler for ${job.kind}`;
   if (!has(match?.version)) return `no worker supports schema version ${job.schemaVersion ?? 1} of ${job.kind}`;
   if (!has(match?.labels)) return `no worker for this kind has the labels ${pairs(job.requiredLabels)}`;
+  if (!has(match?.accept) && has(match?.otherBuild)) return 'a rollout excludes the builds of all matching workers';
   if (!has(match?.accept)) return `no worker has ${count(job.slots)} slots`;
   return 'all matching workers are draining or shutting down';
 };
@@ -122,13 +124,13 @@ const sentence = (reason: WaitReason, told: Explanation): Sentence => {
     };
   }
   if (reason.paused?.level === 'LIMIT_LEVEL_TENANT') {
-    return { title: `The tenant ${job.tenant} is suspended`, more: reason.paused.note ? `“${reason.paused.note}”` : 'No reason was given.' };
+    return { title: `The tenant ${job.tenant} is suspended`, more: <>{reason.paused.note ? `“${reason.paused.note}”` : 'No reason was given.'}<PausedBy target="tenant" name={job.tenant} /></> };
   }
   if (reason.paused) {
     return {
       title: `The ${scope(reason.paused)} is paused`,
       help: <Pause what={plain(reason.paused.level) as 'queue' | 'kind'} of={{ name: reason.paused.name ?? '', paused: true }} />,
-      more: reason.paused.note ? `“${reason.paused.note}”` : 'No reason was given.',
+      more: <>{reason.paused.note ? `“${reason.paused.note}”` : 'No reason was given.'}<PausedBy target={plain(reason.paused.level)} name={reason.paused.name ?? ''} /></>,
     };
   }
   if (reason.parents) {

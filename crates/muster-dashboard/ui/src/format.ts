@@ -1,5 +1,6 @@
 // Numbers, times and names as people read them.
 
+import { formatTime } from './time';
 import type { Backoff, Count, Duration, Job, JobError, JobState, Progress, Rate, Time } from './types';
 
 export const number = (value: Count | undefined): number => Number(value ?? 0);
@@ -55,12 +56,7 @@ export const ago = (time: Time | undefined, now = Date.now()): string => {
 };
 
 /** The time of day, with the date unless that is today. */
-export const clock = (time: Time | undefined): string => {
-  if (!time) return '';
-  const at = new Date(time);
-  const day = at.toDateString() === new Date().toDateString() ? '' : `${at.toLocaleDateString('en-CA')} `;
-  return `${day}${at.toLocaleTimeString('en-GB')}.${String(at.getMilliseconds()).padStart(3, '0')}`;
-};
+export const clock = (time: Time | undefined): string => formatTime(time, 'millisecond');
 
 export const bytes = (value: Count | undefined): string => {
   let size = number(value);
@@ -108,6 +104,9 @@ export const readPairs = (text: string): Record<string, string> =>
       return [name.trim(), value?.trim() ?? ''];
     }),
   );
+
+/** The non-empty entries of a comma-separated list. */
+export const readList = (text = ''): string[] => text.split(',').map((entry) => entry.trim()).filter(Boolean);
 
 export const LIVE = ['available', 'running', 'retrying', 'scheduled', 'blocked'] as const;
 export const ENDED = ['succeeded', 'dead', 'cancelled', 'expired'];

@@ -1,7 +1,7 @@
 // Jobs that fit a filter. For one call a node looks at 100,000 live ones, the newest first, and what is stuck is mostly old.
 
 import { read } from './api';
-import type { Job, JobPage } from './types';
+import type { FindJobsRequest, Job, JobPage, ListJobsRequest } from './types';
 
 /** Enough for a million. */
 const CALLS = 12;
@@ -12,10 +12,21 @@ export interface Found {
   next?: string;
 }
 
+/** The filters of ListJobs and FindJobs, and the ID of a job whose replays are selected. */
+export type JobFilter = ListJobsRequest & Omit<FindJobsRequest, 'list'> & { replayOf?: string };
+
+const readPage = async ({ idempotencyKey, uniqueKey, idSuffix, replayOf, ...list }: JobFilter): Promise<JobPage> => {
+  if (idempotencyKey || uniqueKey || idSuffix) return read('MonitoringService/FindJobs', { idempotencyKey, uniqueKey, idSuffix, list });
+  if (!replayOf) return read('JobService/ListJobs', list);
+  // The API cannot filter by the original job.
+  const page = await read<JobPage>('JobService/ListJobs', { ...list, origin: 'JOB_ORIGIN_REPLAY', pageSize: 1000 });
+  return { ...page, jobs: page.jobs?.filter((job) => job.metadata?.['muster-replay-of'] === replayOf) };
+};
+
 export const gather = async (request: object, wanted: number, next?: string, calls = CALLS): Promise<Found> => {
   const jobs: Job[] = [];
   for (let made = 0; made < calls && jobs.length < wanted && (next || !made); made += 1) {
-    const page = await read<JobPage>('JobService/ListJobs', { ...request, pageSize: Math.min(1000, wanted - jobs.length), pageToken: next });
+    const page = await readPage({ ...request, pageSize: Math.min(1000, wanted - jobs.length), pageToken: next });
     jobs.push(...(page.jobs ?? []));
     next = page.nextPageToken;
   }

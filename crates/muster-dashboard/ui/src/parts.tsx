@@ -170,9 +170,9 @@ export const Table = <T,>({ rows, columns, id }: { rows: T[]; columns: Column<T>
 );
 
 /** A list that may be long: the first ones that fit a filter. */
-export const Long = <T,>({ rows, name, children }: { rows: T[]; name: (row: T) => string; children: (rows: T[]) => ComponentChildren }) => {
+export const Long = <T,>({ rows, first = 100, name, children }: { rows: T[]; first?: number; name: (row: T) => string; children: (rows: T[]) => ComponentChildren }) => {
   const [wanted, setWanted] = useState('');
-  const [most, setMost] = useState(100);
+  const [most, setMost] = useState(first);
   const fit = wanted ? rows.filter((row) => name(row).toLowerCase().includes(wanted.toLowerCase())) : rows;
   return (
     <>

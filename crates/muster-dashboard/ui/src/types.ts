@@ -534,6 +534,96 @@ export type PriorityOrder = "PRIORITY_ORDER_UNSPECIFIED" | "PRIORITY_ORDER_AGING
 
 export type TenantOrder = "TENANT_ORDER_UNSPECIFIED" | "TENANT_ORDER_BUSIEST" | "TENANT_ORDER_TROUBLED";
 
+export type AlertRule = {
+  name: string;
+  failureRate?: FailureRateCondition;
+  deadJobs?: string;
+  latency?: Duration;
+  backlog?: string;
+  noWorkers?: Duration;
+  schedule?: ScheduleCondition;
+  window?: Duration;
+  queue?: string;
+  kind?: string;
+  grouping?: AlertGrouping;
+  notify?: AlertDestination[];
+};
+
+export type FailureRateCondition = {
+  percent?: number;
+  minAttempts?: number;
+};
+
+export type ScheduleCondition = {
+  name?: string;
+};
+
+export type AlertDestination = {
+  webhook?: string;
+  kind?: string;
+  queue?: string;
+};
+
+export type AlertRuleStatus = {
+  tenant: string;
+  rule: AlertRule;
+  firing?: FiringAlert[];
+  silencedUntil?: Timestamp;
+  silenceNote?: string;
+};
+
+export type FiringAlert = {
+  subject?: string;
+  since?: Timestamp;
+  summary?: string;
+};
+
+export type SetAlertRuleRequest = {
+  rule?: AlertRule;
+};
+
+export type SetAlertRuleResponse = {
+};
+
+export type DeleteAlertRuleRequest = {
+  name?: string;
+};
+
+export type DeleteAlertRuleResponse = {
+};
+
+export type ListAlertsRequest = {
+  allTenants?: boolean;
+  firingOnly?: boolean;
+  consistency?: Consistency;
+};
+
+export type ListAlertsResponse = {
+  rules?: AlertRuleStatus[];
+  more?: boolean;
+  webhooks?: string[];
+  freshness?: Freshness;
+};
+
+export type SilenceAlertRuleRequest = {
+  name?: string;
+  duration?: Duration;
+  note?: string;
+};
+
+export type SilenceAlertRuleResponse = {
+};
+
+export type TestAlertRuleRequest = {
+  name?: string;
+};
+
+export type TestAlertRuleResponse = {
+  jobIds?: string[];
+};
+
+export type AlertGrouping = "ALERT_GROUPING_UNSPECIFIED" | "ALERT_GROUPING_KIND" | "ALERT_GROUPING_QUEUE" | "ALERT_GROUPING_TOTAL";
+
 export type AuditRecord = {
   number: string;
   at: Timestamp;
@@ -807,6 +897,7 @@ export type Redrive = {
   endedAt?: Timestamp;
   stopped?: boolean;
   skipped?: SkippedJobs[];
+  replay?: boolean;
 };
 
 export type SkippedJobs = {
@@ -1218,6 +1309,8 @@ export type Job = {
   event?: ReceivedEvent;
   origin?: JobOrigin;
   parent?: string;
+  enqueuedBy?: string;
+  checkpoint?: string;
 };
 
 export type Progress = {
@@ -1243,6 +1336,7 @@ export type Attempt = {
   end?: AttemptEnd;
   error?: JobError;
   log?: JobLog;
+  build?: string;
 };
 
 export type JobLog = {
@@ -1412,6 +1506,7 @@ export type WorkerMatch = {
   free?: string;
   labels?: string;
   mostFree?: string;
+  otherBuild?: string;
 };
 
 export type ListUnroutableRequest = {
@@ -1603,7 +1698,7 @@ export type UniqueUntil = "UNIQUE_UNTIL_UNSPECIFIED" | "UNIQUE_UNTIL_FINISHED" |
 
 export type OnConflict = "ON_CONFLICT_UNSPECIFIED" | "ON_CONFLICT_REJECT" | "ON_CONFLICT_RETURN_EXISTING" | "ON_CONFLICT_REPLACE" | "ON_CONFLICT_DEBOUNCE" | "ON_CONFLICT_SUPERSEDE";
 
-export type JobOrigin = "JOB_ORIGIN_UNSPECIFIED" | "JOB_ORIGIN_API" | "JOB_ORIGIN_REDRIVE" | "JOB_ORIGIN_CANCEL" | "JOB_ORIGIN_SCHEDULE" | "JOB_ORIGIN_PARENT" | "JOB_ORIGIN_CALLBACK" | "JOB_ORIGIN_EVENT";
+export type JobOrigin = "JOB_ORIGIN_UNSPECIFIED" | "JOB_ORIGIN_API" | "JOB_ORIGIN_REDRIVE" | "JOB_ORIGIN_CANCEL" | "JOB_ORIGIN_SCHEDULE" | "JOB_ORIGIN_PARENT" | "JOB_ORIGIN_CALLBACK" | "JOB_ORIGIN_EVENT" | "JOB_ORIGIN_REPLAY" | "JOB_ORIGIN_ALERT";
 
 export type AttemptEnd = "ATTEMPT_END_UNSPECIFIED" | "ATTEMPT_END_SUCCEEDED" | "ATTEMPT_END_FAILED" | "ATTEMPT_END_TIMED_OUT" | "ATTEMPT_END_CRASHED" | "ATTEMPT_END_HANDED_BACK" | "ATTEMPT_END_SNOOZED" | "ATTEMPT_END_THROTTLED" | "ATTEMPT_END_CANCELLED" | "ATTEMPT_END_GRACE_OVER" | "ATTEMPT_END_WORKER_LEFT";
 
@@ -1688,7 +1783,256 @@ export type OpenLimitKeyResponse = {
 
 export type LimitLevel = "LIMIT_LEVEL_UNSPECIFIED" | "LIMIT_LEVEL_CLUSTER" | "LIMIT_LEVEL_TENANT" | "LIMIT_LEVEL_QUEUE" | "LIMIT_LEVEL_KIND" | "LIMIT_LEVEL_KEY";
 
+export type QueryStatsRequest = {
+  since?: Duration;
+  from?: Timestamp;
+  to?: Timestamp;
+  queue?: string;
+  kind?: string;
+  allTenants?: boolean;
+  groupBy?: StatsDimension[];
+  withPoints?: boolean;
+  limit?: number;
+  consistency?: Consistency;
+};
+
+export type QueryStatsResponse = {
+  from?: Timestamp;
+  to?: Timestamp;
+  step?: Duration;
+  groups?: StatsGroup[];
+  moreGroups?: string;
+  incomplete?: boolean;
+  freshness?: Freshness;
+};
+
+export type StatsGroup = {
+  tenant?: string;
+  queue?: string;
+  kind?: string;
+  other?: boolean;
+  depth?: Depth;
+  total?: Activity;
+  points?: Activity[];
+  lastFailure?: RecentFailure;
+  failingSince?: Timestamp;
+};
+
+export type Depth = {
+  available?: string;
+  running?: string;
+  delayed?: string;
+  oldestWait?: Duration;
+  unroutable?: string;
+  paused?: string;
+};
+
+export type Activity = {
+  from: Timestamp;
+  enqueued?: string;
+  started?: string;
+  succeeded?: string;
+  failed?: string;
+  dead?: string;
+  cancelled?: string;
+  expired?: string;
+  throughput?: number | "NaN" | "Infinity" | "-Infinity";
+  failureRate?: number | "NaN" | "Infinity" | "-Infinity";
+  wait?: Percentiles;
+  run?: Percentiles;
+};
+
+export type Percentiles = {
+  mean?: Duration;
+  p50?: Duration;
+  p95?: Duration;
+  p99?: Duration;
+  max?: Duration;
+};
+
+export type RecentFailure = {
+  at?: Timestamp;
+  jobId?: string;
+  class?: string;
+};
+
+export type GetScalingAdviceRequest = {
+  queue?: string;
+  kind?: string;
+  allTenants?: boolean;
+  targetWait?: Duration;
+  slotsPerWorker?: number;
+};
+
+export type GetScalingAdviceResponse = {
+  workers?: number;
+  slots?: number;
+  slotsPerWorker?: number;
+  arrivalRate?: number | "NaN" | "Infinity" | "-Infinity";
+  meanRun?: Duration;
+  backlog?: string;
+  running?: string;
+  limited?: boolean;
+};
+
+export type FindJobsRequest = {
+  idempotencyKey?: string;
+  uniqueKey?: string;
+  idSuffix?: string;
+  list?: ListJobsRequest;
+};
+
+export type FindJobsResponse = {
+  jobs?: Job[];
+  nextPageToken?: string;
+};
+
+export type ListPausesRequest = {
+};
+
+export type ListPausesResponse = {
+  pauses?: Pause[];
+};
+
+export type Pause = {
+  target?: string;
+  name?: string;
+  by?: string;
+  at?: Timestamp;
+};
+
+export type SetDebugRequest = {
+  jobId?: string;
+  kind?: string;
+  duration?: Duration;
+};
+
+export type SetDebugResponse = {
+};
+
+export type ListDebugKindsRequest = {
+};
+
+export type ListDebugKindsResponse = {
+  kinds?: DebugKind[];
+};
+
+export type DebugKind = {
+  kind?: string;
+  until?: Timestamp;
+};
+
+export type StatsDimension = "STATS_DIMENSION_UNSPECIFIED" | "STATS_DIMENSION_TENANT" | "STATS_DIMENSION_QUEUE" | "STATS_DIMENSION_KIND";
+
+export type ReplayJobsRequest = {
+  ids?: string[];
+};
+
+export type ReplayJobsResponse = {
+  jobs?: Replayed[];
+};
+
+export type Replayed = {
+  originalId?: string;
+  id?: string;
+  reason?: string;
+  message?: string;
+};
+
+export type StartReplayRequest = {
+  jobs?: EndedJobs;
+  rate?: RateLimit;
+  limit?: string;
+};
+
+export type StartReplayResponse = {
+  id?: string;
+};
+
 export type Right = "RIGHT_UNSPECIFIED" | "RIGHT_FIND" | "RIGHT_READ" | "RIGHT_ENQUEUE" | "RIGHT_CANCEL" | "RIGHT_WORK" | "RIGHT_OPERATE" | "RIGHT_LIMIT" | "RIGHT_READ_KEYS" | "RIGHT_MANAGE_KEYS" | "RIGHT_READ_CLUSTER" | "RIGHT_MANAGE_TENANTS" | "RIGHT_MANAGE_CLUSTER" | "RIGHT_AUDIT" | "RIGHT_AUTOMATE" | "RIGHT_READ_PAYLOADS";
+
+export type RolloutTarget = {
+  kind?: string;
+  queue?: string;
+  allTenants?: boolean;
+};
+
+export type SetRolloutRequest = {
+  target?: RolloutTarget;
+  build?: string;
+  percent?: number;
+  tenants?: TenantList;
+  fallbackAfter?: Duration;
+  maxFailurePercent?: number;
+  minAttempts?: number;
+};
+
+export type TenantList = {
+  names?: string[];
+};
+
+export type SetRolloutResponse = {
+  rollout?: Rollout;
+};
+
+export type PromoteRolloutRequest = {
+  target?: RolloutTarget;
+};
+
+export type PromoteRolloutResponse = {
+  rollout?: Rollout;
+};
+
+export type RollBackRolloutRequest = {
+  target?: RolloutTarget;
+};
+
+export type RollBackRolloutResponse = {
+  rollout?: Rollout;
+};
+
+export type DeleteRolloutRequest = {
+  target?: RolloutTarget;
+};
+
+export type DeleteRolloutResponse = {
+};
+
+export type ListRolloutsRequest = {
+  consistency?: Consistency;
+};
+
+export type ListRolloutsResponse = {
+  rollouts?: Rollout[];
+  freshness?: Freshness;
+};
+
+export type Rollout = {
+  target: RolloutTarget;
+  build: string;
+  state: RolloutState;
+  percent?: number;
+  tenants?: string[];
+  fallbackAfter?: Duration;
+  maxFailurePercent?: number;
+  minAttempts?: number;
+  startedAt?: Timestamp;
+  endedAt?: Timestamp;
+  automatic?: boolean;
+  builds?: BuildResults[];
+  rejectedBuilds?: string[];
+};
+
+export type BuildResults = {
+  build?: string;
+  workers?: string;
+  succeeded?: string;
+  failed?: string;
+  failureRate?: number | "NaN" | "Infinity" | "-Infinity";
+  run?: Percentiles;
+};
+
+export type RolloutState = "ROLLOUT_STATE_UNSPECIFIED" | "ROLLOUT_STATE_ACTIVE" | "ROLLOUT_STATE_PROMOTED" | "ROLLOUT_STATE_ROLLED_BACK";
 
 export type CatchUp = {
   policy?: CatchUp_Policy;
@@ -1716,6 +2060,7 @@ export type Schedule = {
   next?: Timestamp;
   live?: string[];
   waiting?: number;
+  lastRun?: FinishedRun;
   ticks?: ScheduleTick[];
 };
 
@@ -1864,6 +2209,12 @@ export type ListCalendarsResponse = {
   calendars?: Calendar[];
 };
 
+export type FinishedRun = {
+  jobId: string;
+  state: JobState;
+  at?: Timestamp;
+};
+
 export type OverlapPolicy = "OVERLAP_POLICY_UNSPECIFIED" | "OVERLAP_POLICY_SKIP" | "OVERLAP_POLICY_BUFFER_ONE" | "OVERLAP_POLICY_BUFFER_ALL" | "OVERLAP_POLICY_CANCEL_RUNNING" | "OVERLAP_POLICY_ALLOW";
 
 export type GetStatsRequest = {
@@ -1890,6 +2241,109 @@ export type StatsPoint = {
   meanWait?: Duration;
   longestWait?: Duration;
   atLeast?: boolean;
+};
+
+export type Prices = {
+  currency?: string;
+  millionJobs?: number | "NaN" | "Infinity" | "-Infinity";
+  millionAttempts?: number | "NaN" | "Infinity" | "-Infinity";
+  slotHour?: number | "NaN" | "Infinity" | "-Infinity";
+  payloadGib?: number | "NaN" | "Infinity" | "-Infinity";
+  storedGibDay?: number | "NaN" | "Infinity" | "-Infinity";
+};
+
+export type GetUsageRequest = {
+  from?: string;
+  to?: string;
+  allTenants?: boolean;
+  kind?: string;
+  groupBy?: UsageDimension[];
+  pageSize?: number;
+  offset?: number;
+  consistency?: Consistency;
+};
+
+export type GetUsageResponse = {
+  from?: string;
+  to?: string;
+  prices?: Prices;
+  rows?: UsageRow[];
+  moreRows?: string;
+  total?: UsageRow;
+  waste?: Waste[];
+  asOf?: Timestamp;
+  freshness?: Freshness;
+};
+
+export type UsageRow = {
+  tenant?: string;
+  kind?: string;
+  day?: string;
+  jobs?: string;
+  attempts?: string;
+  slotSeconds?: number | "NaN" | "Infinity" | "-Infinity";
+  payloadBytes?: string;
+  storedByteDays?: number | "NaN" | "Infinity" | "-Infinity";
+  cost?: number | "NaN" | "Infinity" | "-Infinity";
+  costPerJob?: number | "NaN" | "Infinity" | "-Infinity";
+  projectedCost?: number | "NaN" | "Infinity" | "-Infinity";
+};
+
+export type Waste = {
+  cause?: WasteCause;
+  tenant?: string;
+  kind?: string;
+  count?: string;
+  slotSeconds?: number | "NaN" | "Infinity" | "-Infinity";
+  bytes?: string;
+  cost?: number | "NaN" | "Infinity" | "-Infinity";
+};
+
+export type GetPricesRequest = {
+};
+
+export type GetPricesResponse = {
+  prices?: Prices;
+};
+
+export type SetPricesRequest = {
+  prices?: Prices;
+};
+
+export type SetPricesResponse = {
+  prices?: Prices;
+};
+
+export type GetHistoryQuotaRequest = {
+};
+
+export type GetHistoryQuotaResponse = {
+  bytesMax?: string;
+};
+
+export type SetHistoryQuotaRequest = {
+  name?: string;
+  bytesMax?: string;
+};
+
+export type SetHistoryQuotaResponse = {
+};
+
+export type UsageDimension = "USAGE_DIMENSION_UNSPECIFIED" | "USAGE_DIMENSION_TENANT" | "USAGE_DIMENSION_KIND" | "USAGE_DIMENSION_DAY";
+
+export type WasteCause = "WASTE_CAUSE_UNSPECIFIED" | "WASTE_CAUSE_FAILED_ATTEMPTS" | "WASTE_CAUSE_REPEATED_ATTEMPTS" | "WASTE_CAUSE_OVERSIZED_PAYLOADS" | "WASTE_CAUSE_IDLE_SLOTS";
+
+export type CreateWatchTokenRequest = {
+  jobId?: string;
+  batchId?: string;
+  workflowId?: string;
+  ttl?: Duration;
+  allowCancel?: boolean;
+};
+
+export type CreateWatchTokenResponse = {
+  token?: string;
+  expiresAt?: Timestamp;
 };
 
 export type WorkRequest = {

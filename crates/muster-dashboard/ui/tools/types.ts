@@ -23,6 +23,9 @@ const ALIASES: Record<string, string> = {
 
 /** Fields that every response sets. In proto3 JSON all other fields are optional. */
 const REQUIRED: Record<string, string[]> = {
+  Activity: ['from'],
+  AlertRule: ['name'],
+  AlertRuleStatus: ['tenant', 'rule'],
   Attempt: ['number'],
   AuditRecord: ['number', 'at', 'action'],
   Batch: ['id', 'state'],
@@ -30,6 +33,7 @@ const REQUIRED: Record<string, string[]> = {
   EventMissing: ['wait'],
   EventRule: ['name', 'event', 'job'],
   ExplainJobResponse: ['job'],
+  FinishedRun: ['jobId', 'state'],
   HeldOrder: ['orderingKey'],
   Job: ['id', 'tenant', 'queue', 'kind', 'state'],
   Kind: ['name'],
@@ -37,6 +41,7 @@ const REQUIRED: Record<string, string[]> = {
   Paused: ['level'],
   Queue: ['name'],
   Redrive: ['id'],
+  Rollout: ['target', 'build', 'state'],
   Schedule: ['name'],
   ScheduleTick: ['instant'],
   Tenant: ['name'],

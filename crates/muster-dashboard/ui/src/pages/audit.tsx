@@ -3,10 +3,11 @@
 import { useEffect, useState } from 'preact/hooks';
 import { complain } from '../actions';
 import { readFresh } from '../api';
-import { clock, count, isId, number } from '../format';
+import { count, isId, number } from '../format';
 import { useLive } from '../live';
 import { Act, Card, Empty, Filter, Pill, Shown, Table, Title, To } from '../parts';
 import { param } from '../route';
+import { formatTime } from '../time';
 import type { AuditRecord, Count } from '../types';
 
 interface Page {
@@ -58,7 +59,7 @@ export const AuditPage = () => {
                     rows={records}
                     id={(record) => String(record.number)}
                     columns={[
-                      { head: 'Time', cell: (record) => clock(record.at).slice(0, -4) },
+                      { head: 'Time', cell: (record) => formatTime(record.at) },
                       {
                         head: 'Caller',
                         cell: (record) => (

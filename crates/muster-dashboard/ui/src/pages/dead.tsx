@@ -13,9 +13,10 @@ import { JobList } from './jobs';
 /** Letters of an error in a row. */
 const ERROR = 200;
 
-const Redrives = () => {
+export const Redrives = ({ replays = false }) => {
+  const [noun, done] = replays ? ['Replay', 'Replayed'] : ['Redrive', 'Redriven'];
   const live = useLive('redrives', () => readFresh<{ redrives?: Redrive[] }>('DeadJobService/ListRedrives'));
-  const redrives = [...(live.value?.redrives ?? [])].reverse();
+  const redrives = [...(live.value?.redrives ?? [])].filter((redrive) => Boolean(redrive.replay) === replays).reverse();
   if (!redrives.length) return null;
   const state = (redrive: Redrive) => {
     if (redrive.stopped) return <Pill tone="calm">stopped</Pill>;
@@ -23,14 +24,14 @@ const Redrives = () => {
     return redrive.waits ? <Pill tone="warn">waiting</Pill> : <Pill tone="run">running</Pill>;
   };
   return (
-    <Card title="Redrives" note="Active and recent">
+    <Card title={`${noun}s`} note="Active and recent">
       <Table
         rows={redrives}
         id={(redrive) => redrive.id}
         columns={[
           { head: 'Started', cell: (redrive) => ago(redrive.begunAt) },
           { head: 'State', cell: (redrive) => <>{state(redrive)} {redrive.waits && <small>{redrive.waits}</small>}</> },
-          { head: 'Redriven', cell: (redrive) => `${count(redrive.revived)}${number(redrive.limit) ? ` of at most ${count(redrive.limit)}` : ''}`, n: true },
+          { head: done, cell: (redrive) => `${count(redrive.revived)}${number(redrive.limit) ? ` of at most ${count(redrive.limit)}` : ''}`, n: true },
           { head: 'Skipped', cell: (redrive) => count(redrive.notRevived), n: true },
           { head: 'Rate', cell: (redrive) => (redrive.rate ? perTime(redrive.rate) : 'unlimited'), wide: true },
           {
@@ -38,7 +39,7 @@ const Redrives = () => {
             n: true,
             cell: (redrive) =>
               !redrive.endedAt && may('OPERATE') && (
-                <Act run={() => change('DeadJobService/StopRedrive', { id: redrive.id }, 'Redrive stopped. Jobs that were already redriven are not affected.')}>Stop</Act>
+                <Act run={() => change('DeadJobService/StopRedrive', { id: redrive.id }, `${noun} stopped. Jobs that were already ${done.toLowerCase()} are not affected.`)}>Stop</Act>
               ),
           },
         ]}
@@ -55,6 +56,7 @@ const Group = ({ group }: { group: DeadGroup }) => (
     <Title
       side={
         <May right="OPERATE">
+          <To page="jobs" query={{ group: group.id }} class="button">Select a time range</To>
           <Act run={() => discardGroup(group)}>Delete…</Act>
           <Act first run={() => redriveGroup(group)}>Redrive {count(group.jobs)}</Act>
         </May>
@@ -85,7 +87,7 @@ export const DeadPage = () => {
   }
   return (
     <>
-      <Title side="Not yet redriven, grouped by kind and error">Dead jobs</Title>
+      <Title side={<>Not yet redriven, grouped by kind and error <To page="jobs" query={{ state: 'dead' }} class="button">Select a time range</To></>}>Dead jobs</Title>
       <Redrives />
       <Shown live={live}>
         {({ groups, jobs, moreGroups, moreJobs, incomplete }) => (

@@ -45,14 +45,24 @@ const byId = async (id: string): Promise<string | undefined> => {
   return undefined;
 };
 
+const matches = (jobs: number, next?: string): string => (jobs ? `${counted(jobs, 'job')}${next ? ' or more' : ''}` : 'No recent jobs match, but older jobs may');
+
 const byText = async (text: string): Promise<Hit[]> => {
   const has = (name: string) => name.toLowerCase().includes(text.toLowerCase());
   const named = (sort: string, all: { name: string }[] = []): Hit[] => all.filter(({ name }) => has(name)).map(({ name }) => ({ sort, name, to: address(sort, { name }) }));
   const marked = async (sort: string, field: string, filter: string): Promise<Hit[]> => {
     const { jobs, next } = await gather({ [field]: text }, MOST);
-    const more = jobs.length ? `${counted(jobs.length, 'job')}${next ? ' or more' : ''}` : 'No recent jobs match, but older jobs may';
+    const more = matches(jobs.length, next);
     return jobs.length || next ? [{ sort, name: text, to: address('jobs', { [filter]: text }), more }] : [];
   };
+  // These filters identify a job, so a single match leads directly to it.
+  const identified = async (sort: string, field: string, filter: string, value = text): Promise<Hit[]> => {
+    const { jobs, next } = await gather({ [field]: value }, MOST);
+    const [job] = jobs;
+    if (job && jobs.length === 1) return [{ sort, name: value, to: address('job', { id: job.id }), more: `A job of kind ${job.kind}` }];
+    return job || next ? [{ sort, name: value, to: address('jobs', { [filter]: value }), more: matches(jobs.length, next) }] : [];
+  };
+  const shortId = text.match(/^(?:…|\.{3})?([0-9a-f]{6,12})$/i)?.[1];
   const sorts = await Promise.all([
     read<{ kinds?: Kind[] }>('KindService/ListKinds', { pageSize: 1000 }).then(({ kinds }) => named('kind', kinds)),
     findQueues().then(({ queues }) => named('queue', queues)),
@@ -68,6 +78,9 @@ const byText = async (text: string): Promise<Hit[]> => {
       : [],
     marked('tag', 'tag', 'tag'),
     marked('correlation ID', 'correlationId', 'correlation'),
+    shortId ? identified('short ID', 'idSuffix', 'suffix', shortId) : [],
+    identified('idempotency key', 'idempotencyKey', 'idempotency'),
+    identified('unique key', 'uniqueKey', 'unique'),
   ]);
   return sorts.flatMap((hits: Hit[]) => hits.slice(0, MOST));
 };
@@ -92,7 +105,7 @@ export const FindPage = () => {
             hits.length ? (
               <Table
                 rows={hits}
-                id={(hit) => hit.to}
+                id={(hit) => `${hit.sort} ${hit.to}`}
                 columns={[
                   { head: 'Type', cell: (hit) => hit.sort },
                   { head: 'Name', cell: (hit) => <a class="reason" href={hit.to}>{hit.name}</a> },
@@ -100,7 +113,7 @@ export const FindPage = () => {
                 ]}
               />
             ) : (
-              <Empty title="No results">IDs, tags and correlation IDs must match exactly; names and errors can match partially. Check the tenant selected at the top right.</Empty>
+              <Empty title="No results">IDs, short IDs, keys, tags and correlation IDs must match exactly; names and errors can match partially. Check the tenant selected at the top right.</Empty>
             )
           }
         </Shown>

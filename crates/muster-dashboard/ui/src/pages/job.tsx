@@ -4,12 +4,14 @@ import type { ComponentChildren } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { cancelJobs, deleteJobs, enqueue, prioritise, redriveJobs, runJobsNow } from '../actions';
 import { follow, may, read } from '../api';
+import { debugJob, isInDebugMode } from '../debug';
 import { outlook, reasons, type Sentence } from '../explain';
 import { ago, backoff, between, bytes, capital, clock, count, counted, early, ended, failure, far, millis, pairs, part, percent, plain, priority, revivable, span } from '../format';
 import { formatJson } from '../json';
 import { changes, useLive } from '../live';
-import { Act, Bar, Card, Empty, type Fact, Facts, JobLink, Problem, State, Title, To, toneOf } from '../parts';
+import { Act, Bar, Card, Empty, type Fact, Facts, JobLink, Pill, Problem, State, Title, To, toneOf } from '../parts';
 import type { CallError } from '../refusal';
+import { replayJobs } from '../replay';
 import { address, param, tenant } from '../route';
 import type { Attempt, Explanation, Job, JobStep, Payload, Progress, Unique } from '../types';
 
@@ -72,6 +74,9 @@ interface Event extends Sentence {
 
 /** What brought the job. */
 const origin = (job: Job): ComponentChildren => {
+  const replayOf = job.metadata?.['muster-replay-of'];
+  if (replayOf && job.origin === 'JOB_ORIGIN_REPLAY') return <>Replay of <JobLink id={replayOf} />.</>;
+  if (job.origin === 'JOB_ORIGIN_ALERT') return <>As the notification of <To page="alerts">an alert rule</To></>;
   if (job.redrivenFrom) return <>Redrive of <JobLink id={job.redrivenFrom} />.</>;
   if (job.cancelledParent) return <>Enqueued because <JobLink id={job.cancelledParent} /> was cancelled.</>;
   if (job.parent) return <>By the handler of <JobLink id={job.parent} /></>;
@@ -104,7 +109,7 @@ const attempt = (one: Attempt): Event => {
     log: one.log,
     stackTrace: one.error?.details,
     tone,
-    title: `Attempt ${one.number}${one.worker ? ` on ${one.worker}` : ''}${one.nodeId ? `, node ${one.nodeId}` : ''}`,
+    title: `Attempt ${one.number}${one.worker ? ` on ${one.worker}` : ''}${one.nodeId ? `, node ${one.nodeId}` : ''}${one.build ? `, build ${one.build}` : ''}`,
     more: <>{how}{took && ` after ${took}`}{error && <>: <code class="text">{error}</code></>}</>,
   };
 };
@@ -160,7 +165,7 @@ const Log = ({ of: { before, lines = [] }, open }: { of: NonNullable<Attempt['lo
   <details open={open}>
     <summary>Log, {counted(lines.length, 'line')}{Number(before) > 0 && ` (${counted(before, 'earlier line')} discarded)`}</summary>
     <div class="log" tabIndex={0}>
-      <div>{lines.map((line) => <code class="text line"><span class="faint">{clock(line.at).slice(-12)}</span> {line.text}</code>)}</div>
+      <div>{lines.map((line) => <code class="text line"><span class="faint">{clock(line.at).replace(/^\S{10} /, '')}</span> {line.text}</code>)}</div>
     </div>
   </details>
 );
@@ -301,6 +306,7 @@ const facts = (job: Job): Fact[] => [
   ['Kind', <><To page="kind" query={{ name: job.kind }}>{job.kind}</To> version {job.schemaVersion ?? 1}</>],
   ['Queue', <To page="queue" query={{ name: job.queue }}>{job.queue}</To>],
   ['Tenant', job.tenant],
+  ['Enqueued by', job.enqueuedBy],
   ['Batch', job.batch && <To page="batch" query={{ id: job.batch }} class="id">{job.batch}</To>],
   ['Event', job.waitFor && [job.waitFor.name, job.waitFor.key].filter(Boolean).join(' with key ')],
   ['Priority', priority(job.priority)],
@@ -327,6 +333,7 @@ const facts = (job: Job): Fact[] => [
   ['Required labels', pairs(job.requiredLabels)],
   ['Preferred labels', pairs(job.preferredLabels)],
   ['Child jobs', job.startedAt && <To page="jobs" query={{ parent: job.id }}>View jobs</To>],
+  ['Replays', ended(job.state) && <To page="jobs" query={{ kind: job.kind, replayOf: job.id }}>View replays</To>],
   ['On cancellation', job.onCancel && job.state !== 'JOB_STATE_CANCELLED' && <>Enqueues <span class="id">{job.onCancel}</span></>],
   ...Object.entries(job.metadata ?? {}).filter(([name]) => !name.startsWith('muster-')).map(metadata),
 ];
@@ -354,10 +361,12 @@ export const JobPage = () => {
         side={
           <>
             {live && may('OPERATE') && <button type="button" onClick={() => prioritise([job], priority(job.priority))}>Change priority</button>}
+            {live && may('OPERATE') && !isInDebugMode(job) && <button type="button" onClick={() => debugJob(job)}>Debug</button>}
             {live && may('CANCEL') && !job.cancelAsked && <button type="button" onClick={() => cancelJobs([job])}>Cancel</button>}
             {early(job) && may('OPERATE') && <button type="button" class="first" onClick={() => runJobsNow([job])}>Run now</button>}
             {!live && may('OPERATE') && <button type="button" onClick={() => deleteJobs([job], address('jobs'))}>Delete</button>}
             {!live && may('ENQUEUE') && <button type="button" onClick={() => enqueue(job)}>Enqueue a copy</button>}
+            {!live && may('OPERATE') && <button type="button" onClick={() => replayJobs([job])}>Replay</button>}
             {revivable(job) && may('OPERATE') && (
               <Act first run={() => redriveJobs([job])}>
                 Redrive
@@ -366,7 +375,7 @@ export const JobPage = () => {
           </>
         }
       >
-        {job.kind} <State of={job.state} /> <span class="id">{job.id}</span>
+        {job.kind} <State of={job.state} /> {isInDebugMode(job) && <Pill tone="run">debug mode</Pill>} <span class="id">{job.id}</span>
       </Title>
       {error && <p class="aside warn" role="alert">Could not refresh: {error.message}</p>}
       <div class="two">
@@ -376,6 +385,7 @@ export const JobPage = () => {
             <Story events={story(job)} />
           </Card>
           {job.steps && <Done steps={job.steps} />}
+          {job.checkpoint && <Content title="Checkpoint" data={job.checkpoint} />}
           {(job.resultJson !== undefined || job.result) && <Content title="Result" json={job.resultJson} data={job.result} />}
         </div>
         <div class="column">

@@ -5,12 +5,16 @@ import { useEffect, useMemo, useState } from 'preact/hooks';
 import { cancelJobs, complain, deleteJobs, enqueue, prioritise, redriveJobs, runJobsNow } from '../actions';
 import { may } from '../api';
 import { Facets, FILTERS, request } from '../facets';
-import { ago, count, counted, early, ended, failure, far, priority, revivable } from '../format';
-import { type Found, gather } from '../gather';
+import { ago, clock, count, counted, early, ended, failure, far, priority, revivable } from '../format';
+import { type Found, gather, type JobFilter } from '../gather';
 import { changes, useLive } from '../live';
 import { Act, Card, type Column, Empty, Filter, May, Pill, Shown, State, Table, Title, To } from '../parts';
+import { TimeRange } from '../range';
+import { BulkButtons, replayJobs } from '../replay';
 import { param, refine, route } from '../route';
+import { formatTime } from '../time';
 import type { Job } from '../types';
+import { Redrives } from './dead';
 
 const PAGE = 50;
 /** Most jobs that are chosen at once. */
@@ -19,26 +23,29 @@ const MOST = 10_000;
 const CALLS = 200;
 
 /** When it came to where it is. */
-const since = (job: Job): string => {
-  if (ended(job.state)) return ago(job.endedAt);
-  if (job.state === 'JOB_STATE_RUNNING') return ago(job.startedAt);
-  return ago(job.availableAt ?? job.enqueuedAt);
+const since = (job: Job): string | undefined => {
+  if (ended(job.state)) return job.endedAt;
+  if (job.state === 'JOB_STATE_RUNNING') return job.startedAt;
+  return job.availableAt ?? job.enqueuedAt;
 };
 
 export const COLUMNS: Column<Job>[] = [
   {
     head: 'Job',
     cell: (job) => (
-      <To page="job" query={{ id: job.id }} title={job.id}>
-        {job.kind} <span class="id faint wide">…{job.id.slice(-6)}</span>
-      </To>
+      <>
+        <To page="job" query={{ id: job.id }} title={job.id}>
+          {job.kind} <span class="id faint wide">…{job.id.slice(-6)}</span>
+        </To>
+        {job.tags && <span class="tags" title={job.tags.join(', ')}>{job.tags.map((tag) => <span key={tag}>{tag}</span>)}</span>}
+      </>
     ),
   },
   { head: 'State', cell: (job) => <><State of={job.state} /> {job.suspectedStuck && <Pill tone="warn">slow</Pill>}</> },
   { head: 'Queue', cell: (job) => <>{job.queue} {priority(job.priority) !== 'normal' && <span class="faint">{priority(job.priority)}</span>}</>, wide: true },
   { head: 'Attempts', cell: (job) => count(job.attempts), n: true, wide: true },
   { head: 'Error or progress', cell: (job) => <span class="cut" title={news(job)}>{news(job)}</span>, wide: true },
-  { head: 'Since', cell: since, n: true },
+  { head: 'Since', cell: (job) => <span title={clock(since(job))}>{ago(since(job))}</span>, n: true },
 ];
 
 const news = (job: Job): string => (job.state === 'JOB_STATE_RUNNING' && job.progress ? far(job.progress) : failure(job.error));
@@ -51,6 +58,7 @@ const ACTIONS: [string, string, (job: Job) => boolean, (jobs: Job[]) => unknown]
   ['Change priority', 'OPERATE', isLive, prioritise],
   ['Cancel', 'CANCEL', isLive, cancelJobs],
   ['Redrive', 'OPERATE', revivable, redriveJobs],
+  ['Replay', 'OPERATE', (job) => !isLive(job), replayJobs],
   ['Delete', 'OPERATE', (job) => !isLive(job), deleteJobs],
 ];
 
@@ -131,7 +139,8 @@ export const JobsPage = () => {
   const set = Object.entries(FILTERS).filter(([name]) => param(name));
   return (
     <>
-      <Title side={<May right="ENQUEUE"><button type="button" onClick={() => enqueue()}>Enqueue a job</button></May>}>Jobs</Title>
+      <Title side={<><BulkButtons filter={wanted as JobFilter} /><May right="ENQUEUE"><button type="button" onClick={() => enqueue()}>Enqueue a job</button></May></>}>Jobs</Title>
+      {param('origin') === 'replay' && <Redrives replays />}
       <div class="faceted">
         <Facets />
         <Card>
@@ -139,8 +148,9 @@ export const JobsPage = () => {
             <Filter name="queue" label="Queue" />
             <Filter name="tag" label="Tag" />
             <Filter name="correlation" label="Correlation ID" />
+            <TimeRange label="Finished from" also={{ ended: '', stuck: '' }} />
             {set.map(([name, label]) => (
-              <button key={name} type="button" class="chip" title="Remove this filter" onClick={() => refine({ [name]: '' })}>{label}: {param(name)} ×</button>
+              <button key={name} type="button" class="chip" title="Remove this filter" onClick={() => refine({ [name]: '' })}>{label}: {['from', 'to'].includes(name) ? formatTime(param(name), 'minute') : param(name)} ×</button>
             ))}
           </div>
           <JobList

@@ -5,6 +5,7 @@ import { read } from '../api';
 import { count, millis, number, span } from '../format';
 import { useLive } from '../live';
 import { Card, Empty, Long, Pill, Shown, Table, Title, To } from '../parts';
+import { PausedBy } from '../pauses';
 import type { Kind } from '../types';
 import { Named } from './named';
 
@@ -39,6 +40,7 @@ export const KindsPage = () => {
                           <>
                             <To page="kind" query={{ name: kind.name }}>{kind.name}</To>{' '}
                             {kind.paused && <Pill tone="warn">paused</Pill>} {kind.note && <small>{kind.note}</small>}
+                            {kind.paused && <PausedBy target="kind" name={kind.name} />}
                           </>
                         ),
                       },

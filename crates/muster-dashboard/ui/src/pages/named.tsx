@@ -3,12 +3,16 @@
 import type { ComponentChildren } from 'preact';
 import { Pause } from '../actions';
 import { readFresh } from '../api';
+import { KindDebug } from '../debug';
 import { Defaults } from '../defaults';
 import { Why } from '../explain';
 import { capital, count, LIVE } from '../format';
 import { useLive } from '../live';
 import { Card, Empty, type Fact, Facts, Pill, Shown, Title, To } from '../parts';
+import { PausedBy } from '../pauses';
 import { param } from '../route';
+import { ScalingAdvice } from '../scaling';
+import { ActivityCharts, PeriodChoice } from '../statistics';
 import type { LimitState, Queue } from '../types';
 import { JobList } from './jobs';
 import { allows } from './limits';
@@ -22,14 +26,14 @@ export const Named = <T extends Queue>({ what, facts, children }: { what: 'queue
   return (
     <>
       <div class="crumbs"><To page={`${what}s`}>{capital(what)}s</To></div>
-      <Title side={live.value && <Pause what={what} of={live.value} />}>{name} {live.value?.paused && <Pill tone="warn">paused</Pill>}</Title>
+      <Title side={live.value && <>{what === 'kind' && <KindDebug kind={name} />}<Pause what={what} of={live.value} /></>}>{name} {live.value?.paused && <Pill tone="warn">paused</Pill>}</Title>
       <Shown live={live}>
         {(now) => (
           <div class="two even level">
             <Card title="Status">
               <Facts
                 of={[
-                  ['Pause reason', now.note && `“${now.note}”`],
+                  ['Pause reason', now.paused && <>{now.note ? `“${now.note}”` : 'No reason was given.'}<PausedBy target={what} name={name} /></>],
                   ['Wait reason', now.available && <Why {...own} />],
                   ...LIVE.map((state): Fact => [capital(state), now[state] && <To page="jobs" query={{ ...own, state }}>{count(now[state])}</To>]),
                   ...facts(now),
@@ -37,11 +41,16 @@ export const Named = <T extends Queue>({ what, facts, children }: { what: 'queue
                 ]}
               />
             </Card>
-            <Defaults what={what} name={name} of={now.defaults} />
+            <div class="column">
+              <ScalingAdvice {...own} />
+              <Defaults what={what} name={name} of={now.defaults} />
+            </div>
           </div>
         )}
       </Shown>
       {children}
+      <PeriodChoice />
+      <ActivityCharts {...own} />
       <Card title="Jobs" note={<To page="jobs" query={own}>Filter jobs</To>}>
         <JobList request={own} none={<Empty title="No jobs" />} />
       </Card>

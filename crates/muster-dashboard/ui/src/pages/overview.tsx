@@ -11,8 +11,10 @@ import { lack, Why } from '../explain';
 import { ago, count, counted, failure, millis, number, percent, span } from '../format';
 import { gather } from '../gather';
 import { faults } from '../health';
+import { useIncidents } from '../incidents';
 import { useLive } from '../live';
 import { Act, Bar, Card, Choice, Empty, Pill, Problem, Shown, Table, Title, To } from '../parts';
+import { PausedBy } from '../pauses';
 import { findQueues } from '../queues';
 import { param, tenant } from '../route';
 import { findShares, type Share } from '../shares';
@@ -45,6 +47,7 @@ const Attention = ({ queues, kinds, own }: { queues?: Queue[]; kinds?: Kind[]; o
   const stuck = useLive('unroutable', () => read<{ groups?: Unroutable[] }>('JobService/ListUnroutable'), { pause: 4000 });
   const others = useLive('elsewhere', elsewhere, { pause: 15_000 });
   const schedules = useLive('paused', () => readFresh<{ schedules?: Schedule[] }>('ScheduleService/ListSchedules', { pageSize: 1000 }), { pause: 15_000 });
+  const incidents = useIncidents(schedules.value?.schedules);
   const died = dead.value?.groups ?? [];
   const lost = stuck.value?.groups ?? [];
   const paused = [
@@ -55,9 +58,9 @@ const Attention = ({ queues, kinds, own }: { queues?: Queue[]; kinds?: Kind[]; o
   const wrong = faults(status.value);
   const stopped = own?.suspended !== undefined && own;
   const troubles = others.value ?? [];
-  const total = wrong.length + (stopped ? 1 : 0) + died.length + lost.length + paused.length + Math.sign(slow.length) + troubles.length;
-  const known = dead.value && stuck.value && queues && kinds && own && others.value;
-  const error = dead.error ?? stuck.error ?? others.error;
+  const total = incidents.lists.flat().length + wrong.length + (stopped ? 1 : 0) + died.length + lost.length + paused.length + Math.sign(slow.length) + troubles.length;
+  const known = dead.value && stuck.value && queues && kinds && own && others.value && incidents.known;
+  const error = dead.error ?? stuck.error ?? others.error ?? incidents.error;
   return (
     <Card title="Needs attention" note={total || ''}>
       <ul class="attention">
@@ -67,10 +70,11 @@ const Attention = ({ queues, kinds, own }: { queues?: Queue[]; kinds?: Kind[]; o
           </Line>
         ))}
         {stopped && (
-          <Line label="suspended" title={<>The tenant <b>{stopped.name}</b> is suspended{stopped.suspended && `: “${stopped.suspended}”`}</>} more="No jobs are accepted or started for this tenant">
+          <Line label="suspended" title={<>The tenant <b>{stopped.name}</b> is suspended{stopped.suspended && `: “${stopped.suspended}”`}</>} more={<>No jobs are accepted or started for this tenant<PausedBy target="tenant" name={stopped.name} /></>}>
             {may('MANAGE_TENANTS') && <Act run={() => resumeTenant(stopped.name)}>Resume</Act>}
           </Line>
         )}
+        {incidents.lists.flatMap((list) => list.slice(0, most)).map(({ id, ...line }) => <Line key={id} bad {...line} />)}
         {died.slice(0, most).map((group) => (
           <Line
             key={group.id}
@@ -99,7 +103,7 @@ const Attention = ({ queues, kinds, own }: { queues?: Queue[]; kinds?: Kind[]; o
             key={`${one.what} ${one.name}`}
             label="paused"
             title={<>The {one.what} <b>{one.name}</b> is paused{one.note ? `: “${one.note}”` : ''}</>}
-            more={one.what === 'schedule' ? 'No jobs are being enqueued' : `${counted(one.available, 'job')} waiting`}
+            more={<>{one.what === 'schedule' ? 'No jobs are being enqueued' : `${counted(one.available, 'job')} waiting`}<PausedBy target={one.what} name={one.name} /></>}
           >
             {may('OPERATE') && <Act run={() => resume(one.what, one.name)}>Resume</Act>}
           </Line>
@@ -115,14 +119,15 @@ const Attention = ({ queues, kinds, own }: { queues?: Queue[]; kinds?: Kind[]; o
           </Line>
         ))}
       </ul>
-      {[died, lost, paused, troubles].some((lines) => lines.length > most) && (
+      {[...incidents.lists, died, lost, paused, troubles].some((lines) => lines.length > most) && (
         <div class="foot">
           <button type="button" onClick={() => setMost(most + 100)}>Show more ({count(total)} in total)</button>
         </div>
       )}
+      {total > 0 && error && <p class="aside warn" role="alert">This list may be incomplete: {error.message}</p>}
       {total === 0 && (
         known
-          ? <Empty title="No problems found">There are no dead jobs, every job has a matching worker, nothing is paused, and all nodes are healthy.</Empty>
+          ? <Empty title="No problems found">No alerts are firing, no jobs are failing, expiring or dead, every job has a matching worker, nothing is paused, and all nodes are healthy.</Empty>
           : <div class="state loading"><p>{error ? error.message : 'Checking…'}</p></div>
       )}
     </Card>

@@ -5,6 +5,7 @@ import { may, readFresh, write } from '../api';
 import { count, millis, span } from '../format';
 import { useLive } from '../live';
 import { Act, Card, Empty, JobLink, Long, Pill, Shown, Table, Title, To } from '../parts';
+import { PausedBy } from '../pauses';
 import { findQueues } from '../queues';
 import { param, tenant } from '../route';
 import type { HeldOrder, Queue } from '../types';
@@ -78,6 +79,7 @@ export const QueuesPage = () => {
                           <>
                             <To page="queue" query={{ name: queue.name }}>{queue.name}</To>{' '}
                             {queue.paused && <Pill tone="warn">paused</Pill>} {queue.note && <small>{queue.note}</small>}
+                            {queue.paused && <PausedBy target="queue" name={queue.name} />}
                           </>
                         ),
                       },

@@ -7,12 +7,17 @@ import { ago, clock, count, counted, millis, plain, span } from '../format';
 import { typedPayload } from '../json';
 import { useLive } from '../live';
 import { Act, Card, Empty, type Fact, Facts, JobLink, Long, May, Pill, Shown, State, Table, Title, To } from '../parts';
+import { PausedBy } from '../pauses';
 import { address, go, param } from '../route';
+import { editSchedule } from '../schedule-form';
 import type { Schedule, ScheduleTick } from '../types';
 
 const times = ({ cron, every }: Schedule): string => cron || `every ${span(millis(every))}`;
 
 const next = (schedule: Schedule): string => (schedule.paused ? 'paused' : schedule.next ? ago(schedule.next) : 'never');
+
+const LastRun = ({ of: { lastRun } }: { of: Schedule }) =>
+  lastRun ? <To page="job" query={{ id: lastRun.jobId }} title={clock(lastRun.at)}><State of={lastRun.state} /> {ago(lastRun.at)}</To> : <span class="faint">none yet</span>;
 
 const trigger = (name: string) =>
   act(async () => {
@@ -133,9 +138,11 @@ export const SchedulesPage = () => {
                             <>
                               <To page="schedule" query={{ name: schedule.name }}>{schedule.name}</To>{' '}
                               {schedule.paused && <Pill tone="warn">paused</Pill>} {schedule.note && <small>{schedule.note}</small>}
+                              {schedule.paused && <PausedBy target="schedule" name={schedule.name} />}
                             </>
                           ),
                         },
+                        { head: 'Last run', cell: (schedule) => <LastRun of={schedule} /> },
                         { head: 'Next run', cell: next, n: true },
                         { head: 'Timing', cell: (schedule) => <span class="id">{times(schedule)}</span>, wide: true },
                         { head: 'Time zone', cell: (schedule) => schedule.zone || 'UTC', wide: true },
@@ -171,7 +178,7 @@ const OUTCOMES: Record<string, [string, string]> = {
 const CAUSES: Record<string, string> = { CAUSE_TRIGGER: 'manual', CAUSE_BACKFILL: 'backfill' };
 
 /** Without the milliseconds of one that has none. */
-const second = (at: string): string => clock(at).replace(/\.000$/, '');
+const second = (at: string): string => clock(at).replace('.000 ', ' ');
 
 const Became = ({ tick }: { tick: ScheduleTick }) => {
   const [tone, why] = OUTCOMES[tick.outcome ?? ''] ?? ['calm', ''];
@@ -190,6 +197,7 @@ const Became = ({ tick }: { tick: ScheduleTick }) => {
 };
 
 const facts = (schedule: Schedule): Fact[] => [
+  ['Last run', <LastRun of={schedule} />],
   ['Timing', <span class="id">{times(schedule)}</span>],
   ['Time zone', schedule.zone || 'UTC'],
   ['Starts', clock(schedule.startsAt)],
@@ -224,6 +232,7 @@ export const SchedulePage = () => {
           schedule && (
             <>
               <May right="AUTOMATE"><button type="button" onClick={() => remove(name)}>Delete</button></May>
+              <May right="AUTOMATE"><button type="button" onClick={() => editSchedule(schedule)}>Edit</button></May>
               <Change schedule={schedule} />
             </>
           )
@@ -234,7 +243,7 @@ export const SchedulePage = () => {
       <Shown live={live}>
         {({ schedule }) => (
           <>
-            {schedule.paused && <p class="aside warn"><b>This schedule is paused.</b> {schedule.note ? `“${schedule.note}”` : 'No reason was given.'}</p>}
+            {schedule.paused && <p class="aside warn"><b>This schedule is paused.</b> {schedule.note ? `“${schedule.note}”` : 'No reason was given.'}<PausedBy target="schedule" name={name} /></p>}
             <div class="two">
               <div class="column">
                 <Card title="Recent runs" note="Newest first">

@@ -5,6 +5,7 @@ import { may, write } from '../api';
 import { bytes, count, counted, number, percent, perTime } from '../format';
 import { useLive } from '../live';
 import { Act, Bar, Card, Empty, Filter, May, Pill, Shown, Table, Title, To } from '../parts';
+import { PausedBy } from '../pauses';
 import { param } from '../route';
 import { BUSIEST, findShares, findTenants } from '../shares';
 import type { Tenant } from '../types';
@@ -88,6 +89,7 @@ export const TenantsPage = () => {
                       <>
                         <To page="" query={{ tenant: tenant.name }}>{tenant.name}</To>{' '}
                         {tenant.suspended !== undefined && <Pill tone="warn">suspended</Pill>} {tenant.suspended && <small>{tenant.suspended}</small>}
+                        {tenant.suspended !== undefined && <PausedBy target="tenant" name={tenant.name} />}
                       </>
                     ),
                   },

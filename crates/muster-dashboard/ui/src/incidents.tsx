@@ -1,0 +1,112 @@
+// Finds the firing alerts, failing kinds, expiring jobs and failing schedules that the overview lists under "Needs attention".
+
+import type { ComponentChildren, JSX } from 'preact';
+import { read } from './api';
+import { ago, count, counted, failure, isId, millis, number, percent, plain, span } from './format';
+import { useLive } from './live';
+import { To } from './parts';
+import { seesAllTenants } from './range';
+import { tenant } from './route';
+import { queryStats } from './statistics';
+import { formatTime } from './time';
+import type { Activity, AlertRuleStatus, Explanation, ListAlertsResponse, QueryStatsRequest, RecentFailure, Schedule, StatsGroup } from './types';
+
+export interface Incident {
+  id: string;
+  label: string;
+  title: ComponentChildren;
+  more: ComponentChildren;
+  /** The buttons. */
+  children: ComponentChildren;
+}
+
+/** A kind is failing if at least this share of its recent attempts failed. */
+const FAILING_RATE = 0.1;
+/** A kind whose last failure is older than this is no longer reported. */
+const FAILURE_MAX_AGE = 15 * 60_000;
+const MAX_ERROR_LENGTH = 200;
+
+const inTenant = (owner: string | undefined): ComponentChildren => owner !== tenant.value && <> in tenant <b>{owner}</b></>;
+
+const finishedAttempts = (activity: Activity | undefined): number => number(activity?.failed) + number(activity?.succeeded);
+
+/** Statistics hold only the error class, so the message is read from the job. The messages of dead jobs have their own entries. */
+const LatestError = ({ owner, of }: { owner?: string; of?: RecentFailure }): JSX.Element => {
+  const find = (): Promise<Explanation> => read('JobService/ExplainJob', { id: of?.jobId }, owner);
+  const job = useLive(`error ${of?.class}`, find, { pause: 15_000 }).value?.job;
+  const message = job && (job.state !== 'JOB_STATE_DEAD' || owner !== tenant.value) && failure(job.attemptError ?? job.error);
+  return <code class="text">{(message || of?.class || 'no error class').slice(0, MAX_ERROR_LENGTH)}</code>;
+};
+
+const failingKind = ({ tenant: owner, kind, lastFailure, failingSince, total }: StatsGroup, activity: Activity | undefined, period: string): Incident => ({
+  id: `failing ${owner} ${kind}`,
+  label: 'failing',
+  title: <><b>{percent(number(activity?.failureRate))}</b> of the attempts of <b>{kind}</b>{inTenant(owner)} are failing: <LatestError owner={owner} of={lastFailure} /></>,
+  more: `${count(activity?.failed)} of ${counted(finishedAttempts(activity), 'attempt')} failed in the last ${period}. Failing ${failingSince === total?.from ? 'for an hour or more' : `since ${formatTime(failingSince, 'minute')}`}`,
+  children: (
+    <>
+      <To page="job" query={{ id: lastFailure?.jobId, tenant: owner }} class="button">View failure</To>
+      <To page="kind" query={{ name: kind, tenant: owner }} class="button">View kind</To>
+    </>
+  ),
+});
+
+const expiringKind = ({ tenant: owner, kind, total, depth }: StatsGroup): Incident => ({
+  id: `expiring ${owner} ${kind}`,
+  label: 'expiring',
+  title: <><b>{counted(total?.expired, 'job')}</b> of kind <b>{kind}</b>{inTenant(owner)} expired in the last hour</>,
+  more: depth?.oldestWait ? `${counted(depth.available, 'job')} waiting now, the oldest for ${span(millis(depth.oldestWait))}` : 'No jobs of this kind are waiting now',
+  children: <To page="jobs" query={{ kind, state: 'expired', tenant: owner }} class="button">View jobs</To>,
+});
+
+/** The description of an alert, in which job IDs are links. */
+export const AlertSummary = ({ text = '', owner }: { text?: string; owner: string }): JSX.Element => (
+  <span>{text.split(/([0-9a-f]{8}(?:-[0-9a-f]{4}){4}[0-9a-f]{8})/).map((part) => (isId(part) ? <To page="job" query={{ id: part, tenant: owner }} class="id inline">…{part.slice(-6)}</To> : part))}</span>
+);
+
+const firingAlerts = ({ tenant: owner, rule, firing = [] }: AlertRuleStatus): Incident[] =>
+  firing.map(({ subject, since, summary }) => ({
+    id: `alert ${owner} ${rule.name} ${subject}`,
+    label: 'alert',
+    title: <>Alert <b>{rule.name}</b>{inTenant(owner)}: <AlertSummary text={summary} owner={owner} /></>,
+    more: `Firing since ${formatTime(since)} (${ago(since)})`,
+    children: <To page="alerts" query={{ tenant: owner }} class="button">View alert</To>,
+  }));
+
+const failingSchedules = ({ name, paused, lastRun }: Schedule): Incident[] => {
+  if (paused || !lastRun || !['dead', 'expired'].includes(plain(lastRun.state))) return [];
+  return [{
+    id: `schedule ${name}`,
+    label: 'schedule',
+    title: <>The last run of the schedule <b>{name}</b> {plain(lastRun.state) === 'dead' ? 'failed' : 'expired'}</>,
+    more: `At ${formatTime(lastRun.at)} (${ago(lastRun.at)})`,
+    children: <To page="schedule" query={{ name }} class="button">View schedule</To>,
+  }];
+};
+
+/** The failing kinds, the kinds with expired jobs, and the firing alerts. */
+const findIncidents = async (): Promise<Record<'failing' | 'expiring' | 'alerts', Incident[]>> => {
+  const allTenants = seesAllTenants();
+  const request: QueryStatsRequest = { allTenants, groupBy: ['STATS_DIMENSION_TENANT', 'STATS_DIMENSION_KIND'], limit: 200 };
+  const [hour, recent, { rules = [] }] = await Promise.all([
+    queryStats({ ...request, since: '3600s' }),
+    queryStats({ ...request, since: '300s' }),
+    read<ListAlertsResponse>('AlertService/ListAlerts', { allTenants, firingOnly: true }),
+  ]);
+  const kinds = hour.groups?.filter((group) => group.kind) ?? [];
+  const failing = kinds.flatMap((group) => {
+    if (!group.failingSince || Date.parse(hour.to ?? '') - Date.parse(group.lastFailure?.at ?? '') > FAILURE_MAX_AGE) return [];
+    // While all jobs of a kind are in backoff, it has no recent attempts but is still failing.
+    const latest = recent.groups?.find((other) => other.tenant === group.tenant && other.kind === group.kind)?.total;
+    const [activity, period] = finishedAttempts(latest) ? [latest, '5 minutes'] : [group.total, 'hour'];
+    return number(activity?.failureRate) >= FAILING_RATE ? [failingKind(group, activity, period)] : [];
+  });
+  return { failing, expiring: kinds.filter((group) => number(group.total?.expired)).map(expiringKind), alerts: rules.flatMap(firingAlerts) };
+};
+
+/** The incidents, in one list per type. `known` is false until they have been loaded. */
+export const useIncidents = (schedules: Schedule[] = []): { lists: Incident[][]; known: boolean; error?: Error } => {
+  const { value, error } = useLive('incidents', findIncidents, { pause: 5000 });
+  const { alerts = [], failing = [], expiring = [] } = value ?? {};
+  return { lists: [alerts, failing, schedules.flatMap(failingSchedules), expiring], known: Boolean(value), error };
+};
