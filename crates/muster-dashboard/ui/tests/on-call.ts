@@ -1,0 +1,306 @@
+// A short browser test of the tasks of an on-call engineer, against three real nodes. Each scenario has its own tenant.
+
+import assert from 'node:assert/strict';
+import { readFile } from 'node:fs/promises';
+import { after, test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { Locator, Page } from 'playwright-core';
+import type { Job, JobPage, ListAlertsResponse, ListRolloutsResponse, Schedule } from '../src/types';
+import { barriers, launch, open, visit } from './chromium';
+import { start } from './cluster';
+
+const [cluster, browser] = await Promise.all([start(process.argv[2] ?? 'muster', { unused: (_, response) => response.end() }), launch()]);
+
+after(async () => {
+  await browser.close();
+  await cluster.stop();
+});
+
+const MARKUP = '<img src="x" onerror="alert(1)">';
+
+/** The browser's time zone. Its offset is not a whole number of hours and never changes. */
+const [ZONE, OFFSET_MS, TIME] = ['Asia/Kolkata', 5.5 * 3_600_000, /\d\d:\d\d(:[\d.]+)? UTC\+5:30/];
+
+const { secret } = await cluster.call<{ secret: string }>('KeyService/CreateKey', { name: 'night-shift', grants: [{ tenant: '*', role: 'ROLE_CLUSTER_ADMIN' }] });
+
+/** A browser tab, logged in as `night-shift`, and an API client for the same tenant. */
+class Session {
+  constructor(readonly page: Page, readonly tenant: string) {}
+
+  call<T = object>(method: string, request: object = {}): Promise<T> {
+    return cluster.call<T>(method, request, this.tenant);
+  }
+
+  async enqueue(job: object): Promise<string> {
+    return (await this.call<{ job: Job }>('JobService/Enqueue', { job })).job.id;
+  }
+
+  async jobs(filter: object): Promise<Job[]> {
+    return (await this.call<JobPage>('JobService/ListJobs', filter)).jobs ?? [];
+  }
+
+  /** Runs the next job of a kind as a worker of the given build, and reports the outcome. */
+  async work(kind: string, outcome: object = { succeeded: {} }, build = 'v1'): Promise<void> {
+    const { jobs } = await this.call<{ jobs: [{ id: string; fence: string }] }>('WorkerService/FetchJobs', { kinds: [{ kind }], labels: { 'muster.build': build } });
+    await this.call('WorkerService/ReportAttempt', { report: { jobId: jobs[0].id, fence: jobs[0].fence, ...outcome } });
+  }
+
+  visit(path: string): Promise<void> {
+    return visit(this.page, `${cluster.url}/${path}${path.includes('?') ? '&' : '?'}tenant=${this.tenant}`);
+  }
+
+  click(name: string): Promise<void> {
+    return this.page.getByRole('button', { name, exact: true }).click();
+  }
+
+  /** Fills in the fields of the open dialog by their labels, and submits it. */
+  async submit(button: string, values: Record<string, string> = {}): Promise<void> {
+    const dialog = this.page.getByRole('dialog');
+    for (const [label, value] of Object.entries(values)) await dialog.getByLabel(label).fill(value);
+    await dialog.getByRole('button', { name: button, exact: true }).click();
+  }
+
+  /** Waits for an element that contains all of the texts. */
+  async see(selector: string, ...texts: (string | RegExp)[]): Promise<Locator> {
+    const element = texts.reduce((locator, hasText) => locator.filter({ hasText }), this.page.locator(selector)).first();
+    await element.waitFor();
+    return element;
+  }
+
+  async search(text: string): Promise<void> {
+    await this.page.locator('.find input').fill(text);
+    await this.page.keyboard.press('Enter');
+  }
+}
+
+/** Runs a scenario. It fails if a page throws an exception or violates the content security policy. */
+const scenario = (name: string, tenant: string, run: (session: Session) => Promise<void>): void =>
+  void test(name, async () => {
+    await cluster.call('TenantService/CreateTenant', { tenant: { name: tenant } });
+    const page = await open(browser, { timezoneId: ZONE });
+    const errors: string[] = [];
+    page.on('pageerror', (error) => errors.push(String(error)));
+    page.on('console', (message) => message.text().startsWith('Failed to load resource') || errors.push(message.text()));
+    await page.addInitScript((token) => sessionStorage.setItem(`proof ${location.origin}/`, JSON.stringify({ token })), secret);
+    try {
+      await run(new Session(page, tenant));
+      assert.deepEqual(errors, []);
+    } catch (error) {
+      throw new Error(`${(error as Error).stack}\n${page.url()}\n${errors}\n${await page.locator('main, dialog, .notice').allInnerTexts()}`, { cause: error });
+    } finally {
+      await page.context().close();
+    }
+  });
+
+const until = async (condition: () => Promise<unknown>): Promise<void> => {
+  const deadline = Date.now() + 30_000;
+  while (!(await condition())) {
+    assert(Date.now() < deadline, `timed out waiting for ${condition}`);
+    await delay(50);
+  }
+};
+
+const failed = (message: string): object => ({ failed: { error: { class: 'Timeout', message, details: 'at charge (pay.js:7)' }, retryAfter: '3600s' } });
+
+const inputTime = (time: number): string => new Date(time + OFFSET_MS).toISOString().slice(0, 16);
+
+scenario('the overview leads from a failing kind to its error, charts and debug mode', 'failing', async (s) => {
+  await s.enqueue({ kind: 'charge' });
+  await s.work('charge', failed(MARKUP));
+  await s.enqueue({ kind: 'remind', expiresIn: '0.001s' });
+  await s.call('ScheduleService/CreateSchedule', { schedule: { name: 'nightly', cron: '0 2 1 1 *', job: { kind: 'export', maxAttempts: 1 } } });
+  await s.call('ScheduleService/TriggerSchedule', { name: 'nightly' });
+  await s.work('export', failed('disk full'));
+  await until(async () => (await s.jobs({ states: ['JOB_STATE_EXPIRED'] })).length);
+
+  await s.visit('');
+  await s.see('.attention li', '1 job of kind remind expired');
+  await s.see('.attention li', 'The last run of the schedule nightly failed');
+  const line = await s.see('.attention li', '100% of the attempts of charge', MARKUP, TIME);
+  await line.getByRole('link', { name: 'View failure' }).click();
+  await s.see('.story li', 'build v1', TIME);
+  assert.equal(await s.page.locator('.story pre:visible').count(), 0);
+  await s.page.getByText('Stack trace').first().click();
+  await s.see('.story pre:visible', 'pay.js:7');
+  await s.click('Debug');
+  await s.submit('Turn on debug mode');
+  await s.see('h1', 'debug mode');
+
+  await s.page.locator('dd').getByRole('link', { name: 'charge' }).click();
+  await s.see('.card', 'Failure rate', 'failed 100%', TIME);
+  await s.see('.card', 'Scaling advice', /Workers needed\d/);
+  await s.click('30 d');
+  await s.see('.card', 'Jobs per hour', 'failed 1');
+  await s.click('Debug');
+  await s.submit('Turn on debug mode', { Duration: '5' });
+  await s.see('.title', 'debug mode until', TIME);
+  await s.click('Stop debugging');
+  await s.see('.notice', 'Debug mode is off');
+  assert.deepEqual(await s.call('MonitoringService/ListDebugKinds'), {});
+
+  await s.page.locator('nav').getByRole('link', { name: 'Statistics' }).click();
+  await s.see('tr', 'charge', '100%');
+  await s.click('Queue');
+  await s.see('tr', 'default', '100%');
+  await s.page.getByLabel('From', { exact: true }).fill('2001-01-01T00:00');
+  await s.see('[role=alert]', 'from', '30 days');
+});
+
+scenario('a job is found by its keys and by its short ID', 'search', async (s) => {
+  const id = await s.enqueue({ kind: 'ship', idempotencyKey: 'order 17', unique: { key: 'parcel/9' }, tags: ['express', MARKUP] });
+  await s.enqueue({ kind: 'ship', idempotencyKey: 'order 18' });
+  await s.visit('jobs');
+  const shortId = await (await s.see('tr', 'express', MARKUP)).locator('.id').innerText();
+  for (const text of ['order 17', 'parcel/9', shortId]) {
+    await s.page.locator('nav').getByRole('link', { name: 'Workers' }).click();
+    await s.search(text);
+    await s.see('h1', id);
+  }
+  await s.click('Cancel');
+  await s.submit('Cancel 1 job');
+  await s.click('Enqueue a copy');
+  await s.submit('Enqueue');
+  await s.see('dl > div', 'Enqueued by', 'night-shift');
+});
+
+scenario('a schedule is edited without losing other settings, and shows who paused it', 'schedules', async (s) => {
+  const payload = { data: btoa('{"2":1.50,"1":12345678901234567890}'), contentType: 'application/json' };
+  await s.call('ScheduleService/CreateSchedule', { schedule: { name: 'report', cron: '0 2 1 1 *', jitter: '5s', job: { kind: 'report', maxAttempts: 4, payload } } });
+  await s.call('ScheduleService/TriggerSchedule', { name: 'report' });
+  await s.work('report');
+  await s.visit('schedules');
+  await (await s.see('tr', 'report', 'succeeded')).getByRole('link', { name: 'report' }).click();
+  await s.click('Edit');
+  await s.submit('Save schedule', { 'Cron expression': '61 * * * *' });
+  await s.see('dialog [role=alert]', 'cron');
+  await s.submit('Save schedule', { 'Cron expression': '30 4 1 1 *' });
+  await s.see('dd', '30 4 1 1 *');
+  const { schedule } = await s.call<{ schedule: Schedule }>('ScheduleService/GetSchedule', { name: 'report' });
+  assert.deepEqual([schedule.jitter, schedule.job?.maxAttempts], ['5s', 4]);
+  await s.click('Pause');
+  await s.submit('Pause schedule');
+  await s.see('.aside', 'Paused by night-shift', TIME);
+  await s.click('Run now');
+  await s.see('pre', /"2": 1\.50,\s+"1": 12345678901234567890/);
+});
+
+scenario('an alert rule is created, fires, and is silenced, tested, edited and deleted', 'alerts', async (s) => {
+  for (const kind of ['resize', 'resize']) await s.enqueue({ kind });
+  await s.visit('alerts');
+  await s.click('Create a rule');
+  await s.page.getByLabel('Condition').selectOption('Backlog');
+  await s.submit('Continue');
+  await s.submit('Create rule', { 'Rule name': 'backlog', 'Waiting jobs above': '1', 'Only this kind': 'resize', 'Notify webhooks': 'unknown' });
+  await s.see('dialog [role=alert]', 'webhook');
+  await s.submit('Create rule', { 'Notify webhooks': '', 'Notify by enqueueing jobs': 'ops/page' });
+  await s.see('tr', 'firing', 'exceeds 1 job');
+  await s.page.locator('nav').getByRole('link', { name: 'Overview' }).click();
+  await (await s.see('.attention li', 'Alert backlog', TIME)).getByRole('link', { name: 'View alert' }).click();
+
+  await s.click('Silence');
+  await s.submit('Silence rule', { Reason: MARKUP });
+  await s.see('tr', 'silenced', MARKUP, TIME);
+  assert.deepEqual(await barriers(s.page), []);
+  await s.click('End silence');
+  await s.click('Edit');
+  await s.submit('Save rule', { 'Waiting jobs above': '50' });
+  await s.see('tr', 'exceeds 50 jobs');
+  const [status] = (await s.call<ListAlertsResponse>('AlertService/ListAlerts')).rules ?? [];
+  assert.deepEqual([status?.rule.kind, status?.rule.notify, status?.silencedUntil], ['resize', [{ kind: 'page', queue: 'ops' }], undefined]);
+  await s.click('Test');
+  await s.submit('Send test');
+  await s.page.getByRole('link', { name: 'an alert rule' }).click();
+  await s.click('Delete');
+  await s.submit('Delete rule');
+  await s.see('.state', 'No alert rules');
+});
+
+scenario('a redrive covers only the jobs that were counted in the time range', 'redrive', async (s) => {
+  const addDeadJob = async (): Promise<string> => {
+    const id = await s.enqueue({ kind: 'sync', maxAttempts: 1 });
+    await s.work('sync', failed('offline'));
+    return id;
+  };
+  const counted = await addDeadJob();
+  await s.visit('dead');
+  await s.page.getByRole('link', { name: 'Select a time range' }).click();
+  await s.page.getByLabel('Finished from').fill(inputTime(Date.now() - 600_000));
+  await s.page.getByLabel('until').fill(inputTime(Date.now() - 300_000));
+  await s.click('Redrive matching jobs…');
+  await s.see('dialog', 'Nothing to redrive');
+  await s.submit('Close');
+  await s.page.getByLabel('until').fill(inputTime(Date.now() + 600_000));
+  await s.click('Redrive matching jobs…');
+  await s.see('dialog', 'Redrive 1 job?', TIME);
+  await addDeadJob();
+  await s.submit('Start redrive');
+  await s.see('tr', 'done');
+  assert.deepEqual((await s.jobs({ origin: 'JOB_ORIGIN_REDRIVE' })).map((job) => job.redrivenFrom), [counted]);
+});
+
+scenario('jobs are replayed by filter and by ID, and replays link to their originals', 'replay', async (s) => {
+  const ids: string[] = [];
+  for (const kind of ['mail', 'mail', 'other']) {
+    ids.push(await s.enqueue({ kind }));
+    await s.work(kind);
+  }
+  await s.visit('jobs?kind=mail');
+  await s.click('Replay matching jobs…');
+  await s.see('dialog', 'Replay 2 jobs?');
+  await s.submit('Start replay', { 'Jobs per second': '100' });
+  await s.see('.card', 'Replays', 'done', '100 per second');
+  assert.deepEqual((await s.jobs({ origin: 'JOB_ORIGIN_REPLAY' })).map((job) => job.kind), ['mail', 'mail']);
+
+  await s.search(ids[0] ?? '');
+  await s.click('Replay');
+  await s.submit('Replay 1 job');
+  await (await s.see('.story li', 'Replay of')).getByRole('link', { name: ids[0] }).click();
+  await s.page.getByRole('link', { name: 'View replays' }).click();
+  await s.see('button', 'Select 2 jobs');
+});
+
+scenario('a rollout is started, compared, changed, promoted, rolled back and deleted', 'rollouts', async (s) => {
+  await s.enqueue({ kind: 'hold' });
+  // A polling worker stays connected while it runs a job.
+  await s.call('WorkerService/FetchJobs', { kinds: [{ kind: 'hold' }, { kind: 'render' }], labels: { 'muster.build': 'v2' } });
+  await s.visit('rollouts');
+  await s.click('Start a rollout');
+  await s.submit('Start rollout', { 'Name of the kind': 'render', 'ID of the new build': 'v9', 'Share of jobs': '100' });
+  await s.see('dialog [role=alert]', 'v9');
+  await s.submit('Start rollout', { 'ID of the new build': 'v2' });
+  await s.see('.card', 'Build v2 for kind render', '100% of jobs');
+  await s.enqueue({ kind: 'render' });
+  await s.work('render', failed('regression'), 'v2');
+  await s.click('Change');
+  await s.submit('Save rollout', { 'Share of jobs': '0' });
+  await s.see('dd', /^0% of jobs/);
+  await s.enqueue({ kind: 'render' });
+  await s.work('render');
+  await s.see('tr:has(b:text-is("100%"))', 'v2');
+  await s.see('tr:has(b:text-is("0%"))', 'v1');
+  assert.deepEqual(await barriers(s.page), []);
+  for (const [action, state] of [['Promote', 'promoted'], ['Roll back', 'rolled back']] as const) {
+    await s.click(action);
+    await s.submit(`${action} build`);
+    await s.see('.pill', state);
+  }
+  await s.click('Delete');
+  await s.submit('Delete rollout');
+  await s.see('.state', 'No rollouts');
+  assert.deepEqual(await s.call<ListRolloutsResponse>('RolloutService/ListRollouts'), {});
+});
+
+scenario('usage is priced, and names in its CSV file are not formulas', '-usage', async (s) => {
+  for (const kind of ['-2-3', '-2-3']) await s.enqueue({ kind });
+  await s.work('-2-3', failed('wasted'));
+  // An explicit first day keeps the jobs in the report if the month changes during the test.
+  await s.visit(`usage?from=${new Date(Date.now() - 86_400_000).toISOString().slice(0, 10)}`);
+  await s.click('Edit prices');
+  await s.submit('Save prices', { Currency: 'EUR', 'Per million jobs': '1500000' });
+  await s.see('tr', '-2-3', '1.50 EUR', '3.00 EUR');
+  await s.see('tr', 'Failed attempts', '1 attempt');
+  const [download] = await Promise.all([s.page.waitForEvent('download'), s.click('Download CSV')]);
+  const [header, row] = (await readFile(await download.path(), 'utf8')).split('\r\n');
+  assert.match(header ?? '', /^"tenant","kind","jobs","attempts","slot_seconds",/);
+  assert.match(row ?? '', /^"'-usage","'-2-3",2,1,.*,3,1\.5,[\d.]*,"EUR"$/);
+});
