@@ -71,7 +71,7 @@ class StartRedriveResponse(_message.Message):
     def __init__(self, id: _Optional[str] = ...) -> None: ...
 
 class Redrive(_message.Message):
-    __slots__ = ("id", "jobs", "rate", "limit", "revived", "not_revived", "waits", "begun_at", "ended_at", "stopped", "skipped")
+    __slots__ = ("id", "jobs", "rate", "limit", "revived", "not_revived", "waits", "begun_at", "ended_at", "stopped", "skipped", "replay")
     ID_FIELD_NUMBER: _ClassVar[int]
     JOBS_FIELD_NUMBER: _ClassVar[int]
     RATE_FIELD_NUMBER: _ClassVar[int]
@@ -83,6 +83,7 @@ class Redrive(_message.Message):
     ENDED_AT_FIELD_NUMBER: _ClassVar[int]
     STOPPED_FIELD_NUMBER: _ClassVar[int]
     SKIPPED_FIELD_NUMBER: _ClassVar[int]
+    REPLAY_FIELD_NUMBER: _ClassVar[int]
     id: str
     jobs: _history_pb2.EndedJobs
     rate: _limits_pb2.RateLimit
@@ -94,7 +95,8 @@ class Redrive(_message.Message):
     ended_at: _timestamp_pb2.Timestamp
     stopped: bool
     skipped: _containers.RepeatedCompositeFieldContainer[SkippedJobs]
-    def __init__(self, id: _Optional[str] = ..., jobs: _Optional[_Union[_history_pb2.EndedJobs, _Mapping]] = ..., rate: _Optional[_Union[_limits_pb2.RateLimit, _Mapping]] = ..., limit: _Optional[int] = ..., revived: _Optional[int] = ..., not_revived: _Optional[int] = ..., waits: _Optional[str] = ..., begun_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., stopped: bool = ..., skipped: _Optional[_Iterable[_Union[SkippedJobs, _Mapping]]] = ...) -> None: ...
+    replay: bool
+    def __init__(self, id: _Optional[str] = ..., jobs: _Optional[_Union[_history_pb2.EndedJobs, _Mapping]] = ..., rate: _Optional[_Union[_limits_pb2.RateLimit, _Mapping]] = ..., limit: _Optional[int] = ..., revived: _Optional[int] = ..., not_revived: _Optional[int] = ..., waits: _Optional[str] = ..., begun_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., stopped: bool = ..., skipped: _Optional[_Iterable[_Union[SkippedJobs, _Mapping]]] = ..., replay: bool = ...) -> None: ...
 
 class SkippedJobs(_message.Message):
     __slots__ = ("reason", "jobs", "job_id", "message")

@@ -69,6 +69,8 @@ class JobOrigin(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     JOB_ORIGIN_PARENT: _ClassVar[JobOrigin]
     JOB_ORIGIN_CALLBACK: _ClassVar[JobOrigin]
     JOB_ORIGIN_EVENT: _ClassVar[JobOrigin]
+    JOB_ORIGIN_REPLAY: _ClassVar[JobOrigin]
+    JOB_ORIGIN_ALERT: _ClassVar[JobOrigin]
 
 class AttemptEnd(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -133,6 +135,8 @@ JOB_ORIGIN_SCHEDULE: JobOrigin
 JOB_ORIGIN_PARENT: JobOrigin
 JOB_ORIGIN_CALLBACK: JobOrigin
 JOB_ORIGIN_EVENT: JobOrigin
+JOB_ORIGIN_REPLAY: JobOrigin
+JOB_ORIGIN_ALERT: JobOrigin
 ATTEMPT_END_UNSPECIFIED: AttemptEnd
 ATTEMPT_END_SUCCEEDED: AttemptEnd
 ATTEMPT_END_FAILED: AttemptEnd
@@ -422,7 +426,7 @@ class EnqueueStreamResponse(_message.Message):
     def __init__(self, sequence: _Optional[int] = ..., results: _Optional[_Iterable[_Union[EnqueueResult, _Mapping]]] = ..., leader: _Optional[str] = ...) -> None: ...
 
 class Job(_message.Message):
-    __slots__ = ("id", "tenant", "queue", "kind", "schema_version", "payload", "priority", "state", "enqueued_at", "available_at", "started_at", "ended_at", "attempts", "max_attempts", "crashes", "error", "result", "redriven_from", "idempotency_key", "metadata", "changed_index", "max_crashes", "limit_keys", "cost", "ordering_key", "ordering_policy", "sequence", "first_sequence", "required_labels", "preferred_labels", "slots", "attempt_error", "returns", "data_withheld", "result_json", "redriven_as", "schedule", "scheduled_for", "group", "backoff", "attempt_timeout", "expires_in", "run_at", "unique", "progress", "expected_end", "attempt_history", "attempts_left_out", "cancel_asked", "cancel_until", "cancel_outcome", "on_cancel", "cancelled_parent", "steps", "tags", "heartbeat_timeout", "deadline", "suspected_stuck", "lease_until", "on_cancel_job", "workflow", "workflow_job", "batch", "wait_for", "event", "origin", "parent")
+    __slots__ = ("id", "tenant", "queue", "kind", "schema_version", "payload", "priority", "state", "enqueued_at", "available_at", "started_at", "ended_at", "attempts", "max_attempts", "crashes", "error", "result", "redriven_from", "idempotency_key", "metadata", "changed_index", "max_crashes", "limit_keys", "cost", "ordering_key", "ordering_policy", "sequence", "first_sequence", "required_labels", "preferred_labels", "slots", "attempt_error", "returns", "data_withheld", "result_json", "redriven_as", "schedule", "scheduled_for", "group", "backoff", "attempt_timeout", "expires_in", "run_at", "unique", "progress", "expected_end", "attempt_history", "attempts_left_out", "cancel_asked", "cancel_until", "cancel_outcome", "on_cancel", "cancelled_parent", "steps", "tags", "heartbeat_timeout", "deadline", "suspected_stuck", "lease_until", "on_cancel_job", "workflow", "workflow_job", "batch", "wait_for", "event", "origin", "parent", "enqueued_by", "checkpoint")
     class MetadataEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -511,6 +515,8 @@ class Job(_message.Message):
     EVENT_FIELD_NUMBER: _ClassVar[int]
     ORIGIN_FIELD_NUMBER: _ClassVar[int]
     PARENT_FIELD_NUMBER: _ClassVar[int]
+    ENQUEUED_BY_FIELD_NUMBER: _ClassVar[int]
+    CHECKPOINT_FIELD_NUMBER: _ClassVar[int]
     id: str
     tenant: str
     queue: str
@@ -578,7 +584,9 @@ class Job(_message.Message):
     event: ReceivedEvent
     origin: JobOrigin
     parent: str
-    def __init__(self, id: _Optional[str] = ..., tenant: _Optional[str] = ..., queue: _Optional[str] = ..., kind: _Optional[str] = ..., schema_version: _Optional[int] = ..., payload: _Optional[_Union[Payload, _Mapping]] = ..., priority: _Optional[_Union[Priority, str]] = ..., state: _Optional[_Union[JobState, str]] = ..., enqueued_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., available_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., started_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., attempts: _Optional[int] = ..., max_attempts: _Optional[int] = ..., crashes: _Optional[int] = ..., error: _Optional[_Union[JobError, _Mapping]] = ..., result: _Optional[bytes] = ..., redriven_from: _Optional[str] = ..., idempotency_key: _Optional[str] = ..., metadata: _Optional[_Mapping[str, str]] = ..., changed_index: _Optional[int] = ..., max_crashes: _Optional[int] = ..., limit_keys: _Optional[_Iterable[_Union[LimitKey, _Mapping]]] = ..., cost: _Optional[int] = ..., ordering_key: _Optional[str] = ..., ordering_policy: _Optional[_Union[OrderingPolicy, str]] = ..., sequence: _Optional[int] = ..., first_sequence: _Optional[int] = ..., required_labels: _Optional[_Mapping[str, str]] = ..., preferred_labels: _Optional[_Mapping[str, str]] = ..., slots: _Optional[int] = ..., attempt_error: _Optional[_Union[JobError, _Mapping]] = ..., returns: _Optional[int] = ..., data_withheld: bool = ..., result_json: _Optional[_Union[_struct_pb2.Value, _Mapping]] = ..., redriven_as: _Optional[str] = ..., schedule: _Optional[str] = ..., scheduled_for: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., group: _Optional[str] = ..., backoff: _Optional[_Union[Backoff, _Mapping]] = ..., attempt_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., expires_in: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., run_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., unique: _Optional[_Union[Unique, _Mapping]] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., expected_end: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., attempt_history: _Optional[_Iterable[_Union[Attempt, _Mapping]]] = ..., attempts_left_out: _Optional[int] = ..., cancel_asked: bool = ..., cancel_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., cancel_outcome: _Optional[_Union[CancelOutcome, str]] = ..., on_cancel: _Optional[str] = ..., cancelled_parent: _Optional[str] = ..., steps: _Optional[_Iterable[_Union[Step, _Mapping]]] = ..., tags: _Optional[_Iterable[str]] = ..., heartbeat_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., deadline: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., suspected_stuck: bool = ..., lease_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., on_cancel_job: _Optional[_Union[JobSpec, _Mapping]] = ..., workflow: _Optional[str] = ..., workflow_job: _Optional[str] = ..., batch: _Optional[str] = ..., wait_for: _Optional[_Union[EventWait, _Mapping]] = ..., event: _Optional[_Union[ReceivedEvent, _Mapping]] = ..., origin: _Optional[_Union[JobOrigin, str]] = ..., parent: _Optional[str] = ...) -> None: ...
+    enqueued_by: str
+    checkpoint: bytes
+    def __init__(self, id: _Optional[str] = ..., tenant: _Optional[str] = ..., queue: _Optional[str] = ..., kind: _Optional[str] = ..., schema_version: _Optional[int] = ..., payload: _Optional[_Union[Payload, _Mapping]] = ..., priority: _Optional[_Union[Priority, str]] = ..., state: _Optional[_Union[JobState, str]] = ..., enqueued_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., available_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., started_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., attempts: _Optional[int] = ..., max_attempts: _Optional[int] = ..., crashes: _Optional[int] = ..., error: _Optional[_Union[JobError, _Mapping]] = ..., result: _Optional[bytes] = ..., redriven_from: _Optional[str] = ..., idempotency_key: _Optional[str] = ..., metadata: _Optional[_Mapping[str, str]] = ..., changed_index: _Optional[int] = ..., max_crashes: _Optional[int] = ..., limit_keys: _Optional[_Iterable[_Union[LimitKey, _Mapping]]] = ..., cost: _Optional[int] = ..., ordering_key: _Optional[str] = ..., ordering_policy: _Optional[_Union[OrderingPolicy, str]] = ..., sequence: _Optional[int] = ..., first_sequence: _Optional[int] = ..., required_labels: _Optional[_Mapping[str, str]] = ..., preferred_labels: _Optional[_Mapping[str, str]] = ..., slots: _Optional[int] = ..., attempt_error: _Optional[_Union[JobError, _Mapping]] = ..., returns: _Optional[int] = ..., data_withheld: bool = ..., result_json: _Optional[_Union[_struct_pb2.Value, _Mapping]] = ..., redriven_as: _Optional[str] = ..., schedule: _Optional[str] = ..., scheduled_for: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., group: _Optional[str] = ..., backoff: _Optional[_Union[Backoff, _Mapping]] = ..., attempt_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., expires_in: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., run_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., unique: _Optional[_Union[Unique, _Mapping]] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., expected_end: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., attempt_history: _Optional[_Iterable[_Union[Attempt, _Mapping]]] = ..., attempts_left_out: _Optional[int] = ..., cancel_asked: bool = ..., cancel_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., cancel_outcome: _Optional[_Union[CancelOutcome, str]] = ..., on_cancel: _Optional[str] = ..., cancelled_parent: _Optional[str] = ..., steps: _Optional[_Iterable[_Union[Step, _Mapping]]] = ..., tags: _Optional[_Iterable[str]] = ..., heartbeat_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., deadline: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., suspected_stuck: bool = ..., lease_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., on_cancel_job: _Optional[_Union[JobSpec, _Mapping]] = ..., workflow: _Optional[str] = ..., workflow_job: _Optional[str] = ..., batch: _Optional[str] = ..., wait_for: _Optional[_Union[EventWait, _Mapping]] = ..., event: _Optional[_Union[ReceivedEvent, _Mapping]] = ..., origin: _Optional[_Union[JobOrigin, str]] = ..., parent: _Optional[str] = ..., enqueued_by: _Optional[str] = ..., checkpoint: _Optional[bytes] = ...) -> None: ...
 
 class Progress(_message.Message):
     __slots__ = ("done", "total", "unit", "message", "at")
@@ -603,7 +611,7 @@ class Step(_message.Message):
     def __init__(self, name: _Optional[str] = ..., result: _Optional[bytes] = ...) -> None: ...
 
 class Attempt(_message.Message):
-    __slots__ = ("number", "fence", "worker", "node_id", "started_at", "ended_at", "end", "error", "log")
+    __slots__ = ("number", "fence", "worker", "node_id", "started_at", "ended_at", "end", "error", "log", "build")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     FENCE_FIELD_NUMBER: _ClassVar[int]
     WORKER_FIELD_NUMBER: _ClassVar[int]
@@ -613,6 +621,7 @@ class Attempt(_message.Message):
     END_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     LOG_FIELD_NUMBER: _ClassVar[int]
+    BUILD_FIELD_NUMBER: _ClassVar[int]
     number: int
     fence: int
     worker: str
@@ -622,7 +631,8 @@ class Attempt(_message.Message):
     end: AttemptEnd
     error: JobError
     log: JobLog
-    def __init__(self, number: _Optional[int] = ..., fence: _Optional[int] = ..., worker: _Optional[str] = ..., node_id: _Optional[int] = ..., started_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., end: _Optional[_Union[AttemptEnd, str]] = ..., error: _Optional[_Union[JobError, _Mapping]] = ..., log: _Optional[_Union[JobLog, _Mapping]] = ...) -> None: ...
+    build: str
+    def __init__(self, number: _Optional[int] = ..., fence: _Optional[int] = ..., worker: _Optional[str] = ..., node_id: _Optional[int] = ..., started_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., end: _Optional[_Union[AttemptEnd, str]] = ..., error: _Optional[_Union[JobError, _Mapping]] = ..., log: _Optional[_Union[JobLog, _Mapping]] = ..., build: _Optional[str] = ...) -> None: ...
 
 class JobLog(_message.Message):
     __slots__ = ("before", "lines")
@@ -896,7 +906,7 @@ class TenantShare(_message.Message):
     def __init__(self, weight: _Optional[int] = ..., tenants: _Optional[int] = ..., weights: _Optional[int] = ..., before: _Optional[int] = ..., queue_weight: _Optional[int] = ..., queue_weights: _Optional[int] = ..., before_by_guarantee: _Optional[int] = ..., guaranteed_slots: _Optional[int] = ..., running_slots: _Optional[int] = ...) -> None: ...
 
 class WorkerMatch(_message.Message):
-    __slots__ = ("open", "tenant", "queue", "kind", "version", "accept", "quiet", "running", "free", "labels", "most_free")
+    __slots__ = ("open", "tenant", "queue", "kind", "version", "accept", "quiet", "running", "free", "labels", "most_free", "other_build")
     OPEN_FIELD_NUMBER: _ClassVar[int]
     TENANT_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
@@ -908,6 +918,7 @@ class WorkerMatch(_message.Message):
     FREE_FIELD_NUMBER: _ClassVar[int]
     LABELS_FIELD_NUMBER: _ClassVar[int]
     MOST_FREE_FIELD_NUMBER: _ClassVar[int]
+    OTHER_BUILD_FIELD_NUMBER: _ClassVar[int]
     open: int
     tenant: int
     queue: int
@@ -919,7 +930,8 @@ class WorkerMatch(_message.Message):
     free: int
     labels: int
     most_free: int
-    def __init__(self, open: _Optional[int] = ..., tenant: _Optional[int] = ..., queue: _Optional[int] = ..., kind: _Optional[int] = ..., version: _Optional[int] = ..., accept: _Optional[int] = ..., quiet: _Optional[int] = ..., running: _Optional[int] = ..., free: _Optional[int] = ..., labels: _Optional[int] = ..., most_free: _Optional[int] = ...) -> None: ...
+    other_build: int
+    def __init__(self, open: _Optional[int] = ..., tenant: _Optional[int] = ..., queue: _Optional[int] = ..., kind: _Optional[int] = ..., version: _Optional[int] = ..., accept: _Optional[int] = ..., quiet: _Optional[int] = ..., running: _Optional[int] = ..., free: _Optional[int] = ..., labels: _Optional[int] = ..., most_free: _Optional[int] = ..., other_build: _Optional[int] = ...) -> None: ...
 
 class ListUnroutableRequest(_message.Message):
     __slots__ = ("consistency",)

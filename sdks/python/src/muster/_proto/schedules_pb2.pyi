@@ -46,7 +46,7 @@ class CatchUp(_message.Message):
     def __init__(self, policy: _Optional[_Union[CatchUp.Policy, str]] = ..., within: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max: _Optional[int] = ...) -> None: ...
 
 class Schedule(_message.Message):
-    __slots__ = ("name", "cron", "every", "zone", "starts_at", "ends_at", "jitter", "overlap", "catch_up", "job", "paused", "note", "created_at", "next", "live", "waiting", "ticks")
+    __slots__ = ("name", "cron", "every", "zone", "starts_at", "ends_at", "jitter", "overlap", "catch_up", "job", "paused", "note", "created_at", "next", "live", "waiting", "last_run", "ticks")
     NAME_FIELD_NUMBER: _ClassVar[int]
     CRON_FIELD_NUMBER: _ClassVar[int]
     EVERY_FIELD_NUMBER: _ClassVar[int]
@@ -64,6 +64,7 @@ class Schedule(_message.Message):
     NEXT_FIELD_NUMBER: _ClassVar[int]
     LIVE_FIELD_NUMBER: _ClassVar[int]
     WAITING_FIELD_NUMBER: _ClassVar[int]
+    LAST_RUN_FIELD_NUMBER: _ClassVar[int]
     TICKS_FIELD_NUMBER: _ClassVar[int]
     name: str
     cron: str
@@ -81,8 +82,9 @@ class Schedule(_message.Message):
     next: _timestamp_pb2.Timestamp
     live: _containers.RepeatedScalarFieldContainer[str]
     waiting: int
+    last_run: FinishedRun
     ticks: _containers.RepeatedCompositeFieldContainer[ScheduleTick]
-    def __init__(self, name: _Optional[str] = ..., cron: _Optional[str] = ..., every: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., zone: _Optional[str] = ..., starts_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ends_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., jitter: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., overlap: _Optional[_Union[OverlapPolicy, str]] = ..., catch_up: _Optional[_Union[CatchUp, _Mapping]] = ..., job: _Optional[_Union[_jobs_pb2.JobSpec, _Mapping]] = ..., paused: bool = ..., note: _Optional[str] = ..., created_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., next: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., live: _Optional[_Iterable[str]] = ..., waiting: _Optional[int] = ..., ticks: _Optional[_Iterable[_Union[ScheduleTick, _Mapping]]] = ..., **kwargs) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., cron: _Optional[str] = ..., every: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., zone: _Optional[str] = ..., starts_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ends_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., jitter: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., overlap: _Optional[_Union[OverlapPolicy, str]] = ..., catch_up: _Optional[_Union[CatchUp, _Mapping]] = ..., job: _Optional[_Union[_jobs_pb2.JobSpec, _Mapping]] = ..., paused: bool = ..., note: _Optional[str] = ..., created_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., next: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., live: _Optional[_Iterable[str]] = ..., waiting: _Optional[int] = ..., last_run: _Optional[_Union[FinishedRun, _Mapping]] = ..., ticks: _Optional[_Iterable[_Union[ScheduleTick, _Mapping]]] = ..., **kwargs) -> None: ...
 
 class ScheduleTick(_message.Message):
     __slots__ = ("instant", "last", "count", "decided_at", "outcome", "cause", "reason", "job_id", "job_state")
@@ -326,3 +328,13 @@ class ListCalendarsResponse(_message.Message):
     CALENDARS_FIELD_NUMBER: _ClassVar[int]
     calendars: _containers.RepeatedCompositeFieldContainer[Calendar]
     def __init__(self, calendars: _Optional[_Iterable[_Union[Calendar, _Mapping]]] = ...) -> None: ...
+
+class FinishedRun(_message.Message):
+    __slots__ = ("job_id", "state", "at")
+    JOB_ID_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    AT_FIELD_NUMBER: _ClassVar[int]
+    job_id: str
+    state: _jobs_pb2.JobState
+    at: _timestamp_pb2.Timestamp
+    def __init__(self, job_id: _Optional[str] = ..., state: _Optional[_Union[_jobs_pb2.JobState, str]] = ..., at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
