@@ -112,8 +112,9 @@ def work() -> None:
 
 def enqueue(request: dict[str, Any]) -> None:
     payload = request["json"] if "json" in request else base64.b64decode(request["bytes"])
+    options: muster.Options = {"id": request.get("id"), "key": request.get("key"), "compress": request.get("compress")}
     try:
-        job = app.enqueue(muster.NewJob(request["kind"], payload, id=request.get("id"), key=request.get("key")))
+        job = app.enqueue(muster.NewJob(request["kind"], payload, **options))
     except muster.ClusterError as error:
         event = "unknown" if isinstance(error, muster.OutcomeUnknown) else "not_done"
         emit(event, number=request["number"], reason=error.reason)
