@@ -1,12 +1,17 @@
 """Runs the documented examples. MUSTER_INSTALLED_PYTHON names an interpreter in which the SDK is installed."""
 
+import gzip
 import os
 import re
+import runpy
 import shutil
 import subprocess
 import sys
 
+import pytest
 from harness import TESTS, TIMEOUT, WorkerProcess, environment
+
+import muster
 
 
 def test_example(cluster, tmp_path):
@@ -23,6 +28,26 @@ def test_example(cluster, tmp_path):
         )
     assert output == b"Charged 950 cents\nWrote receipt-17.txt\n"
     assert (tmp_path / "receipt-17.txt").read_text() == "Order 17: $9.50\n"
+
+
+@pytest.mark.parametrize("name", ["archive_files", "archive_many_files"])
+def test_only_the_failed_items_are_retried(muster_server, tmp_path, name):
+    example = runpy.run_path(str(TESTS.parent / "examples" / "multi_item.py"))
+    files = [tmp_path / letter for letter in "abc"]
+    for file in (files[0], files[2]):
+        file.write_text("first")
+    muster_server.work(example["app"])
+    handle = example[name].using(backoff=muster.Backoff.fixed("1m")).enqueue(paths=[str(file) for file in files])
+    muster_server.advance("1m")
+    job = handle.get()
+    assert (job.state, job.attempts, job.error.message) == ("retrying", 2, "1 of 3 files failed")
+    assert "FileNotFoundError" in job.error.details
+    for file in files:
+        file.write_text("second")
+    muster_server.advance("1m")
+    assert handle.get().state == "succeeded"
+    archived = [gzip.decompress(file.with_suffix(".gz").read_bytes()) for file in files]
+    assert archived == [b"first", b"second", b"first"]
 
 
 def test_quick_start(cluster, tmp_path):
