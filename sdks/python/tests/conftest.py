@@ -8,7 +8,7 @@ from postgres import Postgres
 
 pytest_plugins = ["pytest_muster"]
 
-for variable in ("MUSTER_ADDRESS", "MUSTER_TENANT", "MUSTER_KEY", "MUSTER_CA", "MUSTER_KEYRING"):
+for variable in ("MUSTER_ADDRESS", "MUSTER_TENANT", "MUSTER_KEY", "MUSTER_CA", "MUSTER_KEYRING", "MUSTER_BUILD"):
     os.environ.pop(variable, None)
 
 

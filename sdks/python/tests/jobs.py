@@ -113,6 +113,12 @@ def inputs() -> dict:
     }
 
 
+@app.job("replay-of")
+def replay_of() -> list:
+    job = muster.current()
+    return [job.is_replay, job.replay_of]
+
+
 @app.job("fan-out")
 def fan_out(count: int):
     muster.current().extend_batch(add.prepare(a=number) for number in range(count))

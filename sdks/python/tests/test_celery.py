@@ -54,7 +54,7 @@ class Site:
 def shared(cluster):
     cluster.cli("tenant", "create", "celery")
     site = Site(cluster.directory, address=cluster.address, tenant="celery", **PATIENT)
-    with site.worker() as worker:
+    with site.worker(build="v2") as worker:
         worker.wait_for_log("ready.")
         yield site
 
@@ -80,6 +80,7 @@ def test_task_is_one_job_with_its_result(site):
     [job] = site.jobs(result)
     assert (job.kind, job.queue, job.priority, job.state) == ("celery_app.add", "celery", "high", "succeeded")
     assert site.client.handle(job.id).get().result["result"] == 3
+    assert site.client.handle(job.id).get().history[-1].build == "v2"
     result.forget()
     assert site.app.AsyncResult(result.id).state == "PENDING"
 

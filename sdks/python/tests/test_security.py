@@ -18,6 +18,8 @@ def test_tls_with_keys_and_client_certificates(tmp_path, monkeypatch):
         connection = {"address": cluster.address, "ca": tmp_path / "tls/ca.pem", "timeout": TIMEOUT}
         with WorkerProcess(tmp_path, MUSTER_ADDRESS=cluster.address, MUSTER_CA="tls/ca.pem", MUSTER_KEY=key):
             assert muster.Client(**connection, key=key).enqueue(jobs.add.prepare(a=1)).result(TIMEOUT) == 2
+        [job] = muster.Client(**connection, key=key).list_jobs()
+        assert job.enqueued_by == "admin"
         with pytest.raises(muster.NotDone) as anonymous:
             muster.Client(**connection).enqueue(jobs.add.prepare(a=1))
         assert anonymous.value.code == "UNAUTHENTICATED"
@@ -59,6 +61,8 @@ def test_encrypted_jobs_are_opaque_to_the_cluster_and_readable_by_the_cli(app, c
     assert staged.get().history[0].log == ["WARNING jobs: processing card 4711"]
     assert failed.wait(TIMEOUT).error.message == "'card 4711'"
     assert failed.get().error.details.endswith("KeyError: 'card 4711'\n")
+
+    assert staged.replay().result(TIMEOUT) == [1, {"word": "card 4711"}]
 
     keyless = muster.Client(address=cluster.address, timeout=TIMEOUT)
     for handle in (staged, failed):

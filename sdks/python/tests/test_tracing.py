@@ -3,17 +3,15 @@
 import json
 import subprocess
 import sys
+import uuid
 
 import pytest
 from harness import TESTS, TIMEOUT, WorkerProcess, environment, run_cli
+from spans import paths, read_spans
 
 
 def run_python(*arguments, **variables):
     subprocess.run([sys.executable, *arguments], env=environment(**variables), timeout=TIMEOUT, check=True)
-
-
-def read_spans(directory):
-    return [json.loads(line) for file in directory.glob("spans-*") for line in file.read_text().splitlines()]
 
 
 @pytest.fixture(scope="module")
@@ -26,17 +24,6 @@ def spans(cluster, tmp_path_factory):
         worker.terminate()
         assert worker.wait() == 0
     return read_spans(directory)
-
-
-def paths(spans, name):
-    """Returns the names from the root to each span with this name."""
-    by_id = {(span["context"]["trace_id"], span["context"]["span_id"]): span for span in spans}
-
-    def path(span):
-        parent = by_id.get((span["context"]["trace_id"], span["parent_id"]))
-        return [*(path(parent) if parent else ()), span["name"]]
-
-    return [" > ".join(path(span)) for span in spans if span["name"] == name]
 
 
 def test_one_trace_covers_every_job_of_a_request(spans):
@@ -86,6 +73,40 @@ def test_error_of_an_encrypted_job_is_not_exported(tmp_path):
     [span] = read_spans(tmp_path)
     assert span["attributes"]["error.type"] == "KeyError"
     assert "4711" not in json.dumps(span)
+
+
+@pytest.mark.parametrize("traceparent", [None, f"00-{0xABC:032x}-{0xDEF:016x}-00"])
+def test_debug_mode_samples_the_attempt(tmp_path, traceparent):
+    program = f"""
+import muster.testing, traced_jobs as j
+metadata = {{"traceparent": {traceparent!r}}} if {traceparent!r} else {{}}
+for debug in (False, True):
+    muster.testing.run(j.app, j.threaded.using(debug=debug, metadata=metadata).prepare(f"debug={{debug}}"))
+"""
+    run_python("-c", program, SPAN_DIRECTORY=str(tmp_path), OTEL_TRACES_SAMPLER="parentbased_always_off")
+    inner, attempt = spans = read_spans(tmp_path)
+    assert paths(spans, inner["name"]) == ["process default > debug=True"]
+    job = uuid.UUID(attempt["attributes"]["messaging.message.id"]).int
+    expected = (0xABC, 0xDEF) if traceparent else (job, job % 2**64)
+    assert (int(attempt["context"]["trace_id"], 16), int(attempt["parent_id"], 16)) == expected
+
+
+def test_outbox_continues_the_trace(cluster, postgres, queue, tmp_path):
+    program = f"""
+import psycopg, traced_jobs as j
+with j.tracer.start_as_current_span("request"), psycopg.connect({postgres.url!r}) as connection:
+    handle = j.app.outbox(connection).enqueue(j.threaded.using(queue={queue!r}).prepare("relayed"))
+handle.result({TIMEOUT})
+"""
+    variables = {"MUSTER_ADDRESS": cluster.address, "SPAN_DIRECTORY": str(tmp_path)}
+    with WorkerProcess(tmp_path, "-q", queue, "--session-ttl=2m", target="traced_jobs:app", **variables) as worker:
+        run_python("-c", program, **variables)
+        worker.terminate()
+        assert worker.wait() == 0
+    spans = read_spans(tmp_path)
+    assert paths(spans, "relayed") == [f"request > send {queue} > process {queue} > relayed"]
+    sent, processed = (span["attributes"]["messaging.message.id"] for span in spans if span["attributes"])
+    assert sent == processed
 
 
 def test_nothing_happens_without_a_tracer_provider():

@@ -35,6 +35,8 @@ from muster import _json, testing
         ({"id": "17"}, "id: expected a UUID"),
         ({"tags": "one"}, "tags: expected a list"),
         ({"metadata": {"a": 1}}, "metadata.a: expected a string"),
+        ({"debug": "yes"}, "debug: expected True or False"),
+        ({"debug": True, "metadata": dict.fromkeys("abcdefghijklmnop", "")}, "metadata: expected a mapping with at"),
         ({"limit_key": "a*"}, "limit_key: expected 1 to 128 visible ASCII"),
         ({"backoff": 5}, "backoff: expected a muster.Backoff"),
         ({"on_cancel": muster.NewJob("a", key="k")}, "on_cancel: this job cannot have the option key"),

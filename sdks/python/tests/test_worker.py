@@ -4,6 +4,8 @@ import jobs
 import pytest
 from harness import TIMEOUT, WorkerProcess, eventually, is_alive
 
+import muster
+
 
 def started(directory, count=1):
     """Waits until this many handlers have started, and returns their process ids in that order."""
@@ -110,3 +112,18 @@ def test_invalid_command_line(cluster, tmp_path, target, argument, message):
     with WorkerProcess(tmp_path, argument, target=target, MUSTER_ADDRESS=cluster.address) as worker:
         assert worker.wait() == 1
         assert worker.log().startswith(message)
+
+
+@pytest.mark.parametrize(("arguments", "build"), [((), "from-environment"), (("--build=1.2+a",), "1.2+a")])
+def test_attempt_records_the_build(start_worker, queue, arguments, build):
+    start_worker("--label=zone=a", *arguments, MUSTER_BUILD="from-environment")
+    job = jobs.add.using(queue=queue, labels={"zone": "a"}).enqueue(a=1).wait(TIMEOUT)
+    assert job.history[0].build == build
+
+
+def test_invalid_build(monkeypatch):
+    with pytest.raises(muster.InvalidArgument, match=r"^build: expected a string of 0 to 128 bytes"):
+        muster.Worker("jobs:app", build=17)
+    monkeypatch.setenv("MUSTER_BUILD", "x" * 129)
+    with pytest.raises(muster.InvalidArgument, match=r"^MUSTER_BUILD: expected"):
+        muster.Worker("jobs:app")

@@ -29,6 +29,7 @@ from ._info import (
     Progress,
     Published,
     ScheduleInfo,
+    WatchToken,
     WorkflowInfo,
     WorkflowMember,
 )
@@ -91,6 +92,7 @@ __all__ = [
     "Unique",
     "WaitFor",
     "WaitTimeout",
+    "WatchToken",
     "Worker",
     "WorkerError",
     "Workflow",

@@ -37,6 +37,7 @@ def _parser() -> argparse.ArgumentParser:
     add("-q", "--queue", dest="queues", action="append", metavar="NAME", help="a queue to serve (default: all)")
     add("-t", "--tenant", dest="tenants", action="append", metavar="NAME", help="a tenant to serve, or * for all")
     add("--label", dest="labels", action="append", type=_label, metavar="NAME=VALUE", help="a label of this worker")
+    add("--build", metavar="ID", help="the build id of this worker, for rollouts (default: MUSTER_BUILD)")
     add("--name", help="the name shown in the dashboard (default: HOST:PID)")
     add("--drain", metavar="DURATION", help="how long running jobs may continue after SIGTERM (default: 25s)")
     add("--session-ttl", metavar="DURATION", help="silence after which the worker loses its jobs (default: 10s)")

@@ -23,7 +23,7 @@ from ._status import Failure, Verdict
 
 M = TypeVar("M", bound=Message)
 
-_READS = ("Get", "List", "Wait", "Explain", "Preview")
+_READS = ("Get", "List", "Wait", "Explain", "Preview", "CreateWatchToken")
 # These requests identify their own retries, by job id or fence. Other changes carry a request id.
 _SELF_IDENTIFYING = ("Enqueue", "KeepStep", "ExtendBatch", "FetchJobs", "Heartbeat", "ReportAttempt")
 # A large request gets more time: resending it too early would congest the link that it is waiting for.

@@ -19,7 +19,7 @@ from ._handles import JobHandle
 from ._info import Event, Parent, error_info, job_state
 from ._notes import Notes
 from ._ops import Op, arun, awaitable, blocking, run
-from ._options import NewJob, forbid
+from ._options import REPLAY_KEY, NewJob, forbid, is_debug
 from ._outcomes import CheckpointTooLarge, ChildRefused, StepNotKept, StepUnreadable, Stopped
 from ._proto import batches_pb2, jobs_pb2, workers_pb2
 from ._values import Duration
@@ -99,6 +99,21 @@ class Context:
     @property
     def metadata(self) -> dict[str, str]:
         return dict(self._job.metadata)
+
+    @property
+    def debug(self) -> bool:
+        """Whether the job is in debug mode."""
+        return is_debug(self._job.metadata)
+
+    @property
+    def is_replay(self) -> bool:
+        """Whether this job repeats a finished job, whose side effects may already have occurred."""
+        return self.replay_of is not None
+
+    @property
+    def replay_of(self) -> str | None:
+        """The id of the job that this one replays, or `None`."""
+        return self._job.metadata.get(REPLAY_KEY)
 
     @property
     def limit_keys(self) -> list[str]:
@@ -284,20 +299,3 @@ class Context:
         return [JobHandle(self._connection, job.id, job.existed, self.tenant) for job in response.jobs]
 
     extend_batch, aextend_batch = blocking(_extend_batch), awaitable(_extend_batch)
-
-
-class LogCapture(logging.Handler):
-    """Copies log records into the log of the job that emitted them."""
-
-    def __init__(self, only: Context | None = None) -> None:
-        super().__init__()
-        self._only = only
-        self.setFormatter(logging.Formatter("%(levelname)s %(name)s: %(message)s"))
-
-    def emit(self, record: logging.LogRecord) -> None:
-        context = CURRENT.get()
-        if context is not None and self._only in (None, context):
-            try:
-                context.log(self.format(record))
-            except Exception:
-                self.handleError(record)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import traceback
+from collections.abc import Iterator
 from typing import Any
 
 from . import _json, _tracing
@@ -12,6 +13,7 @@ from ._app import App
 from ._context import CURRENT, DATA_BYTES_MAX, Context
 from ._errors import InvalidArgument
 from ._handler import Handler
+from ._logs import DEBUG_LEVEL
 from ._outcomes import Permanent, ResultInvalid, ResultTooLarge, Retry, Snooze, Throttled
 from ._proto import jobs_pb2
 from ._proto import workers_pb2 as pb
@@ -20,14 +22,22 @@ from ._proto import workers_pb2 as pb
 ERROR_CLASS = "_muster_error_class"
 
 
-def _span(context: Context) -> contextlib.AbstractContextManager[object]:
-    return _tracing.process(context._job, encrypted=context._connection.config.keyring is not None)
+def _observed(context: Context) -> contextlib.AbstractContextManager[object]:
+    """Covers an attempt with its span and, in debug mode, with debug logging."""
+    span = _tracing.process(context._job, encrypted=context._connection.config.keyring is not None)
+    return _debugged(span) if context.debug else span
+
+
+@contextlib.contextmanager
+def _debugged(span: contextlib.AbstractContextManager[object]) -> Iterator[None]:
+    with span, DEBUG_LEVEL:
+        yield
 
 
 def execute(app: App, handler: Handler, context: Context) -> Any:
     token = CURRENT.set(context)
     try:
-        with _span(context):
+        with _observed(context):
             if not app._middleware:
                 return handler.call(context)
             with contextlib.ExitStack() as stack:
@@ -41,7 +51,7 @@ def execute(app: App, handler: Handler, context: Context) -> Any:
 async def aexecute(app: App, handler: Handler, context: Context) -> Any:
     token = CURRENT.set(context)
     try:
-        with _span(context), contextlib.ExitStack() as stack:
+        with _observed(context), contextlib.ExitStack() as stack:
             for middleware in app._middleware:
                 stack.enter_context(middleware(context))
             return await handler.call(context)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
+from datetime import timezone
 from typing import Any, Generic, TypeVar
 
 import grpc
@@ -11,16 +12,26 @@ import grpc
 from . import _json, _status
 from . import _values as check
 from ._connection import Connection
-from ._errors import JobFailed, NotFound, WaitTimeout
+from ._errors import JobFailed, NotDone, NotFound, WaitTimeout
 from ._fork import gate
-from ._info import BatchInfo, JobInfo, JobState, WorkflowInfo, batch_info, job_info, job_state, workflow_info
+from ._info import (
+    BatchInfo,
+    JobInfo,
+    JobState,
+    WatchToken,
+    WorkflowInfo,
+    batch_info,
+    job_info,
+    job_state,
+    workflow_info,
+)
 from ._nodes import backoff
 from ._ops import Op, Read, arun, awaitable, blocking, run
 from ._options import R
-from ._proto import batches_pb2, workflows_pb2
+from ._proto import batches_pb2, replay_pb2, watch_pb2, workflows_pb2
 from ._proto import jobs_pb2 as pb
 from ._status import Failure, Verdict
-from ._values import MONTH, Duration
+from ._values import DAY, MONTH, Duration
 
 Info = TypeVar("Info", WorkflowInfo, BatchInfo)
 
@@ -30,6 +41,16 @@ _SLICE_SECONDS = 20
 
 def describe(connection: Connection, job: pb.Job) -> JobInfo:
     return job_info(job, connection.codec(job.tenant, job.kind))
+
+
+def _create_watch_token(
+    connection: Connection, tenant: str | None, ttl: Duration | None, allow_cancel: bool, **target: str
+) -> Op[WatchToken]:
+    request = watch_pb2.CreateWatchTokenRequest(
+        ttl=check.optional_duration("ttl", ttl, 1, DAY), allow_cancel=check.flag("allow_cancel", allow_cancel), **target
+    )
+    response = yield from connection.call(request, watch_pb2.CreateWatchTokenResponse, tenant)
+    return WatchToken(response.token, response.expires_at.ToDatetime(timezone.utc))
 
 
 class JobHandle(Generic[R]):
@@ -118,11 +139,26 @@ class JobHandle(Generic[R]):
         job = (yield from self._connection.call(request, pb.RedriveJobResponse, self._tenant)).job
         return JobHandle(self._connection, job.id, job.existed, self._tenant, self._result_type)
 
+    def _replay(self) -> Op[JobHandle[R]]:
+        """Runs this finished job again as a new job, even if it succeeded. Each call creates another job."""
+        request = replay_pb2.ReplayJobsRequest(ids=[self.id])
+        [job] = (yield from self._connection.call(request, replay_pb2.ReplayJobsResponse, self._tenant)).jobs
+        if not job.id:
+            code = "ALREADY_EXISTS" if job.reason == "UNIQUE_CONFLICT" else "FAILED_PRECONDITION"
+            raise NotDone(job.message, code, job.reason)
+        return JobHandle(self._connection, job.id, False, self._tenant, self._result_type)
+
+    def _watch_token(self, *, ttl: Duration | None = None, allow_cancel: bool = False) -> Op[WatchToken]:
+        """Creates a token with which a browser can watch this job for `ttl` (default: 15 minutes)."""
+        return _create_watch_token(self._connection, self._tenant, ttl, allow_cancel, job_id=self.id)
+
     get, aget = blocking(_get), awaitable(_get)
     wait, await_finished = blocking(_wait), awaitable(_wait)
     result, aresult = blocking(_result), awaitable(_result)
     cancel, acancel = blocking(_cancel), awaitable(_cancel)
     redrive, aredrive = blocking(_redrive), awaitable(_redrive)
+    replay, areplay = blocking(_replay), awaitable(_replay)
+    watch_token, awatch_token = blocking(_watch_token), awaitable(_watch_token)
 
     def watch(self) -> Iterator[JobInfo]:
         """Yields the job now and after each change until it finishes. Rapid changes are merged."""
@@ -250,10 +286,15 @@ class WorkflowHandle:
         request = workflows_pb2.RetryWorkflowRequest(id=self.id)
         return (yield from self._connection.call(request, workflows_pb2.RetryWorkflowResponse)).jobs
 
+    def _watch_token(self, *, ttl: Duration | None = None, allow_cancel: bool = False) -> Op[WatchToken]:
+        """Creates a token with which a browser can watch this workflow for `ttl` (default: 15 minutes)."""
+        return _create_watch_token(self._connection, None, ttl, allow_cancel, workflow_id=self.id)
+
     get, aget = blocking(_get), awaitable(_get)
     wait, await_finished = blocking(_wait), awaitable(_wait)
     cancel, acancel = blocking(_cancel), awaitable(_cancel)
     retry, aretry = blocking(_retry), awaitable(_retry)
+    watch_token, awatch_token = blocking(_watch_token), awaitable(_watch_token)
 
 
 class BatchHandle:
@@ -289,8 +330,13 @@ class BatchHandle:
         request = batches_pb2.RetryBatchRequest(id=self.id)
         return (yield from self._connection.call(request, batches_pb2.RetryBatchResponse)).jobs
 
+    def _watch_token(self, *, ttl: Duration | None = None, allow_cancel: bool = False) -> Op[WatchToken]:
+        """Creates a token with which a browser can watch this batch for `ttl` (default: 15 minutes)."""
+        return _create_watch_token(self._connection, None, ttl, allow_cancel, batch_id=self.id)
+
     seal, aseal = blocking(_seal), awaitable(_seal)
     get, aget = blocking(_get), awaitable(_get)
     wait, await_finished = blocking(_wait), awaitable(_wait)
     cancel, acancel = blocking(_cancel), awaitable(_cancel)
     retry, aretry = blocking(_retry), awaitable(_retry)
+    watch_token, awatch_token = blocking(_watch_token), awaitable(_watch_token)

@@ -69,6 +69,8 @@ class AttemptInfo:
     number: int
     fence: int
     worker: str
+    #: The worker's build id, or an empty string.
+    build: str
     outcome: str
     started_at: datetime | None
     ended_at: datetime | None
@@ -100,6 +102,10 @@ class JobInfo:
     tags: list[str]
     key: str
     ordering_key: str
+    #: What created the job: `api`, `schedule`, `parent`, `callback`, `event`, `cancel`, `redrive`, `replay` or `alert`.
+    origin: str
+    #: The name of the API key or user that enqueued the job. Empty if the caller did not authenticate.
+    enqueued_by: str
     parent: str
     batch: str
     workflow: str
@@ -137,6 +143,7 @@ def job_info(job: pb.Job, codec: Codec) -> JobInfo:
             number=attempt.number,
             fence=attempt.fence,
             worker=attempt.worker,
+            build=attempt.build,
             outcome=_name(pb.AttemptEnd, "ATTEMPT_END_", attempt.end, "unknown" if attempt.end else "running"),
             started_at=_time(attempt, "started_at"),
             ended_at=_time(attempt, "ended_at"),
@@ -166,6 +173,8 @@ def job_info(job: pb.Job, codec: Codec) -> JobInfo:
         tags=list(job.tags),
         key=job.idempotency_key,
         ordering_key=job.ordering_key,
+        origin=_name(pb.JobOrigin, "JOB_ORIGIN_", job.origin),
+        enqueued_by=job.enqueued_by,
         parent=job.parent,
         batch=job.batch,
         workflow=job.workflow,
@@ -222,6 +231,14 @@ class Published:
     existed: bool
     jobs: dict[str, str]
     woken: int
+
+
+@dataclass(frozen=True)
+class WatchToken:
+    """A credential with which an end user's browser watches one job, batch or workflow."""
+
+    token: str = field(repr=False)
+    expires_at: datetime
 
 
 @dataclass(frozen=True)

@@ -21,7 +21,14 @@ R = TypeVar("R", default=Any)
 Priority: TypeAlias = Literal["critical", "high", "normal", "low", "bulk"]
 
 PAYLOAD_BYTES_MAX = 16 << 20
+#: The metadata entry with the id of the job that a replay repeats.
+REPLAY_KEY = "muster-replay-of"
+_DEBUG_KEY = "muster-debug"
 _LIMIT_KEY = re.compile(r"[!-)+-~]{1,128}")
+
+
+def is_debug(metadata: Mapping[str, str]) -> bool:
+    return _DEBUG_KEY in metadata and metadata[_DEBUG_KEY] == "true"
 
 
 def enum_choices(values: Any, prefix: str) -> dict[str, Any]:
@@ -135,6 +142,7 @@ class Options(TypedDict, total=False):
     batch: str | uuid.UUID | None
     wait_for: WaitFor | None
     compress: bool | None
+    debug: bool | None
 
 
 def _limit_keys(field: str, value: Sequence[str] | Mapping[str, int]) -> list[pb.LimitKey]:
@@ -199,6 +207,8 @@ _FIELDS: dict[str, tuple[str, Callable[[str, Any], Any]]] = {
     "wait_for": ("wait_for", _wrapped(WaitFor)),
     # Until the payload is added, its encoding records that compression was requested.
     "compress": ("payload", lambda field, value: {"encoding": pb.ENCODING_ZSTD} if check.flag(field, value) else None),
+    # Not a field of JobSpec: `build_spec` moves it to the metadata.
+    "debug": ("debug", check.flag),
 }
 
 
@@ -213,6 +223,8 @@ def build_spec(kind: str, options: Mapping[str, Any]) -> pb.JobSpec:
     for first, second in (("delay", "run_at"), ("limit_key", "limit_keys")):
         if options.get(first) is not None and options.get(second) is not None:
             raise InvalidArgument(first, f"cannot be combined with {second}")
+    if fields.pop("debug", False):
+        fields["metadata"] = check.pairs("metadata", {**fields.get("metadata", {}), _DEBUG_KEY: "true"})
     return pb.JobSpec(kind=check.name("kind", kind), **fields)
 
 

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import contextlib
+import uuid
 from collections.abc import Iterator, MutableMapping, Sequence
 
 from opentelemetry import context, trace
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
 from . import __version__
+from ._options import is_debug
 from ._outcomes import Snooze, Throttled
 from ._proto import events_pb2, jobs_pb2, workers_pb2
 from ._values import PAIRS_BYTES_MAX, PAIRS_MAX
@@ -73,6 +75,8 @@ class Spans:
             "muster.job.attempt": job.attempt,
         }
         parent = _PROPAGATOR.extract(dict(job.metadata), context.get_current())
+        if is_debug(job.metadata):
+            parent = _sampled(parent, job.id)
         span = self._tracer.start_span(f"process {job.queue}", parent, trace.SpanKind.CONSUMER, attributes)
         token = context.attach(trace.set_span_in_context(span, parent))
         try:
@@ -93,6 +97,18 @@ def _attributes(operation: str, operation_type: str, destination: str) -> dict[s
         "messaging.operation.type": operation_type,
         "messaging.destination.name": destination,
     }
+
+
+def _sampled(parent: context.Context, job_id: str) -> context.Context:
+    """The API cannot force sampling, but parent-based samplers, including the default, follow a sampled parent."""
+    origin = trace.get_current_span(parent).get_span_context()
+    if not origin.is_valid:
+        # Ids derived from the job's id put all of its attempts in one trace.
+        number = uuid.UUID(job_id).int
+        origin = trace.SpanContext(number, number % 2**64, True)
+    flags = trace.TraceFlags(origin.trace_flags | trace.TraceFlags.SAMPLED)
+    sampled = trace.SpanContext(origin.trace_id, origin.span_id, True, flags, origin.trace_state)
+    return trace.set_span_in_context(trace.NonRecordingSpan(sampled), parent)
 
 
 @contextlib.contextmanager

@@ -1,3 +1,8 @@
+import os
+
+if "SPAN_DIRECTORY" in os.environ:
+    import traced_jobs  # noqa: F401
+
 SECRET_KEY = "test"
 INSTALLED_APPS = ["muster.django"]
 DATABASES = {

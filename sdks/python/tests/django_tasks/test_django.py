@@ -18,6 +18,7 @@ from django.tasks import TaskResultStatus, default_task_backend
 from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
 from django.test import override_settings
 from harness import SOURCE, TESTS, TIMEOUT, WorkerProcess, environment, eventually, is_alive
+from spans import paths, read_spans
 
 import muster
 from muster.django import Backend, worker_app
@@ -28,13 +29,12 @@ django.setup()
 import shop_tasks as shop  # noqa: E402
 
 COMMAND = ["-m", "django", "muster_worker", "--session-ttl=2m"]
+PATH = os.pathsep.join(map(str, (SOURCE, TESTS, Path(__file__).parent)))
 
 
-def start_worker(cluster, *arguments):
-    path = os.pathsep.join(map(str, (SOURCE, TESTS, Path(__file__).parent)))
-    return WorkerProcess(
-        cluster.directory, *arguments, program=COMMAND, MUSTER_ADDRESS=cluster.address, PYTHONPATH=path
-    )
+def start_worker(cluster, *arguments, **variables):
+    variables = {"MUSTER_ADDRESS": cluster.address, "PYTHONPATH": PATH, **variables}
+    return WorkerProcess(cluster.directory, *arguments, program=COMMAND, **variables)
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -103,9 +103,10 @@ def test_retries_and_killed_worker(cluster, client, tmp_path):
         assert shop.block.get_result(blocked.id).status == TaskResultStatus.RUNNING
     eventually(lambda: not is_alive(marker.name.removeprefix("started-")))
     (tmp_path / "release").touch()
-    with start_worker(cluster, "--backend=retrying", "--isolate", "--concurrency=1") as worker:
+    with start_worker(cluster, "--backend=retrying", "--isolate", "--concurrency=1", "--build=v2") as worker:
         assert finished(shop.flaky.enqueue()).return_value == ["Retry"]
         assert (finished(blocked).status, blocked.attempts) == (TaskResultStatus.SUCCESSFUL, 2)
+        assert [attempt.build for attempt in client.handle(blocked.id).get().history] == ["", "v2"]
         worker.terminate()
         assert worker.wait() == 0
 
@@ -135,6 +136,30 @@ def test_outbox_follows_the_transaction(client, postgres):
     with pytest.raises(TaskResultDoesNotExist):
         rolled_back.refresh()
     assert isinstance(client.outbox(connection), muster.Outbox)
+
+
+def test_tasks_continue_the_trace(cluster, tmp_path):
+    cluster.cli("tenant", "create", "traced")
+    variables = {"MUSTER_TENANT": "traced", "SPAN_DIRECTORY": str(tmp_path)}
+    program = f"""
+import shop_tasks as shop, traced_jobs as j
+with j.tracer.start_as_current_span("request"):
+    results = [shop.describe.enqueue(), shop.decline.enqueue()]
+for result in results:
+    j.app.handle(result.id).wait({TIMEOUT})
+"""
+    with start_worker(cluster, **variables) as worker:
+        shell = [sys.executable, "-m", "django", "shell", "--verbosity=0", "-c", program]
+        options = {"env": environment(MUSTER_ADDRESS=cluster.address, PYTHONPATH=PATH, **variables), "cwd": tmp_path}
+        subprocess.check_call(shell, timeout=TIMEOUT, **options)
+        worker.terminate()
+        assert worker.wait() == 0
+    spans = read_spans(tmp_path)
+    for queue in ("default", "mail"):
+        assert paths(spans, f"process {queue}") == [f"request > send {queue} > process {queue}"]
+    attributes = [span["attributes"] for span in spans if span["kind"] == "SpanKind.CONSUMER"]
+    errors = {entry["muster.job.kind"]: entry.get("error.type") for entry in attributes}
+    assert errors == {"shop_tasks.describe": None, "shop_tasks.decline": "Declined"}
 
 
 def test_tasks_on_a_test_server(muster_server, client):

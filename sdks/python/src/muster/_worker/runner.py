@@ -24,9 +24,10 @@ from typing import Any, NoReturn
 
 from .. import _tracing
 from .._app import App
-from .._context import Context, LogCapture, StopReason
+from .._context import Context, StopReason
 from .._execute import aexecute, execute, failure_report, success_report
 from .._handler import Handler
+from .._logs import LogCapture
 from .._notes import Notes
 from .._outcomes import Snooze, Throttled
 from .._proto import workers_pb2 as pb

@@ -13,6 +13,7 @@ from typing import Any
 from .. import _values as check
 from .._app import App
 from .._errors import WorkerError
+from .._labels import worker_labels
 from .._nodes import MESSAGE_BYTES_MAX
 from .._proto import workers_pb2 as pb
 from .._values import DAY, Duration
@@ -39,6 +40,7 @@ class Worker:
         queues: Sequence[str] = (),
         tenants: Sequence[str] = (),
         labels: Mapping[str, str] | None = None,
+        build: str | None = None,
         name: str | None = None,
         drain: Duration = 25,
         session_ttl: Duration = 10,
@@ -51,7 +53,7 @@ class Worker:
             name=default_name if name is None else check.text("name", name, 128),
             tenants=_patterns("tenants", tenants),
             queues=_patterns("queues", queues),
-            labels=check.pairs("labels", labels or {}),
+            labels=worker_labels(labels or {}, build),
             session_ttl=check.duration("session_ttl", session_ttl, 1, 600),
             slots=check.integer("concurrency", concurrency, 1, 10_000),
             message_bytes_max=MESSAGE_BYTES_MAX,

@@ -8,10 +8,11 @@ from typing import Any
 from .. import _values as check
 from .._errors import InvalidArgument
 from .._frameworks import shared_client
+from .._labels import worker_labels
 from .._options import Priority
 from .._settings import Settings
 
-_OWN = ("lease", "priorities")
+_OWN = ("build", "lease", "priorities")
 # kombu reads these options itself.
 _KOMBU = ("max_retries", "interval_start", "interval_step", "interval_max", "connect_retries_timeout")
 
@@ -25,4 +26,5 @@ class Config:
             )
         self.client = shared_client({name: options[name] for name in options.keys() & Settings.__annotations__.keys()})
         self.lease = check.seconds("broker_transport_options.lease", options.get("lease", 30), 5, check.DAY)
+        self.labels = worker_labels({}, options.get("build"), "broker_transport_options.build")
         self.priorities: Mapping[int, Priority] = options.get("priorities", {})

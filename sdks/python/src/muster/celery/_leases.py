@@ -84,6 +84,7 @@ class Fetcher:
     ) -> None:
         self._connection = config.client._connection
         self._lease_seconds = config.lease
+        self._labels = config.labels
         self._queues = queues
         self._prefetch = prefetch
         self._deliver = deliver
@@ -129,6 +130,7 @@ class Fetcher:
         request = pb.FetchJobsRequest(
             kinds=[pb.WorkerKind(kind="*", min_version=VERSION, max_version=VERSION)],
             queues=list(self._queues),
+            labels=self._labels,
             slots=slots,
             wait=check.duration("wait", _POLL_SECONDS),
             lease_for=check.duration("lease", self._lease_seconds),

@@ -15,10 +15,11 @@ from typing import Any, Generic, Literal
 from .. import _json
 from .._app import App
 from .._codec import Codec
-from .._context import Context, LogCapture, StopReason
+from .._context import Context, StopReason
 from .._errors import InvalidArgument
 from .._execute import aexecute, execute, failure_report, success_report
 from .._info import Progress, progress_info
+from .._logs import LogCapture
 from .._notes import Notes
 from .._options import R
 from .._outcomes import Stopped

@@ -17,7 +17,7 @@ from .._app import App, Job
 from .._context import StopReason
 from .._errors import InvalidArgument, MusterError, NotFound
 from .._ops import Branch, Op
-from .._options import NewJob, R, build_payload
+from .._options import REPLAY_KEY, NewJob, R, build_payload
 from .._proto import batches_pb2, events_pb2, workers_pb2
 from .._proto import jobs_pb2 as pb
 from ._attempt import Attempt, Execution, RecordedJob, recorded_job
@@ -178,6 +178,8 @@ class Situation(TypedDict, total=False):
     parents: Mapping[str, Any]
     #: The payload of the event that the job waits for.
     event: Any
+    #: The id of the job that this one replays.
+    replay_of: str
     stop_reason: StopReason
 
 
@@ -226,6 +228,8 @@ def _run(app: App, job: NewJob[R], *, check: bool = True, **situation: Unpack[Si
         lease.checkpoint = _json.encode("checkpoint", situation["checkpoint"])
     if "event" in situation:
         lease.event.CopyFrom(pb.ReceivedEvent(name=spec.wait_for.name, payload=build_payload(situation["event"])))
+    if "replay_of" in situation:
+        lease.metadata[REPLAY_KEY] = situation["replay_of"]
     execution = Execution(app, lease, situation.get("stop_reason"))
     with record(app) as recorder:
         yield Branch(execution.run, execution.arun)

@@ -120,6 +120,7 @@ class Server:
         queues: Sequence[str] = (),
         tenants: Sequence[str] = (),
         labels: Mapping[str, str] | None = None,
+        build: str | None = None,
     ) -> None:
         """Connects an application, applies its schedules, and runs its handlers until the server stops.
 
@@ -134,6 +135,7 @@ class Server:
             queues=queues,
             tenants=tenants,
             labels=labels,
+            build=build,
             session_ttl="10m",
             drain=0,
         )

@@ -9,8 +9,9 @@ import threading
 from typing import Any
 
 from .._app import App
-from .._context import CURRENT, LogCapture
+from .._context import CURRENT
 from .._errors import WorkerError
+from .._logs import LogCapture
 from .._proto import workers_pb2 as pb
 from .._worker.processes import Post, Process, Processes
 from .._worker.runner import Runner

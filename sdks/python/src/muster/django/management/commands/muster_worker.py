@@ -24,6 +24,7 @@ class Command(BaseCommand):
         add("-c", "--concurrency", type=int, default=16, metavar="N", help="tasks that run at once (default: 16)")
         add("-p", "--processes", type=int, default=1, metavar="N", help="processes that share the tasks (default: 1)")
         add("--isolate", action="store_true", help="run each task in its own process, which is killed on timeout")
+        add("--build", metavar="ID", help="the build id of this worker, for rollouts (default: MUSTER_BUILD)")
         add("--drain", default="25s", metavar="DURATION", help="time to finish tasks after SIGTERM (default: 25s)")
         add("--session-ttl", default="10s", metavar="DURATION", help="silence that ends the session (default: 10s)")
 
@@ -42,7 +43,7 @@ class Command(BaseCommand):
                 f"{_worker.__name__}:create_app",
                 queues=queues,
                 log_level=("warning", "info", "debug", "debug")[options["verbosity"]],
-                **{name: options[name] for name in ("concurrency", "processes", "drain", "session_ttl")},
+                **{name: options[name] for name in ("concurrency", "processes", "build", "drain", "session_ttl")},
             ).run()
         except (MusterError, ImproperlyConfigured) as error:
             raise CommandError(str(error)) from None
