@@ -79,7 +79,7 @@ const GROUPINGS: [string, AlertGrouping][] = [['each kind', 'ALERT_GROUPING_KIND
 export const describeGrouping = (rule: AlertRule): string => GROUPINGS.find(([, grouping]) => grouping === rule.grouping)?.[0] ?? 'each kind';
 
 /** A job destination as `KIND` or `QUEUE/KIND`. Names cannot contain a slash. */
-export const jobDestination = ({ kind, queue }: AlertDestination): string => (queue && queue !== 'default' ? `${queue}/${kind}` : (kind ?? ''));
+export const jobDestination = ({ kind, queue }: AlertDestination): string => (queue ? `${queue}/${kind}` : (kind ?? ''));
 
 const parseJobDestination = (text: string): AlertDestination => {
   const slash = text.indexOf('/');
@@ -103,7 +103,7 @@ const formFields = (condition: Condition, rule: AlertRule, webhooks: string[]): 
     name: 'jobs',
     label: 'Notify by enqueueing jobs',
     value: rule.notify?.filter(({ kind }) => kind).map(jobDestination).join(', '),
-    hint: 'Enter each job as KIND or QUEUE/KIND, separated by commas.',
+    hint: 'Enter each job as KIND or QUEUE/KIND, separated by commas. The default queue is alerts.',
   },
 ];
 

@@ -192,7 +192,7 @@ scenario('an alert rule is created, fires, and is silenced, tested, edited and d
   await s.submit('Continue');
   await s.submit('Create rule', { 'Rule name': 'backlog', 'Waiting jobs above': '1', 'Only this kind': 'resize', 'Notify webhooks': 'unknown' });
   await s.see('dialog [role=alert]', 'webhook');
-  await s.submit('Create rule', { 'Notify webhooks': '', 'Notify by enqueueing jobs': 'ops/page' });
+  await s.submit('Create rule', { 'Notify webhooks': '', 'Notify by enqueueing jobs': 'default/page' });
   await s.see('tr', 'firing', 'exceeds 1 job');
   await s.page.locator('nav').getByRole('link', { name: 'Overview' }).click();
   await (await s.see('.attention li', 'Alert backlog', TIME)).getByRole('link', { name: 'View alert' }).click();
@@ -206,7 +206,7 @@ scenario('an alert rule is created, fires, and is silenced, tested, edited and d
   await s.submit('Save rule', { 'Waiting jobs above': '50' });
   await s.see('tr', 'exceeds 50 jobs');
   const [status] = (await s.call<ListAlertsResponse>('AlertService/ListAlerts')).rules ?? [];
-  assert.deepEqual([status?.rule.kind, status?.rule.notify, status?.silencedUntil], ['resize', [{ kind: 'page', queue: 'ops' }], undefined]);
+  assert.deepEqual([status?.rule.kind, status?.rule.notify, status?.silencedUntil], ['resize', [{ kind: 'page', queue: 'default' }], undefined]);
   await s.click('Test');
   await s.submit('Send test');
   await s.page.getByRole('link', { name: 'an alert rule' }).click();
