@@ -49,11 +49,10 @@ impl HistoryWatch {
             }
             let leads = matches!(*self.lead.borrow(), Lead::Me { .. });
             if leads && self.waits_for_time() {
-                // The next look tries again.
-                let _failed = self
-                    .submitter
-                    .submit(vec![Command::Tick], Instant::now() + PROPOSE)
-                    .await;
+                // Any entry advances replicated time. A `Tick` would also fire timeouts before the scheduler has extended the leases after an
+                // outage. After a failure, the next check tries again.
+                let advance = vec![Command::Vouch { sessions: Vec::new() }];
+                let _failed = self.submitter.submit(advance, Instant::now() + PROPOSE).await;
             }
             let limit = self.limit().filter(|_| leads);
             let store = self.store.clone();
