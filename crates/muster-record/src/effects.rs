@@ -203,7 +203,7 @@ impl Cause {
         let mut received = LogIndex::MAX;
         let why = match command {
             Command::Lease(command) => match **command {
-                LeaseCommand::LoseWithNode { received: last, .. } => {
+                LeaseCommand::LoseWithNode { received: last, .. } | LeaseCommand::LoseWorker { delivered: last, .. } => {
                     received = last;
                     How::Crashed
                 }

@@ -23,6 +23,8 @@ pub(crate) enum End {
     Lost,
     /// Its node failed, and had received the log up to this entry.
     NodeLost { received: LogIndex },
+    /// The worker was lost, and had been sent the leases up to this entry.
+    WorkerLost { delivered: LogIndex },
 }
 
 impl Core {
@@ -117,7 +119,8 @@ impl Core {
             });
             let ending = match end {
                 End::Closed => Ending::Preempted,
-                End::Lost => Ending::Crashed,
+                End::WorkerLost { delivered } if lease.index > delivered => Ending::Preempted,
+                End::Lost | End::WorkerLost { .. } => Ending::Crashed,
                 End::NodeLost { received } if lease.index > received => Ending::Preempted,
                 End::NodeLost { .. } => Ending::NodeLost(self.sessions[number].row.spec.node),
             };

@@ -30,6 +30,13 @@ pub enum LeaseCommand {
         /// The last log entry that the node had received. It never delivered later leases, so they do not count as crashes.
         received: LogIndex,
     },
+    /// Ends a session because its worker disconnected or stopped responding. Proposed by the session's node.
+    LoseWorker {
+        /// The session.
+        session: SessionId,
+        /// The last log entry whose leases were sent to the worker. Later leases do not count as crashes.
+        delivered: LogIndex,
+    },
 }
 
 impl From<LeaseCommand> for Command {

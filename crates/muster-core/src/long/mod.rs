@@ -84,6 +84,9 @@ impl Core {
             LeaseCommand::LoseWithNode { session, received } => {
                 return Ok(self.end_session(session, End::NodeLost { received }));
             }
+            LeaseCommand::LoseWorker { session, delivered } => {
+                return Ok(self.end_session(session, End::WorkerLost { delivered }));
+            }
         }
         Ok(Reply::Done)
     }

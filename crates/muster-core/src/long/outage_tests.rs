@@ -37,6 +37,17 @@ fn a_lease_that_a_failed_node_never_received_is_not_a_crash() {
 }
 
 #[test]
+fn a_lease_that_was_never_sent_to_a_lost_worker_is_not_a_crash() {
+    let mut bed = Harness::new();
+    bed.open(1, 2);
+    bed.enqueue(job(1));
+    let (session, delivered) = (SessionId(1), bed.index);
+    bed.enqueue(job(2));
+    bed.one(LeaseCommand::LoseWorker { session, delivered }.into());
+    assert_eq!([1, 2].map(|id| bed.row(id).crashes), [1, 0]);
+}
+
+#[test]
 fn lease_commands_need_the_third_level() {
     let reply = Harness::at_level(SECOND_RELEASE).one(LeaseCommand::ExtendAfterOutage.into());
     assert!(matches!(reply, Reply::Refused(_)));
