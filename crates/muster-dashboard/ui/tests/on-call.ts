@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
-import { after, test } from 'node:test';
+import { after, before, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Locator, Page } from 'playwright-core';
 import type { Job, JobPage, ListAlertsResponse, ListRolloutsResponse, Schedule } from '../src/types';
@@ -21,7 +21,11 @@ const MARKUP = '<img src="x" onerror="alert(1)">';
 /** The browser's time zone. Its offset is not a whole number of hours and never changes. */
 const [ZONE, OFFSET_MS, TIME] = ['Asia/Kolkata', 5.5 * 3_600_000, /\d\d:\d\d(:[\d.]+)? UTC\+5:30/];
 
-const { secret } = await cluster.call<{ secret: string }>('KeyService/CreateKey', { name: 'night-shift', grants: [{ tenant: '*', role: 'ROLE_CLUSTER_ADMIN' }] });
+let secret = '';
+
+before(async () => {
+  ({ secret } = await cluster.call<{ secret: string }>('KeyService/CreateKey', { name: 'night-shift', grants: [{ tenant: '*', role: 'ROLE_CLUSTER_ADMIN' }] }));
+});
 
 /** A browser tab, logged in as `night-shift`, and an API client for the same tenant. */
 class Session {
