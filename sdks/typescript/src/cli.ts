@@ -7,13 +7,14 @@ import { InvalidArgumentError, messageOf, MusterError } from "./core/errors.js";
 import type { RunOptions } from "./worker/options.js";
 import type { Worker } from "./worker/worker.js";
 
-const USAGE = `Usage: muster-jobs work MODULE [--concurrency N] [--queue NAME]...
+const USAGE = `Usage: muster-jobs work MODULE [--concurrency N] [--queue NAME]... [--build ID]
 
 Runs the worker that MODULE exports by default, until SIGTERM or SIGINT.
 The export is a worker from muster.worker(), or a function that returns one.
 
   --concurrency N  Override the worker's number of slots
   --queue NAME     Override the worker's queues; repeat it for several
+  --build ID       Override the worker's build id (default: MUSTER_BUILD)
 `;
 
 function exit(code: number, message: string): never {
@@ -28,6 +29,7 @@ function parse(): { path: string; options: RunOptions } {
       options: {
         concurrency: { type: "string" },
         queue: { type: "string", multiple: true },
+        build: { type: "string" },
         help: { type: "boolean", short: "h" },
       },
     });
@@ -45,6 +47,7 @@ function parse(): { path: string; options: RunOptions } {
       options: {
         concurrency: values.concurrency === undefined ? undefined : Number(values.concurrency),
         queues: values.queue,
+        build: values.build,
       },
     };
   } catch (error) {

@@ -2,7 +2,7 @@ export type { BatchHandle, BatchInfo, BatchOptions } from "./client/batches.js";
 export { BulkEnqueueError, type BulkOptions } from "./client/enqueue.js";
 export type { EventRule, Events, PublishedEvent, PublishOptions } from "./client/events.js";
 export { type EnqueuedJob, JobFailedError, type JobHandle } from "./client/handle.js";
-export type { AttemptInfo, JobFailure, JobInfo, JobState, Progress } from "./client/info.js";
+export type { AttemptInfo, JobFailure, JobInfo, JobOrigin, JobState, Progress } from "./client/info.js";
 export {
   type AnyJob,
   defineJob,
@@ -16,6 +16,7 @@ export type { Outbox, OutboxConnection, OutboxOptions } from "./client/outbox.js
 export type { CatchUp, ScheduleInfo, ScheduleOptions, Schedules } from "./client/schedules.js";
 export type { EnqueueMiddleware } from "./client/scope.js";
 export type { CancelOptions, WaitOptions } from "./client/wait.js";
+export type { WatchToken, WatchTokenOptions } from "./client/watch-token.js";
 export type { Dependency, WorkflowHandle, WorkflowInfo, WorkflowJobs, WorkflowOptions } from "./client/workflows.js";
 export type { Duration } from "./core/check.js";
 export {

@@ -43,6 +43,25 @@ describe("tracing", { concurrency: 4 }, () => {
       return spans.length === count && spans;
     });
 
+  test("debug mode samples the attempt of a job whose trace is unsampled or absent", async (t) => {
+    const job = defineJob("debugged");
+    void run(
+      t,
+      worker().handle(job, () => trace.getActiveSpan().isRecording()),
+    );
+    const traceId = randomBytes(16).toString("hex");
+    const metadata = { traceparent: `00-${traceId}-00f067aa0ba902b7-00` };
+    assert.equal(await (await muster.enqueue(job, 0, { metadata })).result(WAIT), false);
+    assert.equal(await (await muster.enqueue(job, 0, { metadata, debug: true })).result(WAIT), true);
+    const [span] = await processed(traceId, 1);
+    assert.equal(span.attributes["muster.job.debug"], true);
+
+    const { job: untraced } = await cluster.call("JobService/Enqueue", {
+      job: { kind: "debugged", metadata: { "muster-debug": "true" } },
+    });
+    await processed(untraced.id.replaceAll("-", ""), 1);
+  });
+
   test("one trace covers a request, its job, the handler's spans and the job's children", async (t) => {
     const [parent, child] = [defineJob("parent", { queue: "orders" }), defineJob("child", { queue: "mail" })];
     const handlers = worker()

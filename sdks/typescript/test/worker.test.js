@@ -193,7 +193,7 @@ describe("worker", { concurrency: 4 }, () => {
         .use(layer("inner"))
         .handle(job, async (_, { state }) => {
           await Promise.resolve();
-          console.debug("from console\nsecond line");
+          console.info("from console\nsecond line");
           return state.value;
         }),
     );

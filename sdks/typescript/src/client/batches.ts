@@ -8,6 +8,7 @@ import { date, enumName } from "./info.js";
 import type { JobRequest } from "./job.js";
 import { type Scope, SpecBuilder } from "./scope.js";
 import { type CancelOptions, graceOf, waitFor, type WaitOptions } from "./wait.js";
+import { createWatchToken, type WatchToken, type WatchTokenOptions } from "./watch-token.js";
 
 export interface BatchOptions {
   /** A UUID. Default: a new one. Opening the same id again finds the existing batch. */
@@ -79,6 +80,11 @@ export class BatchHandle {
   /** Redrives the dead and expired jobs, and returns their number. */
   async retry(): Promise<number> {
     return Number((await this.#scope.call(BatchService.method.retryBatch, { id: this.id })).jobs ?? 0);
+  }
+
+  /** Creates a token with which a browser can watch this batch through `muster-jobs/browser`. */
+  watchToken(options: WatchTokenOptions = {}): Promise<WatchToken> {
+    return createWatchToken(this.#scope, { batchId: this.id }, options);
   }
 
   async #get(signal?: AbortSignal): Promise<BatchInfo> {

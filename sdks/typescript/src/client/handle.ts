@@ -1,13 +1,15 @@
 import type { StandardSchemaV1 } from "@standard-schema/spec";
 import * as check from "../core/check.js";
-import { MusterError } from "../core/errors.js";
+import { MusterError, NotDoneError } from "../core/errors.js";
 import { validate } from "../core/json.js";
 import { SECOND } from "../core/time.js";
 import { type EnqueuedJson, type JobJson, JobService } from "../gen/muster/v1/jobs_pb.js";
+import { ReplayService } from "../gen/muster/v1/replay_pb.js";
 import { isFinished } from "../net/cluster.js";
 import { type JobInfo, jobInfo, type JobState, jobState, resultOf } from "./info.js";
 import type { Scope } from "./scope.js";
 import { type CancelOptions, graceOf, waitFor, type WaitOptions } from "./wait.js";
+import { createWatchToken, type WatchToken, type WatchTokenOptions } from "./watch-token.js";
 
 const LONG_POLL = 20 * SECOND;
 
@@ -65,6 +67,19 @@ export class JobHandle<Result = unknown> {
   async cancel(options: CancelOptions = {}): Promise<JobState> {
     const { state } = await this.#scope.call(JobService.method.cancelJob, { id: this.id, grace: graceOf(options) });
     return jobState(state) ?? "cancelled";
+  }
+
+  /** Runs this finished job again as a new job, and returns that job. It requires the right to operate. */
+  async replay(): Promise<JobHandle<Result>> {
+    const { jobs = [] } = await this.#scope.call(ReplayService.method.replayJobs, { ids: [this.id] });
+    const { id, reason = "", message = "" } = jobs[0] ?? {};
+    if (!id) throw new NotDoneError({ code: "failed_precondition", reason, message });
+    return new JobHandle(this.#scope, id, this.#output);
+  }
+
+  /** Creates a token with which a browser can watch this job through `muster-jobs/browser`. */
+  watchToken(options: WatchTokenOptions = {}): Promise<WatchToken> {
+    return createWatchToken(this.#scope, { jobId: this.id }, options);
   }
 
   #finished(options: WaitOptions): Promise<JobJson> {

@@ -3,12 +3,17 @@
 import { type Codec, fromPayload } from "../core/codec.js";
 import { decodeJsonOrBytes } from "../core/json.js";
 import type { Owner } from "../core/keyring.js";
+import { replayOf } from "../core/metadata.js";
 import { fromBase64 } from "../core/text.js";
 import type { JobJson } from "../gen/muster/v1/jobs_pb.js";
 import type { Priority } from "./options.js";
 
 export type JobState =
   "scheduled" | "blocked" | "available" | "running" | "retrying" | "succeeded" | "dead" | "cancelled" | "expired";
+
+/** How a job was created. */
+export type JobOrigin =
+  "api" | "redrive" | "cancel" | "schedule" | "parent" | "callback" | "event" | "replay" | "alert";
 
 export interface JobFailure {
   class: string;
@@ -29,6 +34,8 @@ export interface AttemptInfo {
   number: number;
   fence: bigint;
   worker: string;
+  /** The build id of the worker, if it reported one. */
+  build: string | undefined;
   startedAt: Date | undefined;
   endedAt: Date | undefined;
   /** Undefined while the attempt runs. */
@@ -77,6 +84,11 @@ export interface JobInfo {
   availableAt: Date | undefined;
   startedAt: Date | undefined;
   endedAt: Date | undefined;
+  origin: JobOrigin;
+  /** The name of the API key or user that enqueued the job. Undefined if the caller did not authenticate. */
+  enqueuedBy: string | undefined;
+  /** The id of the original job, if this job is a replay. */
+  replayOf: string | undefined;
   parent: string | undefined;
   batch: string | undefined;
   workflow: string | undefined;
@@ -157,6 +169,7 @@ export function jobInfo(codec: Codec, job: JobJson): JobInfo {
       number: attempt.number ?? 0,
       fence: BigInt(attempt.fence ?? 0),
       worker: attempt.worker ?? "",
+      build: attempt.build,
       startedAt: date(attempt.startedAt),
       endedAt: date(attempt.endedAt),
       end: enumName<NonNullable<AttemptInfo["end"]>>("ATTEMPT_END_", attempt.end),
@@ -174,6 +187,9 @@ export function jobInfo(codec: Codec, job: JobJson): JobInfo {
     availableAt: date(job.availableAt),
     startedAt: date(job.startedAt),
     endedAt: date(job.endedAt),
+    origin: enumName<JobOrigin>("JOB_ORIGIN_", job.origin) ?? "api",
+    enqueuedBy: job.enqueuedBy,
+    replayOf: replayOf(job.metadata ?? {}),
     parent: job.parent,
     batch: job.batch,
     workflow: job.workflow,

@@ -2,6 +2,7 @@ import * as check from "../core/check.js";
 import type { Duration } from "../core/check.js";
 import { InvalidArgumentError } from "../core/errors.js";
 import { METADATA_BYTES_MAX } from "../core/limits.js";
+import { DEBUG_ENTRY } from "../core/metadata.js";
 import { SECOND } from "../core/time.js";
 import type { BackoffJson, EventWaitJson, JobSpecJson, LimitKeyJson, UniqueJson } from "../gen/muster/v1/jobs_pb.js";
 
@@ -74,6 +75,8 @@ export interface JobOptions {
   waitFor?: EventWait;
   /** Compress the payload with Zstandard if that makes it smaller. Workers of release 0.2 cannot read such a payload. */
   compress?: boolean;
+  /** Run the job in debug mode: capture debug-level log lines, sample its trace and retain it longer. Uses one pair of `metadata`. */
+  debug?: boolean;
 }
 
 /** Options that apply to one job only. */
@@ -197,6 +200,10 @@ const JOB_ENCODERS: Encoders<JobOptions> = {
     check.boolean("compress", value);
     return {};
   },
+  debug: (value) => {
+    check.boolean("debug", value);
+    return {};
+  },
 };
 
 const ENCODERS: Encoders<JobOptions & InstanceOptions> = {
@@ -218,6 +225,7 @@ export function encodeOptions(options: JobOptions & InstanceOptions): JobSpecJso
   for (const [key, value] of Object.entries(check.options("options", options, ALL_OPTIONS))) {
     if (value !== undefined) Object.assign(spec, ENCODERS[key as keyof typeof ENCODERS](value as never));
   }
+  if (options.debug) spec.metadata = check.pairs("metadata", { ...spec.metadata, ...DEBUG_ENTRY }, METADATA_BYTES_MAX);
   if (spec.delay && spec.runAt) throw new InvalidArgumentError("delay", "cannot be combined with runAt");
   return spec;
 }

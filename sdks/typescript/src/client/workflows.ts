@@ -12,6 +12,7 @@ import { date, enumName, failure, type JobFailure, type JobState, jobState } fro
 import type { JobRequest } from "./job.js";
 import { type Scope, SpecBuilder } from "./scope.js";
 import { type CancelOptions, graceOf, waitFor, type WaitOptions } from "./wait.js";
+import { createWatchToken, type WatchToken, type WatchTokenOptions } from "./watch-token.js";
 
 /** A job that must finish first. By default it must succeed; otherwise the dependent job is cancelled. */
 export type Dependency<Name extends string = string> = Name | { name: Name; need: "succeeded" | "ended" | "failed" };
@@ -73,6 +74,11 @@ export class WorkflowHandle {
   /** Runs the failed jobs and their dependents again, and returns their number. */
   async retry(): Promise<number> {
     return (await this.#scope.call(WorkflowService.method.retryWorkflow, { id: this.id })).jobs ?? 0;
+  }
+
+  /** Creates a token with which a browser can watch this workflow through `muster-jobs/browser`. */
+  watchToken(options: WatchTokenOptions = {}): Promise<WatchToken> {
+    return createWatchToken(this.#scope, { workflowId: this.id }, options);
   }
 
   async #get(signal?: AbortSignal): Promise<WorkflowInfo> {

@@ -157,7 +157,22 @@ export interface TracedAttempt {
   readonly queue: string;
   readonly kind: string;
   readonly attempt: number;
+  readonly debug: boolean;
   readonly metadata: Carrier;
+}
+
+/**
+ * The API has no way to force sampling, but the default sampler follows the parent, so the parent is marked as sampled.
+ * A job without a trace context gets a parent whose trace id is the job's id.
+ */
+function sampledParent(api: Api, job: TracedAttempt): OpenTelemetry.Context {
+  const traceId = job.id.replaceAll("-", "");
+  const own = api.trace.getSpanContext(extract(api, job.metadata));
+  const parent = own ?? { traceId, spanId: traceId.slice(16), traceFlags: 0, isRemote: true };
+  return api.trace.setSpanContext(api.ROOT_CONTEXT, {
+    ...parent,
+    traceFlags: parent.traceFlags | api.TraceFlags.SAMPLED,
+  });
 }
 
 /** Runs an attempt in a consumer span, which is a child of the job's trace context. `run` must not reject. */
@@ -174,9 +189,10 @@ export function traceProcess<T>(
     "muster.tenant": job.tenant,
     "muster.job.kind": job.kind,
     "muster.job.attempt": job.attempt,
+    ...(job.debug && { "muster.job.debug": true }),
   };
   const options = { kind: api.SpanKind.CONSUMER, attributes };
-  const parent = extract(api, job.metadata);
+  const parent = job.debug ? sampledParent(api, job) : extract(api, job.metadata);
   const span = api.trace.getTracer(TRACER).startSpan(`process ${job.queue}`, options, parent);
   return api.context.with(api.trace.setSpan(parent, span), run).then((outcome) => {
     const failure = failureOf(outcome);

@@ -7,6 +7,7 @@ import * as check from "../core/check.js";
 import { eventOwner, fromPayload, type Payload } from "../core/codec.js";
 import { DecryptionError, InvalidArgumentError, messageOf, RequestError } from "../core/errors.js";
 import { decodeJson, decodeJsonOrBytes, encodeJson, validate } from "../core/json.js";
+import { isDebug, replayOf } from "../core/metadata.js";
 import { NO_BYTES, toBase64, truncate } from "../core/text.js";
 import { now } from "../core/time.js";
 import { traceProcess, traceSend } from "../core/tracing.js";
@@ -72,6 +73,8 @@ export class Attempt<State> implements JobContext<State> {
   readonly orderingKey: string | undefined;
   readonly sequence: bigint;
   readonly batch: string | undefined;
+  readonly replayOf: string | undefined;
+  readonly debug: boolean;
   /** The error that ended the attempt. */
   thrown: unknown;
 
@@ -98,6 +101,8 @@ export class Attempt<State> implements JobContext<State> {
     this.orderingKey = job.orderingKey || undefined;
     this.sequence = job.sequence;
     this.batch = job.batch || undefined;
+    this.replayOf = replayOf(job.metadata);
+    this.debug = isDebug(job.metadata);
   }
 
   get stopped(): boolean {
@@ -172,6 +177,10 @@ export class Attempt<State> implements JobContext<State> {
       .split(/\r?\n/)
       .slice(-LINES_MAX);
     this.#note({ lines: lines.map((line) => this.#scope.codec.sealText(this, truncate(line, LINE_BYTES_MAX))) });
+  };
+
+  readonly logDebug = (...values: unknown[]): void => {
+    if (this.debug) this.log(...values);
   };
 
   readonly checkpoint = (value: unknown): void => {

@@ -1,8 +1,9 @@
 // Copies console output to the log of the job that produced it.
 
 import { AsyncLocalStorage } from "node:async_hooks";
+import type { JobContext } from "./context.js";
 
-type Log = (...values: unknown[]) => void;
+type Log = Pick<JobContext, "log" | "logDebug">;
 
 const currentLog = new AsyncLocalStorage<Log | undefined>();
 let installed = false;
@@ -13,7 +14,7 @@ function install(): void {
   for (const method of ["debug", "log", "info", "warn", "error"] as const) {
     const original = console[method];
     console[method] = (...values: unknown[]): void => {
-      currentLog.getStore()?.(...values);
+      currentLog.getStore()?.[method === "debug" ? "logDebug" : "log"](...values);
       original.apply(console, values);
     };
   }

@@ -37,6 +37,10 @@ export interface JobContext<State = undefined> {
   /** The job's position among the jobs of its ordering key. */
   readonly sequence: bigint;
   readonly batch: string | undefined;
+  /** The id of the original job, if this job is a replay. */
+  readonly replayOf: string | undefined;
+  /** Whether the job is in debug mode. */
+  readonly debug: boolean;
   /** The dependencies of a workflow job, by name. */
   readonly parents: Readonly<Record<string, ParentResult>>;
   /** The event that the job waited for. */
@@ -64,6 +68,8 @@ export interface JobContext<State = undefined> {
   readonly heartbeat: () => void;
   /** Adds to the attempt's log. It formats its arguments like `console.log`. */
   readonly log: (...values: unknown[]) => void;
+  /** Like `log`, but does nothing unless the job is in debug mode. */
+  readonly logDebug: (...values: unknown[]) => void;
   /** Enqueues a child job atomically with this job's success, and not at all if the attempt fails. */
   readonly onSuccess: <Input>(
     job: JobDefinition<Input, unknown, unknown, unknown>,

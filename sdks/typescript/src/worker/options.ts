@@ -1,6 +1,7 @@
 import { hostname } from "node:os";
 import * as check from "../core/check.js";
 import { SECOND } from "../core/time.js";
+import { environment } from "../net/settings.js";
 import type { ThreadConfig } from "./messages.js";
 
 /** Receives the worker's own messages. `console`, pino and winston all fit. */
@@ -20,6 +21,8 @@ export interface WorkerOptions<State = undefined> {
   tenants?: readonly string[];
   /** Labels that jobs can require or prefer. */
   labels?: Record<string, string>;
+  /** The build id by which rollouts select this worker, up to 128 bytes. Default: `MUSTER_BUILD`. */
+  build?: string;
   /** The name that operators see. Default: the host name and process id. */
   name?: string;
   /** A value that all handlers receive as `state`, such as a database pool. */
@@ -30,7 +33,7 @@ export interface WorkerOptions<State = undefined> {
   drainTimeout?: check.Duration;
   /** Stop once an operator has drained this worker and its jobs have finished. */
   stopWhenDrained?: boolean;
-  /** Copy `console` output from handlers to their job's log. */
+  /** Copy `console` output from handlers to their job's log. `console.debug` is copied only in debug mode. */
   captureConsole?: boolean;
   /** Default: standard error. */
   logger?: Logger;
@@ -41,7 +44,7 @@ export interface HandleOptions {
   versions?: readonly [min: number, max: number];
 }
 
-export interface RunOptions extends Pick<WorkerOptions, "concurrency" | "queues"> {
+export interface RunOptions extends Pick<WorkerOptions, "concurrency" | "queues" | "build"> {
   /** Whether SIGTERM and SIGINT start a shutdown. Default: true. */
   handleSignals?: boolean;
 }
@@ -52,6 +55,7 @@ const KNOWN = [
   "queues",
   "tenants",
   "labels",
+  "build",
   "name",
   "state",
   "sessionTtl",
@@ -61,6 +65,7 @@ const KNOWN = [
   "logger",
 ];
 const SLOTS_MAX = 10_000;
+const BUILD_LABEL = "muster.build";
 
 function writeLine(level: string, message: string): void {
   process.stderr.write(`${new Date().toISOString()} ${level} muster: ${message}\n`);
@@ -70,6 +75,14 @@ export const STDERR_LOGGER: Logger = {
   info: (message) => writeLine("INFO", message),
   warn: (message) => writeLine("WARN", message),
 };
+
+/** The worker's labels with its build id. The option overrides the label, which overrides the environment. */
+function labelsOf(options: WorkerOptions<unknown>): Record<string, string> {
+  const labels = check.pairs("labels", options.labels ?? {});
+  const build = options.build ?? labels[BUILD_LABEL] ?? environment("MUSTER_BUILD");
+  if (build === undefined) return labels;
+  return check.pairs("labels", { ...labels, [BUILD_LABEL]: check.text("build", build, 128, 1) });
+}
 
 export function resolveOptions(options: WorkerOptions<unknown>): Omit<ThreadConfig, "settings" | "tenant" | "kinds"> {
   check.options("options", options, KNOWN);
@@ -90,7 +103,7 @@ export function resolveOptions(options: WorkerOptions<unknown>): Omit<ThreadConf
     tenants: check
       .list("tenants", options.tenants ?? [], 1000)
       .map((tenant) => (tenant === "*" ? tenant : check.name("tenants", tenant))),
-    labels: check.pairs("labels", options.labels ?? {}),
+    labels: labelsOf(options),
     name: check.text("name", options.name ?? `${hostname().slice(0, 100)}:${process.pid}`, 128),
     sessionTtl: check.milliseconds("sessionTtl", options.sessionTtl ?? "10s", SECOND, 600 * SECOND),
     drainTimeout: check.milliseconds("drainTimeout", options.drainTimeout ?? "25s"),

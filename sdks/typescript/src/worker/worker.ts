@@ -93,14 +93,19 @@ export class Worker<State = undefined> {
     const { settings } = this.scope.backend;
     if (!settings)
       throw new MusterError("A TestMuster has no cluster; use its drain() or runInline() instead of run()");
-    check.options("options", options, ["concurrency", "queues", "handleSignals"]);
-    const { concurrency = this.#options.concurrency, queues = this.#options.queues, handleSignals = true } = options;
+    check.options("options", options, ["concurrency", "queues", "build", "handleSignals"]);
+    const {
+      concurrency = this.#options.concurrency,
+      queues = this.#options.queues,
+      build = this.#options.build,
+      handleSignals = true,
+    } = options;
     const signals = check.boolean("handleSignals", handleSignals) ? SIGNALS : [];
     const kinds = [...this.#routes].map(([kind, routes]) => versionRange(kind, routes));
     if (kinds.length === 0)
       throw new InvalidArgumentError("handlers", "register at least one handler before calling run()");
     const config = {
-      ...resolveOptions({ ...this.#options, concurrency, queues }),
+      ...resolveOptions({ ...this.#options, concurrency, queues, build }),
       kinds,
       settings,
       tenant: this.scope.tenant,
@@ -153,7 +158,7 @@ export class Worker<State = undefined> {
     };
     return {
       create: (start, host) => new Attempt(start, scope, host, this.#options.state as State),
-      run: this.#options.captureConsole ? (attempt) => captureConsole(attempt.log, () => run(attempt)) : run,
+      run: this.#options.captureConsole ? (attempt) => captureConsole(attempt, () => run(attempt)) : run,
     };
   }
 
