@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { defineJob, InvalidArgumentError, Keyring, Muster, Snooze } from "muster-jobs";
+import { Watcher } from "muster-jobs/browser";
 import { TestMuster } from "muster-jobs/testing";
 import { z } from "zod";
 import "./support.js";
@@ -111,4 +112,33 @@ test("an error about a keyring does not quote it", () => {
       (error) => naming("keyring")(error) && !error.message.includes("secret"),
     );
   }
+});
+
+test("invalid builds, debug options and token options are rejected", async () => {
+  const muster = new TestMuster();
+  const full = Object.fromEntries(Array.from({ length: 16 }, (_, index) => [`key${index}`, ""]));
+  for (const build of ["", "x".repeat(129), 7]) assert.throws(() => muster.worker({ build }), naming("build"));
+  assert.throws(() => muster.worker({ build: "v2", labels: full }), naming("labels", /16 items, got 17/));
+  await assert.rejects(muster.enqueue(job, {}, { debug: "yes" }), naming("debug"));
+  await assert.rejects(muster.enqueue(job, {}, { debug: true, metadata: full }), naming("metadata"));
+  const handle = await muster.enqueue(job, {});
+  await assert.rejects(handle.watchToken({ ttl: "25h" }), naming("ttl", /from 1s to 1d/));
+  await assert.rejects(handle.watchToken({ allowCancel: 1 }), naming("allowCancel"));
+});
+
+test("the browser helper rejects invalid options without showing the token", () => {
+  const valid = { address: "https://muster.example.com/prefix/", token: "mwt_a" };
+  assert.ok(new Watcher(valid));
+  for (const [field, value] of [
+    ["address", []],
+    ["address", "muster.example.com:7001"],
+    ["token", "mst_secret"],
+    ["interval", 0],
+    ["timeout", "60s"],
+    ["renewToken", "mwt_b"],
+  ]) {
+    const message = new RegExp(`^${field}: expected (?!.*secret)`);
+    assert.throws(() => new Watcher({ ...valid, [field]: value }), { name: "TypeError", message });
+  }
+  assert.throws(() => new Watcher({ ...valid, renew() {} }), /only the options/);
 });

@@ -88,8 +88,8 @@ export class Cluster {
   addresses = [];
   nodes = [];
 
-  /** `secure` turns on TLS and API keys. */
-  static async start({ size = 1, secure = false } = {}) {
+  /** `secure` turns on TLS and API keys. `extra` is appended to the configuration. `wait` waits for a leader, without a key. */
+  static async start({ size = 1, secure = false, extra = "", wait = !secure } = {}) {
     const cluster = new Cluster();
     let config = 'cluster = "sdk"\n';
     if (secure) await cluster.cli("tls", "init");
@@ -103,10 +103,10 @@ export class Cluster {
     }
     writeFileSync(
       cluster.config,
-      config + (secure ? "[tls]\nclient_certificates = true\n[identity]\nrequired = true\n" : ""),
+      config + extra + (secure ? "[tls]\nclient_certificates = true\n[identity]\nrequired = true\n" : ""),
     );
     for (let index = 0; index < size; index++) cluster.startNode(index);
-    if (!secure) await cluster.leader();
+    if (wait) await cluster.leader();
     return cluster;
   }
 
