@@ -1,11 +1,14 @@
 import contextlib
+import json
 import shlex
 
 import pytest
 
+from harness.cluster import Cluster
 from harness.jobs import TENANT
 from harness.node import Node
 from harness.program import Program
+from harness.vectors import VECTORS
 from harness.waiting import TIMEOUT
 
 
@@ -13,11 +16,36 @@ def pytest_addoption(parser):
     parser.addoption("--program", action="append", default=[], metavar="NAME=COMMAND", help="a client's test program")
 
 
+def configured_programs(config):
+    options = (option.split("=", 1) for option in config.getoption("program"))
+    return {name: shlex.split(command) for name, command in options}
+
+
 def pytest_generate_tests(metafunc):
-    programs = dict(option.split("=", 1) for option in metafunc.config.getoption("program"))
+    programs = configured_programs(metafunc.config)
     if not programs:
         raise pytest.UsageError("no test program; run scripts/conformance, or pass --program NAME=COMMAND")
-    metafunc.parametrize("command", [shlex.split(command) for command in programs.values()], ids=list(programs))
+    metafunc.parametrize("command", list(programs.values()), ids=list(programs))
+
+
+@pytest.fixture
+def programs(pytestconfig):
+    """The commands of all test programs, by name."""
+    return configured_programs(pytestconfig)
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    with contextlib.closing(Cluster(tmp_path)) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def keyring(tmp_path):
+    path = tmp_path / "keyring.json"
+    path.touch(0o600)
+    path.write_text(json.dumps(VECTORS["keyring"]))
+    return path
 
 
 @pytest.fixture
@@ -40,7 +68,18 @@ def peer(node):
 def launch(command, tmp_path, request):
     """Starts the test program in the mode `work` or `produce`. By default it connects to the scripted node."""
 
-    def launch(mode, address=None, *, tenant=TENANT, keyring=None, slots=4, prefetch=0, drain=600, timeout=TIMEOUT):
+    def launch(
+        mode,
+        address=None,
+        *,
+        command=command,
+        tenant=TENANT,
+        keyring=None,
+        slots=4,
+        prefetch=0,
+        drain=600,
+        timeout=TIMEOUT,
+    ):
         variables = {
             "MUSTER_ADDRESS": address or request.getfixturevalue("node").address,
             "MUSTER_TENANT": tenant,

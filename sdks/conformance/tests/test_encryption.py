@@ -2,21 +2,9 @@
 
 import json
 from base64 import b64decode
-from pathlib import Path
-
-import pytest
 
 from harness.jobs import do, job
-
-VECTORS = json.loads((Path(__file__).parent.parent / "encryption-vectors.json").read_text(encoding="utf-8"))
-
-
-@pytest.fixture
-def keyring(tmp_path):
-    path = tmp_path / "keyring.json"
-    path.touch(0o600)
-    path.write_text(json.dumps(VECTORS["keyring"]))
-    return path
+from harness.vectors import VECTORS
 
 
 def encrypted_job(vector):

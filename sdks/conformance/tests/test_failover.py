@@ -1,22 +1,11 @@
 """A producer and a worker against three real nodes."""
 
-import contextlib
-
-import pytest
-
-from harness.cluster import Cluster
 from harness.jobs import do
 from harness.waiting import eventually
 
 KILLS = 2
 JOBS_PER_KILL = 60
 IN_FLIGHT = 12
-
-
-@pytest.fixture
-def cluster(tmp_path):
-    with contextlib.closing(Cluster(tmp_path)) as cluster:
-        yield cluster
 
 
 def test_no_job_is_lost_or_duplicated_while_leaders_are_killed(cluster, launch):

@@ -31,6 +31,7 @@ interface Request {
   key?: string;
   json?: unknown;
   bytes?: string;
+  compress?: boolean;
 }
 
 const STOP_NAMES = { cancel: "cancel", leaseLost: "lease_lost", shutdown: "shutdown" };
@@ -135,9 +136,9 @@ async function work(): Promise<never> {
   process.exit();
 }
 
-async function enqueue({ number, kind, id, key, json, bytes = "" }: Request): Promise<void> {
+async function enqueue({ number, kind, id, key, json, bytes = "", compress }: Request): Promise<void> {
   try {
-    const job = await muster.enqueue(defineJob(kind), json ?? Buffer.from(bytes, "base64"), { id, key });
+    const job = await muster.enqueue(defineJob(kind), json ?? Buffer.from(bytes, "base64"), { id, key, compress });
     emit("enqueued", { number, id: job.id, existed: job.existed });
   } catch (error) {
     if (!(error instanceof RequestError)) throw error;

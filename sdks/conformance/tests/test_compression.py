@@ -1,0 +1,36 @@
+"""Compressed payloads between different clients, through real nodes."""
+
+import json
+from base64 import b64decode, b64encode
+
+import pytest
+
+from harness.waiting import eventually
+
+# Programs whose client cannot compress or decompress payloads.
+WITHOUT_COMPRESSION = {"rust"}
+# Both are larger than a Zstandard block, and than the tenant's payload limit unless they are compressed.
+DOCUMENT = [f"Zoë's order {number % 5000}" for number in range(80_000)]
+BINARY = bytes(range(256)) * 6000
+
+
+@pytest.mark.parametrize("encrypted", [False, True], ids=["plain", "encrypted"])
+def test_worker_reads_compressed_payloads_of_every_producer(cluster, launch, programs, command, keyring, encrypted):
+    producers = [program for name, program in programs.items() if name not in WITHOUT_COMPRESSION]
+    if command not in producers:
+        pytest.skip("the client does not support compression")
+    address = ",".join(cluster.addresses.values())
+    settings = {"tenant": "default", "keyring": keyring if encrypted else None}
+    worker = launch("work", address, **settings)
+
+    def deliver(producer, **payload):
+        count = len(worker.printed("started"))
+        outcome = producer.enqueue(kind="compressed", compress=True, **payload)
+        assert outcome["event"] == "enqueued", outcome
+        eventually("the job starts", lambda: len(worker.printed("started")) > count)
+        return b64decode(worker.printed("started")[count]["payload"])
+
+    for program in producers:
+        producer = launch("produce", address, command=program, **settings)
+        assert json.loads(deliver(producer, json=DOCUMENT)) == DOCUMENT
+        assert deliver(producer, bytes=b64encode(BINARY).decode()) == BINARY
