@@ -32,6 +32,10 @@ pub(crate) fn wait(backoff: &Backoff, attempt: u32, seed: u64, within_cap: bool)
             let offset = random % span.saturating_add(beyond).saturating_add(1);
             (middle - span).saturating_add(offset)
         }
+        Backoff::List { ref delays } => delays
+            .get(attempt as usize - 1)
+            .or(delays.last())
+            .map_or(0, |delay| *delay),
     }
 }
 
@@ -69,6 +73,17 @@ mod tests {
         ] {
             assert_eq!(wait(backoff, attempt, 1, true), expected, "{backoff:?} {attempt}");
         }
+    }
+
+    #[test]
+    fn a_list_repeats_its_last_delay() {
+        let list = Backoff::List {
+            delays: [30, 0, 20].into(),
+        };
+        assert_eq!(
+            [1, 2, 3, 4, u32::MAX].map(|attempt| list.wait(attempt, 1)),
+            [30, 0, 20, 20, 20]
+        );
     }
 
     #[test]

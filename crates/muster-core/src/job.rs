@@ -108,6 +108,11 @@ pub enum Backoff {
         /// 0–100. The direction comes from the job's seed, the attempt, and nothing else.
         jitter_percent: u8,
     },
+    /// One delay per failure. Accepted from [`crate::THIRD_RELEASE`] on.
+    List {
+        /// The delays in order. The last one repeats.
+        delays: Box<[Millis]>,
+    },
 }
 
 impl Default for Backoff {

@@ -35,6 +35,8 @@ pub const ATTEMPTS: RangeInclusive<u32> = 1..=1_000;
 pub const CRASHES: RangeInclusive<u32> = 1..=100;
 /// By how much a wait between attempts may differ from its middle.
 pub const JITTER_PERCENT: RangeInclusive<u8> = 0..=100;
+/// Number of delays in a list backoff.
+pub const BACKOFF_DELAYS: RangeInclusive<usize> = 1..=100;
 /// How long a job may hold its unique key, if that is a length of time.
 pub const UNIQUE_FOR: RangeInclusive<Millis> = 1..=SPAN_MAX;
 /// Bytes of a unique key.
@@ -439,6 +441,7 @@ impl JobOptions {
             Backoff::Exponential { jitter_percent, .. } => {
                 check("backoff.exponential.jitter_percent", jitter_percent, &JITTER_PERCENT)
             }
+            Backoff::List { ref delays } => check("backoff.list.delays", delays.len(), &BACKOFF_DELAYS),
             _ => Ok(()),
         }
     }

@@ -780,14 +780,14 @@ pub struct Payload {
     #[prost(uint64, tag = "85")]
     pub stored_bytes: u64,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Backoff {
-    #[prost(oneof = "backoff::Policy", tags = "1, 2, 3")]
+    #[prost(oneof = "backoff::Policy", tags = "1, 2, 3, 4")]
     pub policy: ::core::option::Option<backoff::Policy>,
 }
 /// Nested message and enum types in `Backoff`.
 pub mod backoff {
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Policy {
         #[prost(message, tag = "1")]
         Fixed(super::FixedBackoff),
@@ -795,6 +795,8 @@ pub mod backoff {
         Linear(super::LinearBackoff),
         #[prost(message, tag = "3")]
         Exponential(super::ExponentialBackoff),
+        #[prost(message, tag = "4")]
+        List(super::ListBackoff),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -817,6 +819,11 @@ pub struct ExponentialBackoff {
     pub cap: ::core::option::Option<::prost_types::Duration>,
     #[prost(uint32, optional, tag = "3")]
     pub jitter_percent: ::core::option::Option<u32>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListBackoff {
+    #[prost(message, repeated, tag = "1")]
+    pub delays: ::prost::alloc::vec::Vec<::prost_types::Duration>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Unique {

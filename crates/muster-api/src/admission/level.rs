@@ -1,6 +1,7 @@
 //! Requests that need the feature level of release 0.3.
 
-use muster_core::{Core, JobSpec, Name, THIRD_RELEASE, WorkflowJob};
+use muster_core::{Backoff, Core, JobSpec, Name, THIRD_RELEASE, WorkflowJob};
+use muster_proto::v1;
 use tokio::time::Instant;
 
 use crate::api::Api;
@@ -43,5 +44,20 @@ impl Api {
 fn new_option(spec: &JobSpec) -> Option<&'static str> {
     let max_wait = spec.unique().filter(|unique| unique.max_wait != 0);
     let condition = spec.member().and_then(WorkflowJob::condition);
-    max_wait.map(|_| "unique.max_wait").or(condition.map(|_| "when"))
+    let on_cancel = || spec.extras.as_ref()?.on_cancel.as_deref().and_then(new_option);
+    let list = matches!(spec.options.backoff, Backoff::List { .. }).then_some("backoff.list");
+    max_wait
+        .map(|_| "unique.max_wait")
+        .or(condition.map(|_| "when"))
+        .or(list)
+        .or_else(on_cancel)
+}
+
+/// Returns an option of a job in an enqueue request that needs the upgrade.
+pub(crate) fn new_enqueue_option(job: &v1::JobSpec) -> Option<&'static str> {
+    let max_wait = job.unique.as_ref().and_then(|unique| unique.max_wait);
+    let policy = job.backoff.as_ref().and_then(|backoff| backoff.policy.as_ref());
+    let list = matches!(policy, Some(v1::backoff::Policy::List(_))).then_some("backoff.list");
+    let on_cancel = || job.on_cancel.as_deref().and_then(new_enqueue_option);
+    max_wait.map(|_| "unique.max_wait").or(list).or_else(on_cancel)
 }

@@ -3,7 +3,7 @@
 pub(crate) mod atomic;
 pub(crate) mod duplicates;
 pub(crate) mod large_payloads;
-mod level;
+pub(crate) mod level;
 pub(crate) mod owners;
 pub(crate) mod pending;
 pub(crate) mod quota;

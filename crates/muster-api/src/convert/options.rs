@@ -84,6 +84,9 @@ pub(crate) fn backoff(backoff: &Backoff) -> v1::Backoff {
             cap: Some(millis(cap)),
             jitter_percent: Some(jitter_percent.into()),
         }),
+        Backoff::List { ref delays } => Policy::List(v1::ListBackoff {
+            delays: delays.iter().copied().map(millis).collect(),
+        }),
     };
     v1::Backoff { policy: Some(policy) }
 }

@@ -1,6 +1,6 @@
 //! Validates new jobs.
 
-use muster_core::ranges::{DEADLINE, JITTER_PERCENT, LEASE_FOR};
+use muster_core::ranges::{BACKOFF_DELAYS, DEADLINE, JITTER_PERCENT, LEASE_FOR};
 use muster_core::{
     Backoff, Encoding, Entrance, EventWait, JobExtras, JobId, JobLimits, JobOptions, JobSpec, JobState, LIMIT_KEYS_MAX,
     LimitKey, LogIndex, Millis, Name, OrderingKey, OrderingPolicy, Origin, Payload, Priority, Start, TAGS, TAGS_MAX,
@@ -448,6 +448,20 @@ pub(super) fn backoff(backoff: Option<v1::Backoff>) -> Result<Backoff, Violation
                 base,
                 cap,
                 jitter_percent: jitter(exponential.jitter_percent)?,
+            }
+        }
+        Policy::List(list) => {
+            const FIELD: &str = "backoff.list.delays";
+            if list.delays.is_empty() {
+                return Err(field::required(FIELD, "at least one delay"));
+            }
+            field::count(FIELD, list.delays.len(), *BACKOFF_DELAYS.end())?;
+            let delays = list
+                .delays
+                .iter()
+                .map(|delay| field::span(FIELD, Some(delay), 0, SPAN_MAX, 0));
+            Backoff::List {
+                delays: delays.collect::<Result<_, _>>()?,
             }
         }
     })

@@ -327,3 +327,25 @@ fn a_deadline_leaves_time_to_start() {
         Reason::OutOfRange,
     );
 }
+
+#[test]
+fn a_list_backoff_has_1_to_100_delays_of_at_most_31_days() {
+    let list = |seconds: &[i64]| {
+        let delays = seconds
+            .iter()
+            .map(|&seconds| prost_types::Duration { seconds, nanos: 0 })
+            .collect();
+        let policy = Some(v1::backoff::Policy::List(v1::ListBackoff { delays }));
+        check(|job| job.backoff = Some(v1::Backoff { policy })).map(|job| job.options.backoff.clone())
+    };
+    assert_eq!(
+        list(&[0, 10]),
+        Ok(Backoff::List {
+            delays: [0, 10_000].into()
+        })
+    );
+    assert!(list(&[31 * 86_400; 100]).is_ok());
+    for invalid in [&[][..], &[1; 101], &[1, -1], &[31 * 86_400 + 1]] {
+        assert!(list(invalid).is_err(), "{invalid:?}");
+    }
+}

@@ -123,6 +123,7 @@ impl Backoff {
                 cap: length(exponential.cap)?,
                 jitter_percent: exponential.jitter_percent(),
             },
+            Policy::List(_) => return None,
         })
     }
 

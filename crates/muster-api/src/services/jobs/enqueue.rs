@@ -8,6 +8,7 @@ use muster_proto::v1;
 use tokio::time::Instant;
 
 use crate::admission::duplicates::{self, DuplicateQuery};
+use crate::admission::level::new_enqueue_option;
 use crate::admission::owners::check_one_owner;
 use crate::admission::pending::{Outcome, Pending, check_size, count_accepted};
 use crate::admission::quota::count_refused;
@@ -77,10 +78,9 @@ impl Api {
             check_one_owner(&jobs, &caller.tenant)?;
         }
         let owners = self.owners(caller, &jobs, deadline).await?;
-        let has_max_wait = |job: &v1::JobSpec| job.unique.as_ref().is_some_and(|unique| unique.max_wait.is_some());
         let mut too_new = None;
-        if jobs.iter().any(has_max_wait) {
-            too_new = self.require_upgrade("unique.max_wait", deadline).await.err();
+        if let Some(field) = jobs.iter().find_map(new_enqueue_option) {
+            too_new = self.require_upgrade(field, deadline).await.err();
         }
         let mut context = Context::new(self.raft().clock(), 0);
         context.large = self.large_payloads();
@@ -90,7 +90,7 @@ impl Api {
         for (position, job) in jobs.into_iter().enumerate() {
             let id_given = !job.id.is_empty();
             let checked = owners.of(&job).and_then(|owner| {
-                if let Some(error) = too_new.as_ref().filter(|_| has_max_wait(&job)) {
+                if let Some(error) = too_new.as_ref().filter(|_| new_enqueue_option(&job).is_some()) {
                     return Err(error.clone());
                 }
                 context.serve(&owner.name, owner.payload_bytes_max);

@@ -71,6 +71,9 @@ impl Api {
         clear: &[String],
     ) -> Result<Option<v1::JobDefaults>, Error> {
         let set = validate::defaults(set.unwrap_or_default()).map_err(|fault: Violation| fault.within("set"))?;
+        if matches!(set.backoff, Some(muster_core::Backoff::List { .. })) {
+            self.require_upgrade("set.backoff.list", caller.deadline).await?;
+        }
         let command = SetDefaults {
             tenant: caller.tenant,
             level,

@@ -299,6 +299,10 @@ impl Model {
 pub fn wait_bounds(backoff: &Backoff, failures: u32, level: u32) -> (Millis, Millis) {
     match *backoff {
         Backoff::Fixed { delay } => (delay, delay),
+        Backoff::List { ref delays } => {
+            let wait = delays[(failures as usize).clamp(1, delays.len()) - 1];
+            (wait, wait)
+        }
         Backoff::Linear { base, cap } => {
             let wait = cap.min(base.saturating_mul(u64::from(failures)));
             (wait, wait)
