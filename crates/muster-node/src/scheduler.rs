@@ -32,6 +32,9 @@ const GAUGES_EVERY: Duration = Duration::from_secs(5);
 const LOOK_BUDGET: usize = 2_000;
 /// Pause after a proposal that failed.
 const TRY_AGAIN: Duration = Duration::from_millis(100);
+/// How long a decision to fire timers or to end a session remains valid. It is shorter than any lease, so a command that was
+/// decided before an outage is not stamped after it.
+pub(crate) const DECISION_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// What the scheduler hears.
 #[derive(Debug)]
@@ -267,9 +270,9 @@ impl LeaderState {
         let (context, scheduler, period) = (Arc::clone(context), myself.clone(), self.period);
         self.proposals.push(OwnedTask::spawn(async move {
             let done = if extend_leases {
-                propose(&context, period.term, LeaseCommand::ExtendAfterOutage.into()).await
+                propose(&context, period.term, LeaseCommand::ExtendAfterOutage.into(), now).await
             } else {
-                schedules::tick(&context, period.term).await
+                schedules::tick(&context, period.term, now).await
             };
             failpoint!("scheduler.tick.after");
             let _ = scheduler.cast(SchedulerMsg::Ticked { period, done });
@@ -299,7 +302,9 @@ impl LeaderState {
         let (context, term) = (Arc::clone(context), self.period.term);
         self.proposals.push(OwnedTask::spawn(async move {
             // Together, so that they share an entry. One that fails comes up again by itself.
-            let proposals = commands.into_iter().map(|command| propose(&context, term, command));
+            let proposals = commands
+                .into_iter()
+                .map(|command| propose(&context, term, command, now));
             futures::future::join_all(proposals).await;
         }));
     }
@@ -319,12 +324,25 @@ fn until_due(due: Timestamp, replicated: Timestamp, clock: Timestamp) -> u64 {
     due.saturating_sub(replicated.max(clock))
 }
 
-/// Proposes in the name of the leader of `term`, if this node still is.
-pub(crate) async fn propose(context: &Context, term: u64, command: Command) -> bool {
+/// Whether a command can end attempts because time has passed.
+fn ends_attempts(command: &Command) -> bool {
+    match command {
+        Command::Tick | Command::LoseSession { .. } => true,
+        Command::Lease(command) => matches!(**command, LeaseCommand::LoseWithNode { .. }),
+        _ => false,
+    }
+}
+
+/// Proposes a command if this node is still the leader of `term`. `decided` is a time at which the scheduler saw no outage.
+pub(crate) async fn propose(context: &Context, term: u64, command: Command, decided: Instant) -> bool {
     if leading(&context.consensus.role().borrow()) != Some(term) {
         return false;
     }
-    let deadline = Instant::now() + context.options.propose_timeout;
+    let deadline = if ends_attempts(&command) {
+        decided + DECISION_TIMEOUT
+    } else {
+        Instant::now() + context.options.propose_timeout
+    };
     match context.consensus.propose(command, deadline).await {
         Ok(_) => true,
         Err(error) => {

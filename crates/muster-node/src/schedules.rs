@@ -1,6 +1,7 @@
 //! Computes due and next ticks on the leader. `apply` accepts each tick once.
 
 use muster_core::{Command, Core, DueSchedule, ScheduleCommand, Timestamp};
+use tokio::time::Instant;
 
 use crate::consensus::read;
 use crate::context::Context;
@@ -34,7 +35,7 @@ struct Due {
 }
 
 /// Lets timers and schedules fire that are due. False: try again in a moment.
-pub(crate) async fn tick(context: &Context, term: u64) -> bool {
+pub(crate) async fn tick(context: &Context, term: u64, decided: Instant) -> bool {
     let clock = context.consensus.clock();
     let due = read(context.consensus.as_ref(), |core| {
         let now = clock.max(core.meta().now);
@@ -47,11 +48,11 @@ pub(crate) async fn tick(context: &Context, term: u64) -> bool {
         }
     });
     let Some(due) = due else { return false };
-    let timers = async { !due.timers || propose(context, term, Command::Tick).await };
+    let timers = async { !due.timers || propose(context, term, Command::Tick, decided).await };
     let schedules = async {
         match advance(context, &due) {
             None => due.schedules.is_empty(),
-            Some(command) => propose(context, term, command.into()).await,
+            Some(command) => propose(context, term, command.into(), decided).await,
         }
     };
     // Together, so that they share an entry.

@@ -15,6 +15,11 @@ use crate::{disk_space, memory};
 
 pub(crate) type CallResult = Result<Vec<Reply>, ProposeError>;
 
+/// The error of a call whose deadline passed before it was handed over.
+pub(super) const NOT_ACCEPTED: &str = "no leader accepted the command before the deadline";
+/// The error of a call whose deadline passed after it was handed over.
+pub(super) const NOT_CONFIRMED: &str = "the deadline passed before the cluster confirmed the command";
+
 /// Why new jobs are not taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Full {
@@ -157,6 +162,16 @@ impl Call {
             ProposeError::Unknown { reason }
         };
         self.end(Err(error));
+    }
+
+    /// Ends a call whose deadline has passed while it was waiting.
+    pub(crate) fn expire(self) {
+        let reason = if self.fate.certain() {
+            NOT_ACCEPTED
+        } else {
+            NOT_CONFIRMED
+        };
+        self.fail(reason);
     }
 
     /// Ends the call because the leader takes no new jobs.

@@ -217,9 +217,10 @@ impl Proposer {
                     SMALL_IN_FLIGHT,
                     self.options.entries_in_flight_max,
                 ) {
+                    // Taken before the deadlines are checked, so that no call is stamped after its deadline even if the process is paused.
+                    let stamp = self.clock.stamp();
                     let Some(group) = self.gather(None) else { break };
                     self.entries_in_flight += 1;
-                    let stamp = self.clock.stamp();
                     let limit = self.capacity.memory.now().limit;
                     let memory = self.state.lock().core.memory_budget_for_entry(limit);
                     if !entry::propose(&self.raft, group, stamp, memory, &self.proposed, &self.signals.0).await {
@@ -251,7 +252,7 @@ impl Proposer {
     /// The next group, within the caps of an entry; `None` when nothing waits. `sort`: only calls that bring new jobs, or only others.
     fn gather(&mut self, sort: Option<bool>) -> Option<Group> {
         let mut group = Group::default();
-        let (mut count, mut bytes) = (0, 0);
+        let (mut count, mut bytes, now) = (0, 0, Instant::now());
         while let Some(jobs) = sort.or_else(|| self.waiting.next_brings_jobs())
             && let Some(call) = self.waiting.peek(jobs)
         {
@@ -261,6 +262,12 @@ impl Proposer {
                 break;
             }
             let Some(call) = self.waiting.pop(jobs) else { break };
+            // After a pause of the process, the proposer may run before the caller notices its deadline.
+            if call.deadline <= now {
+                self.waiting.spare(&call);
+                call.expire();
+                continue;
+            }
             if call.abandoned() || !call.fate.hand_over() {
                 self.waiting.spare(&call);
                 continue;

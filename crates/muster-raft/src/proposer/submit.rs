@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use crate::error::ProposeError;
 use crate::options::RaftOptions;
 use crate::proposer::admission::Permit;
+use crate::proposer::call::{NOT_ACCEPTED, NOT_CONFIRMED};
 use crate::proposer::{Admission, Call, CallResult, Line, ProposalStatus};
 
 /// Hands calls to the proposer and waits for them, on any runtime. Cheap to clone.
@@ -157,11 +158,11 @@ impl Pending {
         match tokio::time::timeout_at(deadline, &mut self.answer).await {
             Ok(answer) => answer.unwrap_or(Err(ProposeError::Stopped)),
             Err(_) if self.fate.withdraw() => Err(ProposeError::NotDone {
-                reason: "no leader accepted the command before the deadline".to_owned(),
+                reason: NOT_ACCEPTED.to_owned(),
             }),
             // The reply may have come in the same moment.
             Err(_) => self.answer.try_recv().unwrap_or(Err(ProposeError::Unknown {
-                reason: "the deadline passed before the cluster confirmed the command".to_owned(),
+                reason: NOT_CONFIRMED.to_owned(),
             })),
         }
     }
