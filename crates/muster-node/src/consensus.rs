@@ -30,6 +30,8 @@ pub(crate) trait Consensus: Send + Sync + 'static {
     fn takes_jobs(&self) -> bool;
     /// See [`Raft::available_since`].
     fn available_since(&self) -> Option<Instant>;
+    /// Whether this node is in contact with a leader that has a quorum.
+    fn has_leader(&self) -> bool;
     /// See [`Raft::received_by`].
     fn received_by(&self, node: NodeId) -> LogIndex;
     /// See [`Raft::received_before_start`].
@@ -80,6 +82,10 @@ impl Consensus for Raft {
 
     fn available_since(&self) -> Option<Instant> {
         Raft::available_since(self)
+    }
+
+    fn has_leader(&self) -> bool {
+        self.live_leader().is_some()
     }
 
     fn received_by(&self, node: NodeId) -> LogIndex {

@@ -13,7 +13,7 @@ use crate::consensus::read;
 use crate::context::Context;
 use crate::metrics;
 use crate::propose::insist;
-use crate::session::{SessionActor, SessionArgs, SessionEnd, SharedSession, close_without_actor, reconcile};
+use crate::session::{Outages, SessionActor, SessionArgs, SessionEnd, SharedSession, close_without_actor, reconcile};
 use crate::supervision::{Restarts, Verdict};
 use crate::task::OwnedTask;
 
@@ -45,6 +45,7 @@ pub(crate) struct Sessions;
 
 pub(crate) struct SessionsState {
     context: Arc<Context>,
+    outages: Arc<Outages>,
     actors: HashMap<ActorId, SessionId>,
     restarts: HashMap<SessionId, Restarts>,
     /// Sessions that have an actor.
@@ -55,6 +56,7 @@ pub(crate) struct SessionsState {
     tasks: Vec<OwnedTask>,
     vouching: Option<OwnedTask>,
     _drain: OwnedTask,
+    _sampler: OwnedTask,
 }
 
 impl Actor for Sessions {
@@ -70,8 +72,11 @@ impl Actor for Sessions {
         context.hub.sessions.occupy(myself.clone());
         let orphans = OwnedTask::spawn(lose_orphans_of_last_run(Arc::clone(&context)));
         let drain = OwnedTask::spawn(follow_drain(context.hub.drained(), myself.clone()));
+        let outages = Outages::new(Arc::clone(&context.consensus));
         Ok(SessionsState {
             context,
+            _sampler: OwnedTask::spawn(Arc::clone(&outages).watch()),
+            outages,
             actors: HashMap::new(),
             driven: HashSet::new(),
             restarts: HashMap::new(),
@@ -172,6 +177,7 @@ impl SessionsState {
         let session = link.id;
         let args = SessionArgs {
             context: Arc::clone(&self.context),
+            outages: Arc::clone(&self.outages),
             link,
         };
         let (actor, _) = SessionActor::spawn_linked(None, SessionActor, args, myself.get_cell()).await?;
@@ -195,10 +201,10 @@ impl SessionsState {
             Verdict::GiveUp => {
                 tracing::error!(session = %id, error, "session actor crashed repeatedly; closing the session");
                 self.restarts.remove(&session);
-                let context = Arc::clone(&self.context);
+                let (context, outages) = (Arc::clone(&self.context), Arc::clone(&self.outages));
                 self.tasks.push(OwnedTask::spawn(async move {
                     let until = Instant::now() + CLOSE_TIME;
-                    close_without_actor(&context, &link, SessionEnd::Failed, until).await;
+                    close_without_actor(&context, &outages, &link, SessionEnd::Failed, until).await;
                 }));
             }
         }
@@ -219,6 +225,7 @@ impl SessionsState {
     /// Gives up workers that are silent, closes the sessions of those that did not leave, vouches for the others when it is time, and sets the next round.
     fn round(&mut self, myself: &ActorRef<SessionsMsg>) {
         let now = Instant::now();
+        self.outages.sample();
         self.tasks.retain(|task| !task.is_finished());
         let mut next = now + ROUND_MAX;
         let mut due = Vec::new();
@@ -233,7 +240,9 @@ impl SessionsState {
                     continue;
                 }
             }
-            let silent_at = link.silent_at();
+            // The TTL restarts after an outage, during which this node may not have read the worker's heartbeats.
+            let restarted = self.outages.last_end(link.ttl).map(|end| end + link.ttl);
+            let silent_at = link.silent_at().max(restarted.unwrap_or(now));
             if silent_at <= now {
                 if !link.is_closing() {
                     let session = uuid::Uuid::from_u128(link.id.0);

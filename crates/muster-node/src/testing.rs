@@ -65,6 +65,8 @@ pub(crate) struct FakeConsensus {
     pub mute: AtomicBool,
     /// Entries are applied, but the node hears nothing of it, as if it came by a snapshot.
     pub deaf: AtomicBool,
+    /// The time that was left until the deadline when a tick was last proposed.
+    pub tick_timeout: Mutex<Option<Duration>>,
     pub checkpoints: AtomicU64,
     pub checkpoint_fails: AtomicBool,
 }
@@ -76,6 +78,7 @@ impl FakeConsensus {
             hub,
             role: watch::Sender::new(Role::Leader { term: 1 }),
             applied: watch::Sender::new(0),
+            tick_timeout: Mutex::new(None),
             started: Instant::now(),
             cut: AtomicBool::new(false),
             forget: AtomicUsize::new(0),
@@ -162,6 +165,9 @@ impl Consensus for FakeConsensus {
     fn propose(&self, command: Command, deadline: Instant) -> BoxFuture<'_, Result<Reply, ProposeError>> {
         Box::pin(async move {
             tokio::task::yield_now().await;
+            if matches!(command, Command::Tick) {
+                *self.tick_timeout.lock() = Some(deadline - Instant::now());
+            }
             if self.cut.load(Ordering::SeqCst) {
                 let wait = Duration::from_millis(20).min(deadline - Instant::now());
                 tokio::time::sleep(wait).await;
@@ -220,6 +226,10 @@ impl Consensus for FakeConsensus {
 
     fn available_since(&self) -> Option<Instant> {
         Some(self.started)
+    }
+
+    fn has_leader(&self) -> bool {
+        !self.cut.load(Ordering::SeqCst)
     }
 
     fn received_by(&self, _: u64) -> u64 {

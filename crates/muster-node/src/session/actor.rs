@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use muster_core::{Command, Refusal, Reply, ReportReply};
+use muster_core::{Command, LeaseCommand, Refusal, Reply, ReportReply, THIRD_RELEASE};
 use muster_failpoint::failpoint;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::time::Instant;
 
 use super::inbox::{Flight, NextProposal};
-use super::shared::SharedSession;
+use super::outages::Outages;
+use super::shared::{Departure, SharedSession};
 use super::types::SessionEnd;
 use crate::context::Context;
 use crate::notes::settle;
@@ -34,11 +35,13 @@ pub(crate) struct SessionActor;
 
 pub(crate) struct SessionArgs {
     pub context: Arc<Context>,
+    pub outages: Arc<Outages>,
     pub link: Arc<SharedSession>,
 }
 
 pub(crate) struct SessionState {
     context: Arc<Context>,
+    outages: Arc<Outages>,
     link: Arc<SharedSession>,
     /// Dropped with the actor, so that a successor does not meet the proposals of its predecessor.
     tasks: Vec<OwnedTask>,
@@ -59,6 +62,7 @@ impl Actor for SessionActor {
         myself.cast(SessionMsg::Drive)?;
         Ok(SessionState {
             context: args.context,
+            outages: args.outages,
             link: args.link,
             tasks: Vec::new(),
         })
@@ -91,6 +95,7 @@ impl Actor for SessionActor {
         while let Some(step) = state.link.next_step(state.context.options.report_batch_max) {
             let proposal = propose(
                 Arc::clone(&state.context),
+                Arc::clone(&state.outages),
                 Arc::clone(&state.link),
                 step,
                 myself.clone(),
@@ -102,7 +107,13 @@ impl Actor for SessionActor {
 }
 
 /// Makes one proposal until it is answered, then tells the actor.
-async fn propose(context: Arc<Context>, link: Arc<SharedSession>, step: NextProposal, actor: ActorRef<SessionMsg>) {
+async fn propose(
+    context: Arc<Context>,
+    outages: Arc<Outages>,
+    link: Arc<SharedSession>,
+    step: NextProposal,
+    actor: ActorRef<SessionMsg>,
+) {
     let session = link.id;
     if let NextProposal::Report(flight) = &step {
         // What an attempt said last counts only as long as its lease is in force.
@@ -115,8 +126,7 @@ async fn propose(context: Arc<Context>, link: Arc<SharedSession>, step: NextProp
             credit_total: flight.credit_total,
         },
         NextProposal::Quiet => Command::QuietSession { session },
-        NextProposal::Close(SessionEnd::Lost) => Command::LoseSession { session },
-        NextProposal::Close(_) => Command::CloseSession { session },
+        NextProposal::Close(end) => closing(&context, &outages, &link, *end),
     };
     match &step {
         NextProposal::Report(_) => failpoint!("report.propose.before"),
@@ -144,6 +154,18 @@ async fn propose(context: Arc<Context>, link: Arc<SharedSession>, step: NextProp
     };
 }
 
+/// The command that ends a session. Leases count as crashes only if the worker received them and then vanished without an outage.
+fn closing(context: &Context, outages: &Outages, link: &SharedSession, end: SessionEnd) -> Command {
+    let (session, Departure { at, delivered }) = (link.id, link.departure());
+    if end != SessionEnd::Lost || outages.explain(at, link.ttl) {
+        Command::CloseSession { session }
+    } else if context.has_level(THIRD_RELEASE) {
+        LeaseCommand::LoseWorker { session, delivered }.into()
+    } else {
+        Command::LoseSession { session }
+    }
+}
+
 fn landed(flight: &Flight, reply: Reply, link: &SharedSession) -> SessionMsg {
     let replies = match reply {
         Reply::Reported(replies) => replies,
@@ -163,16 +185,17 @@ fn landed(flight: &Flight, reply: Reply, link: &SharedSession) -> SessionMsg {
 }
 
 /// Proposes the end of a session whose actor is beyond repair, as long as `until` at most.
-pub(crate) async fn close_without_actor(context: &Context, link: &SharedSession, end: SessionEnd, until: Instant) {
+pub(crate) async fn close_without_actor(
+    context: &Context,
+    outages: &Outages,
+    link: &SharedSession,
+    end: SessionEnd,
+    until: Instant,
+) {
     let session = link.id;
     // The applied end is announced before the answer is here; it should carry the right reason.
     let end = link.close_as(end);
-    let command = match end {
-        SessionEnd::Lost => Command::LoseSession { session },
-        SessionEnd::Bye | SessionEnd::Shutdown | SessionEnd::Drained | SessionEnd::Failed => {
-            Command::CloseSession { session }
-        }
-    };
+    let command = closing(context, outages, link, end);
     insist(context, command, Some(until)).await;
     link.finish(end);
     context.hub.unregister(session);

@@ -4,6 +4,7 @@
 mod actor;
 mod handle;
 mod inbox;
+mod outages;
 mod outbox;
 mod payloads;
 mod reconcile;
@@ -19,6 +20,7 @@ pub use types::{ReportAck, SessionEnd, SessionHello, SessionInput, SessionOutput
 #[cfg(test)]
 pub(crate) use actor::SessionMsg;
 pub(crate) use actor::{SessionActor, SessionArgs, close_without_actor};
+pub(crate) use outages::Outages;
 pub(crate) use outbox::Delivery;
 pub(crate) use payloads::with_payload;
 pub(crate) use reconcile::reconcile;

@@ -5,7 +5,7 @@
 
 use std::collections::{HashMap, HashSet, VecDeque};
 
-use muster_core::{Assignment, JobId, LeaseId};
+use muster_core::{Assignment, JobId, LeaseId, LogIndex};
 use tokio::time::Instant;
 
 use super::size::message_bytes;
@@ -62,6 +62,8 @@ pub(crate) struct Outbox {
     leave: bool,
     /// The worker is drained, and whether it has yet to hear of that.
     drained: Option<bool>,
+    /// The last log entry of which a job was sent to the worker.
+    sent: LogIndex,
     closed: bool,
 }
 
@@ -82,6 +84,7 @@ impl Outbox {
             in_order: false,
             leave: false,
             drained: None,
+            sent: 0,
             closed: false,
         }
     }
@@ -166,6 +169,7 @@ impl Outbox {
             }
             bytes += size;
             self.fetched.take_if(|lease| *lease == next.lease);
+            self.sent = self.sent.max(next.lease.index);
             output.jobs.push(next);
         }
         let notes = (self.bytes_max - bytes) / NOTE_BYTES;
@@ -262,6 +266,10 @@ impl Outbox {
 
     pub(crate) fn is_closed(&self) -> bool {
         self.closed
+    }
+
+    pub(crate) fn sent(&self) -> LogIndex {
+        self.sent
     }
 
     pub(crate) fn held(&self) -> &HashMap<LeaseId, Held> {

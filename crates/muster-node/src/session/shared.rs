@@ -3,11 +3,11 @@
 //! Jobs pass from `apply` directly to the outbox. The actor only proposes commands, and finds the whole session here
 //! after a restart.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use muster_core::{Assignment, AttemptReport, JobId, LeaseId, SessionId};
+use muster_core::{Assignment, AttemptReport, JobId, LeaseId, LogIndex, SessionId};
 use muster_failpoint::failpoint;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, watch};
@@ -21,6 +21,14 @@ use super::size::too_large;
 use super::types::{ReportAck, SessionEnd, SessionInput, SessionOutput, Stop, StopReason};
 use crate::mailbox::Mailbox;
 use crate::metrics;
+
+/// The moment at which a session was first asked to close.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Departure {
+    pub at: Instant,
+    /// The last log entry of which a job had been sent to the worker.
+    pub delivered: LogIndex,
+}
 
 #[derive(Debug)]
 pub(crate) struct SharedSession {
@@ -50,6 +58,7 @@ pub(crate) struct SharedSession {
     open: AtomicBool,
     /// When the worker must have gone elsewhere.
     leave_by: Mutex<Option<Instant>>,
+    departure: OnceLock<Departure>,
     end: watch::Sender<Option<SessionEnd>>,
 }
 
@@ -74,6 +83,7 @@ impl SharedSession {
             vouched: AtomicU64::new(0),
             open: AtomicBool::new(false),
             leave_by: Mutex::new(None),
+            departure: OnceLock::new(),
             end: watch::Sender::new(None),
         }
     }
@@ -192,8 +202,17 @@ impl SharedSession {
 
     /// Asks for the end of the session; what is reported is made durable first.
     pub(crate) fn ask_close(&self, end: SessionEnd) {
+        self.departure();
         self.inbox.lock().close(end);
         self.poke();
+    }
+
+    /// Returns the worker's departure, which the first call records.
+    pub(crate) fn departure(&self) -> Departure {
+        *self.departure.get_or_init(|| Departure {
+            at: Instant::now(),
+            delivered: self.outbox.lock().sent(),
+        })
     }
 
     /// Asks the worker to go elsewhere; it gets no more jobs here. One that stays is closed at `by`. The first time

@@ -3,10 +3,12 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use muster_core::{AttemptOutcome, AttemptReport, Command, JobState, ReportReply};
+use muster_core::{AttemptOutcome, AttemptReport, Command, JobSpec, JobState, LEVEL_MAX, ReportReply, Start};
 use muster_raft::{ApplySink, Role};
 
 use super::life::succeed;
+use crate::scheduler::DECISION_TIMEOUT;
+use crate::sessions::SessionsMsg;
 use crate::testing::{eventually, open, output, spec, start};
 use crate::{SessionEnd, SessionInput, StopReason};
 
@@ -166,5 +168,55 @@ async fn a_cancel_that_comes_within_a_snapshot_reaches_the_worker() {
     node.context().hub.restored();
     let stop = output(&mut session).await.stops.remove(0);
     assert_eq!((stop.job, stop.reason), (job, StopReason::Cancel));
+    node.shutdown().await;
+}
+
+/// The proposer drops a command whose deadline has passed, so a tick cannot outlast an outage.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tick_expires_sooner_than_any_lease() {
+    let (node, stand) = start().await;
+    stand.enqueue(JobSpec {
+        start: Start::After(50),
+        ..spec(1, "work")
+    });
+    eventually("a tick is proposed", || stand.tick_timeout.lock().is_some()).await;
+    assert!(*stand.tick_timeout.lock() <= Some(DECISION_TIMEOUT));
+    node.shutdown().await;
+}
+
+/// The test has one thread, so blocking it pauses the whole node.
+#[tokio::test]
+async fn a_paused_node_counts_no_crashes() {
+    let (node, stand) = start().await;
+    let (mut waiting, mut leaving) = (open(&node, 2_000, 1).await, open(&node, 2_000, 1).await);
+    stand.enqueue(spec(1, "work"));
+    stand.enqueue(spec(2, "work"));
+    let kept = output(&mut waiting).await.jobs.remove(0);
+    let returned = output(&mut leaving).await.jobs.remove(0).spec.id;
+    // The fake consensus does not detect outages, so the leader's scheduler must not run.
+    stand.set_role(Role::Follower { term: 2, leader: None });
+    std::thread::sleep(Duration::from_millis(2_200));
+    node.context().hub.sessions.cast(SessionsMsg::Round);
+    drop(leaving);
+    eventually("the abandoned session is closed", || stand.sessions().len() < 2).await;
+    assert_eq!(stand.job(returned).unwrap().crashes, 0);
+    succeed(&waiting, &kept, 0).await;
+    let acks = output(&mut waiting).await.acks;
+    assert_eq!(acks[0].reply, ReportReply::Accepted(JobState::Succeeded));
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn only_delivered_jobs_count_when_a_worker_crashes() {
+    let (node, stand) = start().await;
+    stand.apply(Command::SetLevel { level: LEVEL_MAX });
+    let mut session = open(&node, 600_000, 2).await;
+    let delivered = stand.enqueue(spec(1, "work"));
+    output(&mut session).await;
+    drop(session);
+    let late = stand.enqueue(spec(2, "work"));
+    assert_eq!(stand.job(late).unwrap().state, JobState::Running);
+    eventually("the session is lost", || stand.sessions().is_empty()).await;
+    assert_eq!([delivered, late].map(|job| stand.job(job).unwrap().crashes), [1, 0]);
     node.shutdown().await;
 }

@@ -1,0 +1,115 @@
+//! Records the periods in which this node could not serve its workers, because its process was paused or it had no leader.
+//!
+//! Workers cannot renew their sessions during such an outage, and they abandon a session whose TTL has passed. Neither is a crash.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::consensus::SharedConsensus;
+
+const SAMPLE_EVERY: Duration = Duration::from_millis(250);
+/// The shortest period between two healthy samples that counts as an outage.
+const OUTAGE_MIN: Duration = Duration::from_secs(1);
+/// The time after an outage in which the node notices the streams that were closed during it.
+const AFTERMATH: Duration = Duration::from_secs(3);
+/// The number of outages that are remembered.
+const REMEMBERED: usize = 16;
+
+/// The recent outages of this node. Each query takes a sample, so the result is current even right after a pause.
+pub(crate) struct Outages {
+    consensus: SharedConsensus,
+    log: Mutex<Log>,
+}
+
+struct Log {
+    healthy_at: Instant,
+    /// Newest first. The first one is extended for as long as it lasts.
+    outages: VecDeque<Range<Instant>>,
+}
+
+impl Outages {
+    pub(crate) fn new(consensus: SharedConsensus) -> Arc<Self> {
+        let log = Mutex::new(Log::new(Instant::now()));
+        Arc::new(Self { consensus, log })
+    }
+
+    /// Takes samples until it is dropped.
+    pub(crate) async fn watch(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(SAMPLE_EVERY).await;
+            self.sample();
+        }
+    }
+
+    pub(crate) fn sample(&self) {
+        let has_leader = self.consensus.has_leader();
+        self.log.lock().sample(Instant::now(), has_leader);
+    }
+
+    /// The end of the last outage that affects sessions with this TTL, as of the last sample.
+    pub(crate) fn last_end(&self, ttl: Duration) -> Option<Instant> {
+        self.log.lock().affecting(ttl).next().map(|outage| outage.end)
+    }
+
+    /// Whether an outage can explain why a worker left its session at the time `left`.
+    pub(crate) fn explain(&self, left: Instant, ttl: Duration) -> bool {
+        self.sample();
+        self.log.lock().explains(left, ttl)
+    }
+}
+
+impl Log {
+    fn new(now: Instant) -> Self {
+        Self {
+            healthy_at: now,
+            outages: VecDeque::new(),
+        }
+    }
+
+    fn sample(&mut self, now: Instant, has_leader: bool) {
+        if now - self.healthy_at >= OUTAGE_MIN {
+            self.outages.retain(|outage| outage.start != self.healthy_at);
+            self.outages.push_front(self.healthy_at..now);
+            self.outages.truncate(REMEMBERED);
+        }
+        if has_leader {
+            self.healthy_at = now;
+        }
+    }
+
+    /// Workers send a heartbeat every third of the TTL, so they outlast an outage of less than half of it.
+    fn affecting(&self, ttl: Duration) -> impl Iterator<Item = &Range<Instant>> {
+        let outages = self.outages.iter();
+        outages.filter(move |outage| outage.end - outage.start >= ttl / 2)
+    }
+
+    fn explains(&self, left: Instant, ttl: Duration) -> bool {
+        self.affecting(ttl)
+            .any(|outage| (outage.start..outage.end + AFTERMATH.min(ttl)).contains(&left))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pause_explains_only_departures_during_it_or_soon_after_it() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let mut log = Log::new(at(10));
+        // The process is paused for six seconds, and then has no leader for another one.
+        log.sample(at(16), false);
+        log.sample(at(17), true);
+        assert_eq!(log.outages, [at(10)..at(17)]);
+        let ttl = Duration::from_secs(10);
+        let explained = [9, 12, 19, 20].map(|left| log.explains(at(left), ttl));
+        assert_eq!(explained, [false, true, true, false]);
+        assert!(!log.explains(at(12), ttl * 2), "this session outlasts the outage");
+    }
+}
