@@ -237,6 +237,7 @@ mod tests {
                 max_crashes: 1,
                 backoff: Backoff::Fixed { delay: 0 },
                 bytes: 0,
+                payload_bytes: 0,
                 priority: Priority::default(),
                 version: 1,
                 attempt_timeout: 0,

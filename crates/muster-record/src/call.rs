@@ -220,6 +220,12 @@ pub enum OperationKind {
     SetDefaults,
     /// A worker drained.
     DrainWorker,
+    /// A rollout changed.
+    Rollout,
+    /// Jobs replayed by id or in bulk.
+    Replay,
+    /// The debug mode of a kind changed.
+    Debug,
 }
 
 impl Operation {

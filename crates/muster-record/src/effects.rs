@@ -6,14 +6,15 @@ use std::sync::Arc;
 
 use muster_core::{
     Applied, Assignment, AttemptEnd, AttemptOutcome, AttemptReport, Command, Core, Event, HistoryCommand, JobId,
-    JobRow, JobSpec, JobState, LeaseCommand, LogIndex, Name, NoteReply, OperateCommand, OptionSet, Priority, Reply,
-    ReportReply, RequestId, SessionSpec, Start, Step, TenantSettings, TickOutcome, Ticked, Timestamp, WorkflowCommand,
+    JobRow, JobSpec, JobState, LeaseCommand, LogIndex, Name, NoteReply, OperateCommand, OptionSet, Origin, Priority,
+    Reply, ReportReply, RequestId, SessionSpec, Start, Step, TenantSettings, TickOutcome, Ticked, Timestamp,
+    WorkflowCommand,
 };
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
     AcceptedJob, Claims, Counts, Defaults, Effect, Enqueued, EventWait, Extras, Given, How, Id, Member, Noted, Purge,
-    ReportVerdict, batches_and_events,
+    ReportVerdict, batches_and_events, rollouts_and_alerts,
 };
 
 /// What a report says.
@@ -97,6 +98,9 @@ pub fn effects(
         }
         mark_retried_steps(&mut effects[first..], command);
         from = to;
+    }
+    if (effects.iter()).any(|effect| matches!(effect, Effect::Reported { .. } | Effect::Revoked { .. })) {
+        effects.extend(rollouts_and_alerts::automatic_rollbacks(core));
     }
     for event in applied.events.get(from..).unwrap_or_default() {
         event_effects(&mut effects, &rows, event, Cause::of(&Command::Tick));
@@ -203,7 +207,8 @@ impl Cause {
         let mut received = LogIndex::MAX;
         let why = match command {
             Command::Lease(command) => match **command {
-                LeaseCommand::LoseWithNode { received: last, .. } | LeaseCommand::LoseWorker { delivered: last, .. } => {
+                LeaseCommand::LoseWithNode { received: last, .. }
+                | LeaseCommand::LoseWorker { delivered: last, .. } => {
                     received = last;
                     How::Crashed
                 }
@@ -255,7 +260,11 @@ fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, command: &Command
                 extras.unique = None;
             }
             if let Some(job) = accepted(effects, now, &spec, reply) {
-                (job.redrives, job.extras.retry) = (Some((*from).into()), *by);
+                job.extras.retry = *by;
+                match spec.origin {
+                    Origin::Replay => job.extras.replays = Some((*from).into()),
+                    _ => job.redrives = Some((*from).into()),
+                }
             }
         }
         (Command::EnqueueMany { jobs, .. }, Reply::EnqueuedMany(replies)) => {
@@ -346,6 +355,7 @@ fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, command: &Command
         (Command::Lease(command), Reply::Done) if **command == LeaseCommand::ExtendAfterOutage => {
             effects.push(Effect::LeasesExtended);
         }
+        (Command::Rollout(command), Reply::Done) => effects.push(rollouts_and_alerts::rollout(command)),
         (Command::Batch(command), Reply::Done) => effects.extend(batches_and_events::batch_asked(command)),
         (Command::Event(command), _) => effects.extend(batches_and_events::event_asked(command, reply)),
         (Command::SetDefaults(command), Reply::DefaultsSet(defaults)) => {
@@ -480,6 +490,7 @@ fn accepted<'e>(
         max_crashes: spec.options.max_crashes,
         backoff: spec.options.backoff.clone(),
         bytes: spec.bytes(),
+        payload_bytes: spec.blob().map_or(spec.payload.data.len() as u64, |blob| blob.bytes),
         priority: spec.priority,
         version: spec.schema_version,
         attempt_timeout: spec.options.attempt_timeout,
@@ -577,13 +588,17 @@ fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &Event, caus
                 effects.push(Effect::Waits { job: id, until });
             }
         }
-        Event::JobEnded(row) => effects.push(Effect::Ended {
-            job: row.spec.id.into(),
-            state: row.state,
-            attempts: row.attempts,
-            failures: row.failures,
-            crashes: row.crashes,
-        }),
+        Event::JobEnded(row) => {
+            let job = row.spec.id.into();
+            effects.extend(row.spec.is_debug().then_some(Effect::Debugged { job }));
+            effects.push(Effect::Ended {
+                job,
+                state: row.state,
+                attempts: row.attempts,
+                failures: row.failures,
+                crashes: row.crashes,
+            });
+        }
         Event::LimitClosed {
             tenant,
             name,
@@ -606,6 +621,7 @@ fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &Event, caus
                 existed: false,
             };
             accepted(effects, core.meta().now, spec, &made);
+            effects.extend(rollouts_and_alerts::notification(spec));
         }
         &Event::JobReplaced {
             job,

@@ -23,6 +23,9 @@ pub struct Header {
     /// How far clocks and deliveries may be apart from the recording clock, in microseconds.
     #[serde(default = "default_slack")]
     pub slack_us: Micros,
+    /// Whether the nodes may run out of memory for live jobs.
+    #[serde(default)]
+    pub limits_memory: bool,
     /// What must have happened for the history to count.
     #[serde(default)]
     pub demands: Demands,
@@ -54,6 +57,7 @@ impl Header {
             source: source.into(),
             epoch_ms: 0,
             slack_us: default_slack(),
+            limits_memory: false,
             demands: Demands::default(),
         }
     }

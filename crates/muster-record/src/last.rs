@@ -74,6 +74,32 @@ pub struct FinalQueue {
     pub live: Counts,
 }
 
+/// The usage of one tenant and kind, as one node has metered it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FinalUsage {
+    /// The node.
+    pub node: u64,
+    /// The tenant.
+    pub tenant: Name,
+    /// The kind.
+    pub kind: Name,
+    /// The totals since the start of the run.
+    pub usage: Usage,
+}
+
+/// Metered totals.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Usage {
+    /// Jobs that were accepted.
+    pub jobs: u64,
+    /// Attempts that started.
+    pub attempts: u64,
+    /// The duration of the attempts that ended, multiplied by their slots.
+    pub slot_ms: u64,
+    /// The payload bytes of the jobs that were accepted.
+    pub payload_bytes: u64,
+}
+
 /// A node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FinalNode {

@@ -22,6 +22,7 @@ mod last;
 
 mod reader;
 mod recorder;
+mod rollouts_and_alerts;
 mod server;
 mod work;
 
@@ -41,8 +42,8 @@ pub use crate::recorder::{CallLog, FaultLog, Process, Recorder, WorkerLog};
 pub use crate::server::*;
 pub use crate::work::*;
 pub use muster_core::{
-    AGING_STRICT, Backoff, JobState, Keep, KindVersions, LimitLevel, LimitRule, LimitSelector, Name, Need, Occasion,
-    OnConflict, Origin, Parent, Priority, Quota, RateLimit, Unique, Until, WorkerClass,
+    AGING_STRICT, BUILD_LABEL, Backoff, JobState, Keep, KindVersions, LimitLevel, LimitRule, LimitSelector, Name, Need,
+    Occasion, OnConflict, Origin, Parent, Priority, Quota, RateLimit, Unique, Until, WorkerClass,
 };
 
 /// Microseconds on the monotonic clock of the program that records, from its start.
@@ -87,6 +88,8 @@ pub enum Record {
     Queue(FinalQueue),
     /// Last scan: a node.
     Node(FinalNode),
+    /// Last scan: the metered usage of a tenant and kind.
+    Usage(FinalUsage),
     /// The last scan is over.
     Scanned(Scanned),
 }

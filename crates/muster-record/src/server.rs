@@ -310,6 +310,22 @@ pub enum Effect {
         /// Its session.
         session: Id,
     },
+    /// A rollout changed.
+    Rollout(Box<RolloutTarget>, RolloutChange),
+    /// A job that is about to finish is in debug mode. Precedes its `Ended`.
+    Debugged {
+        /// The job.
+        job: Id,
+    },
+    /// A job that was just accepted is the notification of an alert.
+    Notified {
+        /// The job.
+        job: Id,
+        /// Identifies the alert and the destination.
+        alert: Name,
+        /// Whether the alert fires; otherwise it resolves.
+        firing: bool,
+    },
     /// The node's own count of a tenant's live jobs after this entry.
     Counted {
         /// The tenant.
@@ -317,6 +333,27 @@ pub enum Effect {
         /// Live jobs.
         live: Counts,
     },
+}
+
+/// The tenant of a rollout (`None` for all tenants), and its queue or kind.
+pub type RolloutTarget = (Option<Name>, LimitLevel, Name);
+
+/// A change to a rollout.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RolloutChange {
+    /// The rollout of this build was started or changed.
+    Started(Name),
+    /// Settings other than the build were changed.
+    Changed,
+    /// The build was promoted.
+    Promoted,
+    /// An operator rolled the build back.
+    RolledBack,
+    /// The build was rolled back because of its failure rate. Later entries with the same time may repeat this.
+    Failed,
+    /// The rollout was deleted.
+    Deleted,
 }
 
 /// Which ended jobs a purge asks for. Other parts of its filter are not recorded: runs that are judged use none.
@@ -402,6 +439,9 @@ pub struct AcceptedJob {
     /// What it counts for the quota.
     #[serde(default)]
     pub bytes: u64,
+    /// The size of its payload.
+    #[serde(default)]
+    pub payload_bytes: u64,
     /// Its priority then.
     #[serde(default)]
     pub priority: Priority,
@@ -452,8 +492,10 @@ pub struct Extras {
     pub uses_defaults: bool,
     /// Whether the payload is in the object store.
     pub large_payload: bool,
-    /// Identifies the bulk redrive or workflow retry that created the job; 0 if none did.
+    /// Identifies the bulk redrive, bulk replay or workflow retry that created the job; 0 if none did.
     pub retry: u64,
+    /// The finished job that this job replays.
+    pub replays: Option<Id>,
 }
 
 impl Extras {

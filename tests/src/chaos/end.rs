@@ -38,12 +38,9 @@ pub(crate) async fn drain(world: &Arc<World>) -> bool {
             world.settle(OperationKind::Cancel, call, None, answer);
         }
         release_orders(world, &mut process).await;
-        // A pause with an unknown outcome may still arrive, so this is repeated.
-        load::perform(
-            world,
-            TENANTS.iter().flat_map(|tenant| PROFILE.resume(tenant.name)).collect(),
-        )
-        .await;
+        // A pause or rollout with an unknown outcome may still arrive, so this is repeated.
+        let resumes = TENANTS.iter().flat_map(|tenant| PROFILE.resume(tenant.name));
+        load::perform(world, resumes.chain(PROFILE.delete_rollouts()).collect()).await;
         let redrives_finished = redrives_finished(&client).await.unwrap_or(false);
         if let Ok(tenants) = client.tenants().await {
             let count = tenants
@@ -128,6 +125,11 @@ pub(crate) async fn scan(world: &World, observer: &Observer, ids: &[u64]) {
         }
     }
     for node in nodes {
+        if let Err(status) = load::record_usage(world, node.node).await {
+            world
+                .complaints
+                .add(format!("could not read the usage of node {}: {status}", node.node));
+        }
         recorder.record(&Record::Node(node));
     }
     recorder.record(&Record::Scanned(Scanned {

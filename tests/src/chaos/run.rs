@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use crate::chaos::applied::AppliedLogs;
 use crate::chaos::end::{self, DRAIN};
 use crate::chaos::failpoints;
-use crate::chaos::faults::{Injector, Log, Machines, memory_limit};
+use crate::chaos::faults::{Fault, Injector, Log, Machines, memory_limit};
 use crate::chaos::load;
 use crate::chaos::net::Net;
 use crate::chaos::observer::Observer;
@@ -311,6 +311,7 @@ fn header(options: &Options) -> Header {
             // What waits for rate limits grows with the run.
             drained_within_us: Some((DRAIN + Duration::from_secs(120 + seconds)).as_micros() as u64),
         },
+        limits_memory: options.faults.contains(&Fault::KillFull),
         ..Header::new(source)
     }
 }

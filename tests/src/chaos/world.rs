@@ -10,6 +10,7 @@ use muster_sim::history::{Answer, CallLog, Id, OperationKind, Recorder};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::sync::watch;
+use tonic::{Code, Status};
 
 /// What all parts of a run share.
 pub(crate) struct World {
@@ -90,6 +91,30 @@ impl World {
             }
         }
     }
+
+    /// Records the outcome of a call that was made without the client library.
+    pub(crate) fn settle_status(&self, kind: OperationKind, call: CallLog, result: &Result<(), Status>) {
+        let rejections = [
+            Code::InvalidArgument,
+            Code::OutOfRange,
+            Code::NotFound,
+            Code::FailedPrecondition,
+        ];
+        match result {
+            Ok(()) => {
+                call.ok(Answer::Done, None);
+                self.calls.count(kind, 0);
+            }
+            Err(status) if rejections.contains(&status.code()) => {
+                call.fail(status.to_string());
+                self.calls.count(kind, 1);
+            }
+            Err(status) => {
+                call.info(status.to_string());
+                self.calls.count(kind, 2);
+            }
+        }
+    }
 }
 
 /// Public addresses of nodes, by id.
@@ -109,6 +134,10 @@ impl Addresses {
 
     pub(crate) fn remove(&self, id: u64) {
         self.0.write().unwrap_or_else(PoisonError::into_inner).remove(&id);
+    }
+
+    pub(crate) fn of(&self, id: u64) -> Option<String> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned()
     }
 
     /// In the order of ids.

@@ -2,13 +2,15 @@
 //!
 //! The cluster's own retention is at least a day, which exceeds the length of any run.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use crate::facts::{Facts, Fast};
 use crate::history::{AcceptedJob, Effect, Id, JobState, Keep, Name, Purge};
 
 /// Instead of a log index that the run did not reach.
 const NEVER: u64 = u64::MAX;
+/// The shortest retention of a job in debug mode, in milliseconds.
+const DEBUG_RETENTION: u64 = 7 * 24 * 3_600_000;
 
 /// An ended job.
 pub(super) struct Departure<'f> {
@@ -39,6 +41,7 @@ impl<'f> Departures<'f> {
         let mut ended: HashMap<Id, Departure<'f>, Fast> = HashMap::default();
         // By tenant: ended jobs that a purge may still find.
         let mut kept: HashMap<&Name, Vec<Id>, Fast> = HashMap::default();
+        let mut debugged: HashSet<Id, Fast> = HashSet::default();
         for (&index, entry) in &facts.entries {
             for effect in &entry.effects {
                 match effect {
@@ -47,6 +50,9 @@ impl<'f> Departures<'f> {
                     }
                     Effect::Accepted(job) => {
                         live.insert(job.job, job);
+                    }
+                    Effect::Debugged { job } => {
+                        debugged.insert(*job);
                     }
                     &Effect::Ended { job: id, state, .. } => {
                         let Some(job) = live.remove(&id) else { continue };
@@ -60,6 +66,11 @@ impl<'f> Departures<'f> {
                             awaited,
                         };
                         if let Some(time) = own.time(&rules).filter(|_| !awaited) {
+                            let time = if debugged.contains(&id) {
+                                time.max(DEBUG_RETENTION)
+                            } else {
+                                time
+                            };
                             // Dead jobs leave together, up to a 64th of their time later.
                             let later = if state == JobState::Dead { time / 64 } else { 0 };
                             (own.may, own.must) = (index_at(entry.now + time), index_at(entry.now + time + later));

@@ -45,7 +45,7 @@ fn in_part(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// Jobs that a tick, a batch, an event, a parent, a cancellation or a bulk retry created. Other checkers decide whether they were due.
+/// Jobs that a tick, a batch, an event, a parent, a cancellation, an alert, a replay or a bulk retry created. Other checkers decide whether they were due.
 fn made(facts: &Facts) -> HashSet<Id, Fast> {
     let mut made = HashSet::default();
     let kinds = [
@@ -57,9 +57,10 @@ fn made(facts: &Facts) -> HashSet<Id, Fast> {
         .calls
         .iter()
         .any(|call| kinds.contains(&call.kind) && call.end != End::Fail);
+    let replayed = facts.calls.iter().any(|call| call.kind == OperationKind::Replay);
     for effect in facts.entries.values().flat_map(|entry| &entry.effects) {
         match effect {
-            Effect::Ticked { job, .. } => {
+            Effect::Ticked { job, .. } | Effect::Notified { job, .. } => {
                 made.insert(*job);
             }
             Effect::Batch(_, what) => {
@@ -70,6 +71,7 @@ fn made(facts: &Facts) -> HashSet<Id, Fast> {
             Effect::Published(event) => made.extend(event.jobs.iter().flatten().map(|(_, job)| *job)),
             Effect::Accepted(job) => {
                 made.extend(job.extras.on_cancel);
+                made.extend((replayed && job.extras.replays.is_some()).then_some(job.job));
                 made.extend((retried && job.extras.retry != 0).then_some(job.job));
             }
             Effect::Children { children, .. } => made.extend(children),

@@ -1,5 +1,5 @@
 //! I12: jobs with one ordering key run one at a time, in order of acceptance. Checked against accepted reports and at
-//! every grant in the log, where a dead strict job must also block its successors. A bulk retry must keep the original order.
+//! every grant in the log, where a dead strict job must also block its successors. A bulk retry or replay must keep the original order.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -134,11 +134,11 @@ struct Rank {
 impl Row {
     /// Whether a job of a bulk retry follows all jobs of that retry that were originally enqueued before it.
     fn keeps_order(&mut self, job: &AcceptedJob) -> bool {
-        let dead = job.redrives.and_then(|dead| self.ranks.get(&dead));
-        let Some(dead) = dead.filter(|_| job.extras.retry != 0) else {
+        let original = job.redrives.or(job.extras.replays).and_then(|job| self.ranks.get(&job));
+        let Some(original) = original.filter(|_| job.extras.retry != 0) else {
             return true;
         };
-        let position = dead.first.unwrap_or(dead.own);
+        let position = original.first.unwrap_or(original.own);
         self.retried
             .insert(job.extras.retry, position)
             .is_none_or(|previous| previous <= position)
@@ -287,6 +287,17 @@ mod tests {
                 &|history| {
                     history.push(applied(20, vec![ordered(id(9), false), ordered(id(10), false)]));
                     history.push(applied(21, vec![granted(id(10), 21 << 24, 1)]));
+                },
+                &|history| {
+                    let replay = |original: u128| {
+                        let mut effect = ordered(id(original + 10), false);
+                        if let Effect::Accepted(job) = &mut effect {
+                            (job.extras.replays, job.extras.retry) = (Some(id(original)), 1);
+                        }
+                        effect
+                    };
+                    history.push(applied(20, vec![ordered(id(9), false), ordered(id(10), false)]));
+                    history.push(applied(21, vec![replay(10), replay(9)]));
                 },
                 &|history| {
                     history.push(applied(20, vec![ordered(id(9), true), ordered(id(10), true)]));

@@ -1,12 +1,16 @@
 //! I13: among equivalent available jobs, the one with the smallest `available_at + level × aging` starts first, and
 //! ties go to the one accepted first. Checked at every start in the log. Jobs with an ordering key are excluded,
-//! because a redriven job can take a dead job's position.
+//! because a redriven job can take a dead job's position. So are jobs that become available during a rollout, because
+//! canary and stable jobs wait for different workers.
 
 use std::collections::{BTreeSet, HashMap};
 
 use crate::check::Findings;
+use crate::check::i46_rollouts::targets;
 use crate::facts::{Facts, Fast, Line};
-use crate::history::{AcceptedJob, Effect, How, Id, JobState, Name, Priority, ReportVerdict};
+use crate::history::{
+    AcceptedJob, Effect, How, Id, JobState, Name, Priority, ReportVerdict, RolloutChange, RolloutTarget,
+};
 
 const LEVELS: usize = Priority::ALL.len();
 /// As for a tenant whose settings were never changed.
@@ -27,6 +31,8 @@ struct Job {
 
 struct Lined {
     tenant: Name,
+    /// The rollouts that would cover these jobs.
+    targets: Vec<RolloutTarget>,
     levels: [BTreeSet<QueuePosition>; LEVELS],
 }
 
@@ -36,6 +42,8 @@ struct Lines {
     all: Vec<Lined>,
     jobs: HashMap<Id, Job, Fast>,
     aging: HashMap<Name, u64, Fast>,
+    /// The rollouts that are active at any point of the current entry.
+    rollouts: BTreeSet<RolloutTarget>,
 }
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
@@ -44,7 +52,22 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     }
     let mut lines = Lines::default();
     let mut accepted = 0;
+    let mut active = BTreeSet::new();
     for (index, entry) in &facts.entries {
+        // Jobs are marked at the end of an entry, so a rollout also affects the jobs that precede it there.
+        lines.rollouts.retain(|target| active.contains(target));
+        for effect in &entry.effects {
+            match effect {
+                Effect::Rollout(target, RolloutChange::Started(_) | RolloutChange::Changed) => {
+                    active.insert(&**target);
+                    lines.rollouts.insert((**target).clone());
+                }
+                Effect::Rollout(target, _) => {
+                    active.remove(&**target);
+                }
+                _ => {}
+            }
+        }
         for effect in &entry.effects {
             match effect {
                 Effect::Accepted(job) => {
@@ -104,6 +127,7 @@ impl Lines {
         if line_of == next {
             self.all.push(Lined {
                 tenant: job.tenant.clone(),
+                targets: targets(&job.tenant, &job.queue, &job.kind).collect(),
                 levels: Default::default(),
             });
         }
@@ -121,6 +145,10 @@ impl Lines {
     fn moved(&mut self, id: Id, available: bool) {
         let Some(job) = self.jobs.get_mut(&id) else { return };
         if job.waits == available {
+            return;
+        }
+        if available && (self.all[job.line_of].targets.iter()).any(|target| self.rollouts.contains(target)) {
+            self.jobs.remove(&id);
             return;
         }
         job.waits = available;

@@ -67,8 +67,10 @@ fn allowed(backoff: &Backoff, failure: u32) -> (u64, u64) {
             let span = u64::try_from(u128::from(wait) * u128::from(jitter_percent) / 100).unwrap_or(u64::MAX);
             (wait - span.min(wait), wait.saturating_add(span).min(cap))
         }
-        #[allow(unreachable_patterns, reason = "the workload generates no other policy")]
-        _ => (0, u64::MAX),
+        Backoff::List { ref delays } => {
+            let wait = delays.iter().take(failure as usize).next_back().copied().unwrap_or(0);
+            (wait, wait)
+        }
     }
 }
 

@@ -63,8 +63,9 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     let tenant = tenants.entry(job.tenant.clone()).or_default();
                     tenant.jobs += 1;
                     tenant.bytes += job.bytes;
-                    // It was promised when its batch was opened or the cancelled job was accepted.
-                    if matches!(job.origin, Origin::Callback | Origin::Cancel) && job.redrives.is_none() {
+                    // It was promised when its batch was opened or the cancelled job was accepted. Alerts are exempt too.
+                    if matches!(job.origin, Origin::Callback | Origin::Cancel | Origin::Alert) && job.redrives.is_none()
+                    {
                         continue;
                     }
                     let quota = &tenant.quota;

@@ -19,13 +19,18 @@ struct Job {
     shown: Vec<(u64, u64)>,
     /// The latest checkpoint: its fence, when it was said, its digest.
     checkpoint: (u64, u64, u64),
+    /// The other checkpoints that the job may have, because a node without memory does not store a larger one.
+    fallbacks: Vec<u64>,
     steps: Vec<(u64, u64)>,
     /// It may have steps of the job that it revives.
     revives: bool,
 }
 
 impl Job {
-    fn hear(&mut self, note: &Noted) {
+    fn hear(&mut self, note: &Noted, limits_memory: bool) {
+        if limits_memory && let Some(digest) = note.checkpoint {
+            self.fallbacks.extend([self.checkpoint.2, digest]);
+        }
         if let Some(done) = note.done {
             self.done.1 = self.done.1.max(done);
             // One that others have overtaken need not count.
@@ -48,6 +53,9 @@ impl Job {
         }
         if std::mem::take(&mut self.revives) {
             self.steps.clone_from(&given.steps);
+        }
+        if std::mem::take(&mut self.fallbacks).contains(&given.checkpoint) {
+            self.checkpoint.2 = given.checkpoint;
         }
         let kept = (self.checkpoint.2, &self.steps);
         (kept != (given.checkpoint, &given.steps)).then(|| format!("receives {given:?}, and had kept {kept:?}"))
@@ -115,7 +123,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     let own = jobs.entry(note.job).or_default();
                     let holds = own.held == Some(note.fence);
                     if holds {
-                        own.hear(note);
+                        own.hear(note, facts.header.limits_memory);
                     }
                     (
                         note.job,

@@ -1,5 +1,5 @@
 //! I42: a job does not start after its deadline, and finishes by its deadline or within the grace period that follows.
-//! Checked in replicated time. I34 checks that no job expires before its deadline.
+//! An outage extends the grace period. Checked in replicated time. I34 checks that no job expires before its deadline.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -17,6 +17,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     let mut deadlines = Deadlines::default();
     let mut live: BTreeMap<Id, Line> = BTreeMap::new();
     let mut running: HashSet<Id, Fast> = HashSet::default();
+    // No grace period ends before this time, because of the last outage.
+    let mut extended = 0;
     for (index, entry) in &facts.entries {
         for effect in &entry.effects {
             deadlines.see(effect, entry.now);
@@ -25,11 +27,15 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     live.insert(job, entry.line);
                     continue;
                 }
+                Effect::LeasesExtended => {
+                    extended = entry.now + muster_core::OUTAGE_GRACE;
+                    continue;
+                }
                 Effect::Entered { job, state } | Effect::Ended { job, state, .. } => (job, state),
                 _ => continue,
             };
             let Some(deadline) = deadlines.of(job) else { continue };
-            let grace = if running.remove(&job) { GRACE } else { 0 };
+            let was_running = running.remove(&job);
             if state == JobState::Running {
                 running.insert(job);
             } else if state.is_terminal() {
@@ -37,12 +43,12 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
             }
             findings.judge(1);
             // The grace period starts when the timer fires, which can itself be late.
-            let fired = if grace == 0 {
-                deadline
+            let end = if was_running {
+                clock.after_slack(deadline).saturating_add(GRACE).max(extended)
             } else {
-                clock.after_slack(deadline)
+                deadline
             };
-            if clock.long_past(fired.saturating_add(grace), entry) {
+            if clock.long_past(end, entry) {
                 findings.refuse([entry.line], || {
                     format!("job {job} becomes {state:?} at index {index}, long after its deadline {deadline}")
                 });
@@ -52,7 +58,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     for (job, line) in live {
         let end = deadlines
             .of(job)
-            .map(|deadline| clock.after_slack(deadline).saturating_add(GRACE));
+            .map(|deadline| clock.after_slack(deadline).saturating_add(GRACE).max(extended));
         if end.is_some_and(|end| clock.over_at_last(end)) {
             findings.refuse([line], || format!("job {job} is still live long after its deadline"));
         }

@@ -51,6 +51,9 @@ mod i42_deadline;
 mod i43_on_cancel;
 mod i44_defaults;
 mod i45_outage;
+mod i46_rollouts;
+mod i47_usage;
+mod i48_alerts;
 mod lifecycle;
 mod order;
 mod recount;
@@ -131,6 +134,9 @@ pub const ALL: &[Checker] = &[
     checker("I43", "on_cancel runs exactly on cancellation", i43_on_cancel::check),
     checker("I44", "jobs receive the current defaults", i44_defaults::check),
     checker("I45", "an outage uses up no attempts", i45_outage::check),
+    checker("I46", "a rolled-back build starts no job", i46_rollouts::check),
+    checker("I47", "metered usage equals the history", i47_usage::check),
+    checker("I48", "alerts fire and resolve alternately", i48_alerts::check),
 ];
 
 /// Judges a history by all checkers.

@@ -41,6 +41,7 @@ impl Facts {
             Record::Tenant(tenant) => self.last.tenants.push((line, tenant)),
             Record::Queue(queue) => self.last.queues.push((line, queue)),
             Record::Node(node) => self.last.nodes.push((line, node)),
+            Record::Usage(usage) => self.last.usage.push((line, usage)),
             Record::Scanned(scanned) => {
                 self.last.scanned = Some((Stamp { at: scanned.at, line }, scanned.complete));
             }
@@ -185,8 +186,7 @@ impl Facts {
                 cap,
                 jitter_percent,
             } => base.min(cap) / 100 * u64::from(100 - jitter_percent.min(100)),
-            #[allow(unreachable_patterns, reason = "the workload generates no other policy")]
-            _ => 0,
+            Backoff::List { ref delays } => delays.iter().copied().min().unwrap_or(0),
         };
         let claims = &args.claims;
         let limit_keys = (self.limit_keys.len() as u32, claims.limit_keys.len() as u32);

@@ -266,6 +266,8 @@ pub struct Last {
     pub queues: Vec<(Line, FinalQueue)>,
     /// Nodes.
     pub nodes: Vec<(Line, FinalNode)>,
+    /// Metered usage.
+    pub usage: Vec<(Line, FinalUsage)>,
     /// It is over: when, and whether it saw every job.
     pub scanned: Option<(Stamp, bool)>,
 }

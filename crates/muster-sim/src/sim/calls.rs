@@ -1,8 +1,8 @@
 //! Turns the actions of the workload into commands, as the API does.
 
 use muster_core::{
-    BatchCommand, CancelCommand, Command, EventCommand, HistoryCommand, JobFilter, LogIndex, OperateCommand,
-    WorkflowCommand,
+    BatchCommand, CancelCommand, Command, DebugCommand, EventCommand, HistoryCommand, JobFilter, LogIndex,
+    OperateCommand, WorkflowCommand,
 };
 
 use crate::history::Operation;
@@ -95,6 +95,10 @@ impl World<'_> {
                 HistoryCommand::Purge { tenant, filter }.into()
             }
             Action::DeleteJobs { tenant, jobs } => HistoryCommand::Delete { tenant, jobs }.into(),
+            Action::Rollout(command) => command.into(),
+            Action::Replay { tenant, choice } => self.replay(&tenant, choice)?,
+            Action::ReplayMany { tenant, queue, limit } => self.replay_many(tenant, queue, limit),
+            Action::DebugKind { tenant, kind, duration } => DebugCommand::Kind { tenant, kind, duration }.into(),
             Action::DrainWorker { choice } => OperateCommand::DrainWorker {
                 session: self.some_session(choice)?,
             }

@@ -187,9 +187,10 @@ impl World<'_> {
         self.administer(set_up(&mut Rng::new(self.options.seed ^ 0x5e7)));
     }
 
-    /// Resumes every queue and kind, so that the run can drain.
+    /// Resumes every queue and kind and deletes every rollout, so that the run can drain.
     pub(crate) fn resume_all(&mut self) {
-        self.administer(TENANTS.iter().flat_map(|tenant| PROFILE.resume(tenant)).collect());
+        let resumes = TENANTS.iter().flat_map(|tenant| PROFILE.resume(tenant));
+        self.administer(resumes.chain(PROFILE.delete_rollouts()).collect());
     }
 
     /// Releases the ordering keys that dead jobs hold, so that the jobs behind them can finish.
@@ -338,6 +339,10 @@ impl World<'_> {
             // A workflow whose steps are rejected is answered like `EnqueueMany`.
             Reply::EnqueuedMany(_) if !matches!(command, Command::EnqueueMany { .. }) => {
                 Outcome::Fail("a step was rejected".to_owned())
+            }
+            // The history records a replay without its job.
+            Reply::Enqueued(_) if matches!(command, Command::Redrive { spec, .. } if spec.origin == JobOrigin::Replay) => {
+                Outcome::Ok(Answer::Done)
             }
             Reply::Enqueued(one) => Outcome::Ok(Answer::Enqueued(enqueued(&one))),
             Reply::EnqueuedMany(items) => {

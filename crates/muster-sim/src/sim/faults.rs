@@ -125,9 +125,9 @@ impl World<'_> {
         if self.nodes[leader].applied() < self.nodes[node].applied() {
             return false;
         }
-        let rows = self.nodes[leader].core.rows();
+        let (rows, statistics) = (self.nodes[leader].core.rows(), self.nodes[leader].statistics());
         self.drop_streams(node);
-        self.check("restore", node, |world| world.nodes[node].install(rows));
+        self.check("restore", node, |world| world.nodes[node].install(rows, statistics));
         self.check_restored_memory(node);
         true
     }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use muster_core::{Core, LogIndex, Row, RowKey};
+use muster_core::{Core, LogIndex, Row, RowKey, StatsRow, StatsScope};
 
 use crate::facts::Fast;
 use crate::sim::bug::LogBug;
@@ -30,6 +30,8 @@ pub(crate) struct Node {
     pub(crate) core: Core,
     /// As on its disk.
     rows: Rows,
+    /// The statistics of the closed minutes on its disk, oldest first.
+    minutes: Vec<StatsRow>,
     /// Applied index at which its process began.
     pub(crate) began_at: LogIndex,
     bug: Option<LogBug>,
@@ -47,6 +49,7 @@ impl Node {
             committed: 0,
             core: Core::new(),
             rows: Rows::default(),
+            minutes: Vec::new(),
             began_at: 0,
             bug,
         }
@@ -63,6 +66,13 @@ impl Node {
     /// Writes what changed. `compare`: afterwards the rows must be the state.
     pub(crate) fn checkpoint(&mut self, compare: bool) -> Result<(), String> {
         let changes = self.core.take_changes();
+        for minute in &changes.minutes {
+            let rows = minute.tenants.iter().cloned();
+            self.minutes.extend(rows.map(|row| StatsRow {
+                minute: minute.number,
+                ..row
+            }));
+        }
         for key in changes.deleted() {
             self.rows.remove(&key);
         }
@@ -85,6 +95,13 @@ impl Node {
             differs(&state, &self.rows),
             differs(&self.rows, &state)
         ))
+    }
+
+    /// The statistics of all minutes, including the open one, oldest first.
+    pub(crate) fn statistics(&self) -> Vec<StatsRow> {
+        let stored = self.minutes.last().map_or(0, |row| row.minute);
+        let recent = self.core.recent_stats(StatsScope::EveryTenant).after(stored);
+        self.minutes.iter().cloned().chain(recent).collect()
     }
 
     /// The process begins again with what is on its disk.
@@ -114,7 +131,13 @@ impl Node {
     }
 
     /// Replaces everything by another node's state.
-    pub(crate) fn install(&mut self, rows: Vec<Row>) -> Result<(), String> {
+    pub(crate) fn install(&mut self, rows: Vec<Row>, statistics: Vec<StatsRow>) -> Result<(), String> {
+        let open = rows.iter().find_map(|row| match row {
+            Row::Stats(row) => Some(row.minute),
+            _ => None,
+        });
+        self.minutes = statistics;
+        self.minutes.retain(|row| Some(row.minute) != open);
         let forgets = self.bug == Some(LogBug::SnapshotWithoutEnded);
         let rows = rows.into_iter().filter(|row| !forgets || !matches!(row, Row::Ended(_)));
         self.rows = rows.map(|row| (row.key(), row)).collect();

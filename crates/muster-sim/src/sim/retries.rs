@@ -1,4 +1,4 @@
-//! The API's part of redrives and retries, which read finished jobs from the history. The chaos test covers the real code.
+//! The API's part of redrives, replays and retries, which read finished jobs from the history. The chaos test covers the real code.
 
 use std::sync::Arc;
 
@@ -51,7 +51,7 @@ impl World<'_> {
             states: vec![JobState::Dead],
             ..JobFilter::default()
         };
-        Some(self.start_redrive(tenant, jobs, limit))
+        Some(self.start_redrive(tenant, jobs, limit, false))
     }
 
     pub(super) fn retry_batch(&mut self, batch: Target) -> Command {
@@ -61,10 +61,27 @@ impl World<'_> {
             states,
             ..JobFilter::default()
         };
-        self.start_redrive(batch.tenant, jobs, 0)
+        self.start_redrive(batch.tenant, jobs, 0, false)
     }
 
-    fn start_redrive(&mut self, tenant: Name, jobs: JobFilter, limit: u64) -> Command {
+    pub(super) fn replay(&self, tenant: &Name, choice: u64) -> Option<Command> {
+        let own = self.ended.values().filter(|row| row.spec.tenant == *tenant);
+        let row = own.min_by_key(|row| row.spec.id.replayed(choice))?;
+        let from = row.spec.id;
+        let spec = Box::new(row.replayed(from.replayed(choice), choice, 0));
+        Some(Command::Redrive { from, spec, by: 0 })
+    }
+
+    pub(super) fn replay_many(&mut self, tenant: Name, queue: Name, limit: u64) -> Command {
+        let jobs = JobFilter {
+            queue: Some(queue),
+            states: vec![JobState::Succeeded, JobState::Dead],
+            ..JobFilter::default()
+        };
+        self.start_redrive(tenant, jobs, limit, true)
+    }
+
+    fn start_redrive(&mut self, tenant: Name, jobs: JobFilter, limit: u64, replay: bool) -> Command {
         let id = self.rng.word().max(1);
         DeadCommand::Redrive(Box::new(Redrive {
             id,
@@ -73,6 +90,7 @@ impl World<'_> {
             rate: None,
             limit,
             payload: None,
+            replay,
         }))
         .into()
     }
@@ -90,7 +108,7 @@ impl World<'_> {
     fn redrive_commands(&self, leader: usize, redrive: &RedriveRow) -> Vec<Command> {
         let (core, what) = (&self.nodes[leader].core, &redrive.what);
         let is_due = |row: &&Arc<JobRow>| {
-            let id = row.spec.id.revived();
+            let id = what.new_id(row.spec.id);
             row.tenant == redrive.tenant
                 && what.jobs.fits_ended(row)
                 && row.changed_index <= redrive.seen.ended_index
@@ -115,7 +133,12 @@ impl World<'_> {
         }));
         let commands = rows.into_iter().map(|row| {
             let from = row.spec.id;
-            let mut spec = Box::new(row.revived(from.revived(), what.id, core.meta().applied, LEVEL_MAX));
+            let (id, searched) = (what.new_id(from), core.meta().applied);
+            let mut spec = Box::new(if what.replay {
+                row.replayed(id, what.id, searched)
+            } else {
+                row.revived(id, what.id, searched, LEVEL_MAX)
+            });
             upload(&mut spec, self.clock(leader));
             Command::Redrive {
                 from,

@@ -1,8 +1,13 @@
 //! The final scan of a simulated run.
 
+use std::collections::BTreeMap;
+
 use muster_core::{JobFilter, JobRow};
 
-use crate::history::{FinalJob, FinalNode, FinalQueue, FinalTenant, Record, Scanned, Totals, counts};
+use crate::history::{
+    FinalJob, FinalNode, FinalQueue, FinalTenant, FinalUsage, Record, Scanned, Totals, Usage, counts,
+};
+use crate::sim::node::Node;
 use crate::sim::world::World;
 
 fn job(row: &JobRow) -> Record {
@@ -19,6 +24,25 @@ fn job(row: &JobRow) -> Record {
         max_crashes: row.spec.options.max_crashes,
         ended_at: row.ended_at,
         redriven_from: row.redriven_from.map(Into::into),
+    })
+}
+
+fn usage(number: u64, node: &Node) -> impl Iterator<Item = Record> {
+    let mut totals: BTreeMap<_, Usage> = BTreeMap::new();
+    for series in node.statistics().into_iter().flat_map(|row| row.series) {
+        let usage = totals.entry((series.tenant, series.kind)).or_default();
+        usage.jobs += series.counts.enqueued;
+        usage.attempts += series.counts.started;
+        usage.slot_ms += series.counts.slot_ms;
+        usage.payload_bytes += series.counts.payload_bytes;
+    }
+    totals.into_iter().filter_map(move |((tenant, kind), usage)| {
+        Some(Record::Usage(FinalUsage {
+            node: number,
+            tenant: node.core.tenant(tenant)?.name,
+            kind,
+            usage,
+        }))
     })
 }
 
@@ -58,6 +82,7 @@ impl World<'_> {
             }));
         }
         for (number, node) in self.nodes.iter().enumerate() {
+            records.extend(usage(number as u64, node));
             records.push(Record::Node(FinalNode {
                 node: number as u64,
                 index: node.applied(),

@@ -8,13 +8,13 @@ use muster_core::{
     SessionId, SessionSpec, WorkerClass,
 };
 
-use crate::history::{Answered, Ended, FaultKind, Micros, Record, Started, Wrote, how};
+use crate::history::{Answered, BUILD_LABEL, Ended, FaultKind, Micros, Record, Started, Wrote, how};
 use crate::sim::log::TTL_MS;
 use crate::sim::notes;
 use crate::sim::profile::{KINDS, PROFILE, QUEUES, TENANTS};
 use crate::sim::script::Mode;
 use crate::sim::world::{EPOCH_MS, Origin, What, World};
-use crate::workload::{Rng, mix};
+use crate::workload::{BUILDS, Rng, mix};
 
 const WORKERS: usize = 6;
 const REPORT_PATIENCE: Micros = 300_000;
@@ -79,10 +79,15 @@ impl World<'_> {
     pub(crate) fn hire(&mut self) {
         for number in 0..WORKERS {
             let capacity = 4 + 4 * (number as u64 % 3);
-            let class = WorkerClass {
+            let mut class = WorkerClass {
                 slots: capacity as u32,
                 ..class(number)
             };
+            // Each seed distributes the builds differently.
+            let build = BUILDS.get(self.rng.below(BUILDS.len() as u64 + 1) as usize);
+            class
+                .labels
+                .extend(build.map(|build| (BUILD_LABEL.into(), (*build).into())));
             self.workers.push(Worker {
                 name: format!("worker-{number}").into(),
                 class,

@@ -196,6 +196,7 @@ impl<'w> World<'w> {
         let mut header = Header::new(format!("simulator, seed {}", options.seed));
         header.slack_us = 5_000_000;
         header.epoch_ms = EPOCH_MS;
+        header.limits_memory = options.limits_memory();
         if options.mode != Mode::Safety {
             header.demands.drained_within_us = Some(DRAIN_BOUND);
         }

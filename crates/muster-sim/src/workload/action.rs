@@ -2,7 +2,7 @@
 
 use muster_core::{
     Backoff, EventRule, JobId, JobSpec, JobState, LimitRule, LimitSelector, Millis, Name, NewBatch, NewEvent,
-    OptionSet, Priority, SetDefaults, TenantSettings,
+    OptionSet, Priority, RolloutCommand, SetDefaults, TenantSettings,
 };
 
 use crate::history::{Claims, Id, JobArgs, Operation, OperationKind};
@@ -112,6 +112,21 @@ pub enum Action {
     DrainWorker {
         choice: u64,
     },
+    Rollout(RolloutCommand),
+    Replay {
+        tenant: Name,
+        choice: u64,
+    },
+    ReplayMany {
+        tenant: Name,
+        queue: Name,
+        limit: u64,
+    },
+    DebugKind {
+        tenant: Name,
+        kind: Name,
+        duration: Millis,
+    },
 }
 
 impl Action {
@@ -162,6 +177,9 @@ impl Action {
             Self::ReleaseOrder { tenant, queue, key } => Operation::ReleaseOrder { tenant, queue, key },
             Self::Purge { tenant, .. } | Self::DeleteJobs { tenant, .. } => other(Kind::Purge, &tenant),
             Self::DrainWorker { choice } => other(Kind::DrainWorker, &choice),
+            Self::Rollout(command) => other(Kind::Rollout, &command.name),
+            Self::Replay { tenant, .. } | Self::ReplayMany { tenant, .. } => other(Kind::Replay, &tenant),
+            Self::DebugKind { kind, .. } => other(Kind::Debug, &kind),
         }
     }
 }

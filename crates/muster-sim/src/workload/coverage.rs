@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use crate::facts::{Facts, Fast};
-use crate::history::{AcceptedJob, Backoff, BatchEffect, Effect, How, Id, JobState, OnConflict, Origin};
+use crate::history::{AcceptedJob, Backoff, BatchEffect, Effect, How, Id, JobState, OnConflict, Origin, RolloutChange};
 
 /// The number of times that each feature took effect.
 pub type Coverage = BTreeMap<&'static str, u64>;
@@ -27,6 +27,7 @@ const EFFECTS: &[(&str, Caused)] = &[
         "checkpoint",
         |it| matches!(it, Effect::Given(given) if given.checkpoint != 0),
     ),
+    ("debug mode", |it| matches!(it, Effect::Debugged { .. })),
     (
         "duplicate event",
         |it| matches!(it, Effect::Published(event) if event.jobs.is_none()),
@@ -39,6 +40,24 @@ const EFFECTS: &[(&str, Caused)] = &[
     ("queue pause", |it| matches!(it, Effect::Paused { paused: true, .. })),
     ("rejected child job", |it| matches!(it, Effect::ChildrenRejected { .. })),
     ("replaced payload", |it| matches!(it, Effect::Replaced { .. })),
+    ("rollout", |it| {
+        matches!(it, Effect::Rollout(_, RolloutChange::Started(_)))
+    }),
+    ("rollout change", |it| {
+        matches!(it, Effect::Rollout(_, RolloutChange::Changed))
+    }),
+    ("rollout deletion", |it| {
+        matches!(it, Effect::Rollout(_, RolloutChange::Deleted))
+    }),
+    ("rollout failure", |it| {
+        matches!(it, Effect::Rollout(_, RolloutChange::Failed))
+    }),
+    ("rollout promotion", |it| {
+        matches!(it, Effect::Rollout(_, RolloutChange::Promoted))
+    }),
+    ("rollout rollback", |it| {
+        matches!(it, Effect::Rollout(_, RolloutChange::RolledBack))
+    }),
     ("run-now", |it| matches!(it, Effect::RanNow { .. })),
     ("step", |it| matches!(it, Effect::StepKept { .. })),
     ("throttling", |it| matches!(it, Effect::Throttled { .. })),
@@ -57,15 +76,19 @@ const STARTS: &[(&str, Uses)] = &[
     ("event rule", |job| job.origin == Origin::Event),
     ("event wait", |job| job.wait.is_some()),
     ("group redrive", |job| {
-        job.extras.retry != 0 && job.batch.is_none() && job.member.is_none()
+        job.extras.retry != 0 && job.redrives.is_some() && job.batch.is_none() && job.member.is_none()
     }),
     ("large payload", |job| job.extras.large_payload),
     ("limit key", |job| !job.claims.limit_keys.is_empty()),
     ("on_cancel", |job| job.origin == Origin::Cancel),
+    ("ordered bulk replay", |job| {
+        job.extras.retry != 0 && job.origin == Origin::Replay && job.claims.ordering_key.is_some()
+    }),
     ("ordered bulk retry", |job| {
-        job.extras.retry != 0 && job.claims.ordering_key.is_some()
+        job.extras.retry != 0 && job.origin != Origin::Replay && job.claims.ordering_key.is_some()
     }),
     ("redrive", |job| job.redrives.is_some() && job.extras.retry == 0),
+    ("replay", |job| job.origin == Origin::Replay && job.extras.retry == 0),
     ("required label", |job| !job.required_labels.is_empty()),
     ("schedule", |job| job.origin == Origin::Schedule),
     ("several slots", |job| job.slots > 1),

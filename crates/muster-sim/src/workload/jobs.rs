@@ -95,6 +95,7 @@ impl Profile {
             limits: self.job_limits(kind.limit_key, rng),
             // Every worker has at least four slots.
             slots: if rng.percent(12) { rng.between(2, 5) as u32 } else { 1 },
+            ..JobOptions::default()
         };
         let has_deadline = rng.percent(7);
         let delay = match rng.below(100) {

@@ -10,6 +10,7 @@ mod jobs;
 mod operations;
 mod profile;
 mod rng;
+mod rollouts;
 mod settings;
 
 use std::collections::VecDeque;
@@ -22,6 +23,7 @@ pub use crate::workload::jobs::{COST_MAX, LABEL};
 pub use crate::workload::profile::{Kind, Profile, Selector};
 pub use crate::workload::rng::Rng;
 pub(crate) use crate::workload::rng::mix;
+pub use crate::workload::rollouts::BUILDS;
 
 /// The number of jobs, workflows and batches that later actions can refer to.
 const REMEMBERED: usize = 400;

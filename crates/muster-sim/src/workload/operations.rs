@@ -60,6 +60,10 @@ pub(super) const ALL: &[(u64, Generate)] = &[
     (10, release_order),
     (6, purge),
     (3, |_, _, rng| Some(Action::DrainWorker { choice: rng.word() })),
+    (25, |load, _, rng| Some(load.profile.change_rollout(rng))),
+    (8, replay),
+    (4, replay_many),
+    (4, debug_kind),
 ];
 
 const EVENTS: [&str; 4] = ["paid", "paid", "paid", "shipped"];
@@ -144,6 +148,27 @@ fn redrive(load: &mut Workload, tenant: Name, rng: &mut Rng) -> Option<Action> {
 fn redrive_group(_: &mut Workload, tenant: Name, rng: &mut Rng) -> Option<Action> {
     let (choice, limit) = (rng.word(), rng.between(1, 20));
     Some(Action::RedriveGroup { tenant, choice, limit })
+}
+
+fn replay(_: &mut Workload, tenant: Name, rng: &mut Rng) -> Option<Action> {
+    let choice = rng.word();
+    Some(Action::Replay { tenant, choice })
+}
+
+fn replay_many(load: &mut Workload, tenant: Name, rng: &mut Rng) -> Option<Action> {
+    let (queue, limit) = (rng.pick(load.profile.queues).into(), rng.between(1, 20));
+    Some(Action::ReplayMany { tenant, queue, limit })
+}
+
+fn debug_kind(load: &mut Workload, tenant: Name, rng: &mut Rng) -> Option<Action> {
+    let kinds = load.profile.kinds;
+    let kind = kinds[rng.below(kinds.len() as u64) as usize].name.into();
+    let duration = if rng.percent(20) {
+        0
+    } else {
+        load.profile.time(1, 500, rng)
+    };
+    Some(Action::DebugKind { tenant, kind, duration })
 }
 
 fn run_workflow(load: &mut Workload, tenant: Name, rng: &mut Rng) -> Option<Action> {

@@ -133,6 +133,9 @@ impl Producer {
                 done(self.client(tenant).purge_history(&search).await)
             }
             Action::DeleteJobs { tenant, jobs } => done(self.client(tenant).delete_jobs(&ids(jobs)).await),
+            Action::Rollout(_) | Action::Replay { .. } | Action::ReplayMany { .. } | Action::DebugKind { .. } => {
+                unreachable!("`perform` calls these services directly")
+            }
             Action::DrainWorker { .. } => {
                 let workers = self.cluster.workers().await?;
                 match workers.iter().find(|worker| worker.name.starts_with(DRAINED_WORKER)) {

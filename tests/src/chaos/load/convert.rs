@@ -166,8 +166,7 @@ fn backoff(backoff: &muster_core::Backoff) -> Backoff {
             cap: millis(cap),
             jitter_percent: jitter_percent.into(),
         },
-        #[allow(unreachable_patterns, reason = "the workload generates no other policy")]
-        _ => unreachable!("the workload generated the backoff {backoff:?}"),
+        muster_core::Backoff::List { .. } => unreachable!("the workload generates no lists of delays"),
     }
 }
 

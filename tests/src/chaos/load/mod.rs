@@ -6,6 +6,7 @@ mod operator;
 mod producer;
 mod profile;
 mod schedules;
+mod services;
 mod tenants;
 mod watcher;
 
@@ -20,6 +21,7 @@ use tokio::task::JoinHandle;
 pub(crate) use convert::{id, new_job, now_ms};
 pub(crate) use producer::state;
 pub(crate) use profile::{CALM, PROFILE};
+pub(crate) use services::record_usage;
 pub(crate) use tenants::{API, TENANTS, create};
 
 use self::producer::Producer;
@@ -115,6 +117,7 @@ pub(crate) fn start(world: &Arc<World>, rate: u32) -> Vec<JoinHandle<()>> {
     }
     tasks.push(tokio::spawn(operator::run(Arc::clone(world))));
     tasks.push(tokio::spawn(schedules::end(Arc::clone(world))));
+    tasks.push(tokio::spawn(services::alerts(Arc::clone(world))));
     tasks.extend((0..WATCHERS).map(|number| tokio::spawn(watcher::run(Arc::clone(world), number))));
     tasks
 }

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::calls::told;
 use super::convert::{core_id, id, job_id, now_ms};
-use super::{PROFILE, TENANTS};
+use super::{PROFILE, TENANTS, services};
 use crate::chaos::world::World;
 
 /// The number of times that a call is made while its outcome is unknown.
@@ -109,6 +109,16 @@ impl Producer {
         let tries = match action {
             Action::Redrive { tenant, choice, new_id } => {
                 return self.redrive(tenant, *choice, new_id.map(job_id)).await;
+            }
+            Action::Rollout(_) | Action::Replay { .. } | Action::ReplayMany { .. } | Action::DebugKind { .. } => {
+                let operation = action.operation();
+                let (kind, call) = (operation.kind(), self.process.invoke(operation));
+                let result = services::call(&self.world, action).await;
+                self.world.settle_status(kind, call, &result);
+                return result.map(|()| Answer::Done).map_err(|status| Error::Invalid {
+                    field: "action",
+                    message: status.to_string(),
+                });
             }
             Action::Enqueue(_)
             | Action::EnqueueMany { .. }

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use muster_client::{Context, JobError, RawPayload, Worker};
-use muster_sim::history::{How, WorkerLog};
-use muster_sim::workload::{LABEL, Rng};
+use muster_sim::history::{BUILD_LABEL, How, WorkerLog};
+use muster_sim::workload::{BUILDS, LABEL, Rng};
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinHandle;
 
@@ -75,6 +75,7 @@ fn build(world: &Arc<World>, number: usize, name: String) -> Worker {
         .tenant("*")
         .concurrency(CONCURRENCY)
         .session_ttl(TTL)
+        .label(BUILD_LABEL, BUILDS[number % BUILDS.len()])
         .end_when_drained()
         .drain(Duration::from_secs(8));
     if number > 0 {

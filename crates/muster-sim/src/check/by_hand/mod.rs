@@ -418,6 +418,7 @@ pub fn accepted(job: Id, due: u64) -> Effect {
         max_crashes: 3,
         backoff: Backoff::Fixed { delay: WAIT },
         bytes: JOB_BYTES,
+        payload_bytes: 10,
         priority: Priority::default(),
         version: 1,
         attempt_timeout: 0,
@@ -431,6 +432,18 @@ pub fn accepted(job: Id, due: u64) -> Effect {
         batch: None,
         wait: None,
     }))
+}
+
+pub fn rollout(change: RolloutChange) -> Effect {
+    Effect::Rollout(Box::new((None, LimitLevel::Kind, "send".into())), change)
+}
+
+pub fn notified(alert: &str, firing: bool) -> Effect {
+    Effect::Notified {
+        job: id(73),
+        alert: alert.into(),
+        firing,
+    }
 }
 
 pub fn entered(job: Id, state: JobState) -> Effect {

@@ -1,0 +1,112 @@
+//! I46: a build that was rolled back starts no job that the rollout covers, unless the rollout is deleted or one that also
+//! covers the job deploys that build. Checked at every grant in the log.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use crate::check::Findings;
+use crate::facts::{Facts, Fast};
+use crate::history::{AcceptedJob, BUILD_LABEL, Effect, Id, LimitLevel, Name, RolloutChange, RolloutTarget};
+
+#[derive(Default)]
+struct Rollout<'f> {
+    build: &'f str,
+    rolled_back: BTreeSet<&'f str>,
+}
+
+/// The targets of the rollouts that can cover a job.
+pub(super) fn targets(tenant: &Name, queue: &Name, kind: &Name) -> impl Iterator<Item = RolloutTarget> {
+    [Some(tenant), None].into_iter().flat_map(move |tenant| {
+        [(LimitLevel::Kind, kind), (LimitLevel::Queue, queue)]
+            .map(|(level, name)| (tenant.cloned(), level, name.clone()))
+    })
+}
+
+pub(super) fn check(facts: &Facts, findings: &mut Findings) {
+    if !findings.needs_server(facts) {
+        return;
+    }
+    let mut rollouts: BTreeMap<&RolloutTarget, Rollout<'_>> = BTreeMap::new();
+    let mut builds: HashMap<Id, &str, Fast> = HashMap::default();
+    let mut jobs: HashMap<Id, &AcceptedJob, Fast> = HashMap::default();
+    for (index, entry) in &facts.entries {
+        for effect in &entry.effects {
+            match effect {
+                Effect::Rollout(target, RolloutChange::Deleted) => {
+                    rollouts.remove(&**target);
+                }
+                Effect::Rollout(target, RolloutChange::Started(build)) => {
+                    let rollout = rollouts.entry(target).or_default();
+                    rollout.build = build;
+                    rollout.rolled_back.remove(rollout.build);
+                }
+                Effect::Rollout(target, RolloutChange::RolledBack | RolloutChange::Failed) => {
+                    let rollout = rollouts.entry(target).or_default();
+                    rollout.rolled_back.insert(rollout.build);
+                }
+                Effect::SessionOpened { session, accepts } => {
+                    let label = accepts.labels.iter().find(|(key, _)| &**key == BUILD_LABEL);
+                    builds.extend(label.map(|(_, build)| (*session, &**build)));
+                }
+                Effect::Accepted(job) => {
+                    jobs.insert(job.job, job);
+                }
+                Effect::Granted { job: id, session, .. } => {
+                    let Some(job) = jobs.get(id) else { continue };
+                    let covering: Vec<_> = targets(&job.tenant, &job.queue, &job.kind)
+                        .filter_map(|target| rollouts.get(&target))
+                        .collect();
+                    findings.judge(covering.iter().any(|rollout| !rollout.rolled_back.is_empty()).into());
+                    let Some(build) = builds.get(session) else { continue };
+                    let excludes = |rollout: &&Rollout<'_>| rollout.rolled_back.contains(build);
+                    let deploys = |rollout: &&Rollout<'_>| rollout.build == *build && !excludes(rollout);
+                    if covering.iter().any(excludes) && !covering.iter().any(deploys) {
+                        findings.refuse([entry.line], || {
+                            format!("job {id} starts at index {index} on the build {build:?}, which was rolled back")
+                        });
+                    }
+                }
+                Effect::Ended { job, .. } => {
+                    jobs.remove(job);
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::check::by_hand::*;
+
+    /// A job starts on the build `v2` after these changes.
+    fn starts_after(history: &mut Vec<Record>, changes: &[RolloutChange]) {
+        let mut effects = vec![opened(), rollout(RolloutChange::Started("v2".into()))];
+        if let Effect::SessionOpened { accepts, .. } = &mut effects[0] {
+            accepts.labels = vec![(BUILD_LABEL.into(), "v2".into())];
+        }
+        effects.extend(changes.iter().cloned().map(rollout));
+        effects.extend([accepted(id(9), 0), granted(id(9), 20 << 24, 1)]);
+        history.push(applied(20, effects));
+    }
+
+    #[test]
+    fn refuses() {
+        prove(
+            super::check,
+            &[
+                &|history| starts_after(history, &[RolloutChange::RolledBack]),
+                &|history| starts_after(history, &[RolloutChange::Failed]),
+                &|history| starts_after(history, &[RolloutChange::Failed, RolloutChange::Started("v3".into())]),
+            ],
+        );
+    }
+
+    #[test]
+    fn accepts() {
+        for next in [RolloutChange::Deleted, RolloutChange::Started("v2".into())] {
+            accept(super::check, &|history| {
+                starts_after(history, &[RolloutChange::RolledBack, next.clone()]);
+            });
+        }
+    }
+}
