@@ -22,10 +22,17 @@ def app():
     return muster.App(timeout=TIMEOUT, attempt_timeout=TIMEOUT)
 
 
-def test_twenty_exponential_retries(muster_server, app):
+@pytest.mark.parametrize(
+    ("backoff", "delays"),
+    [
+        (muster.Backoff.exponential(1, "30d", jitter_percent=0), [2**number for number in range(19)]),
+        (muster.Backoff.list(["5m", 0, timedelta(hours=8)]), [300, 0] + [8 * 3_600] * 17),
+    ],
+)
+def test_twenty_retries(muster_server, app, backoff, delays):
     attempts = []
 
-    @app.job("fail", max_attempts=20, backoff=muster.Backoff.exponential(1, "30d", jitter_percent=0))
+    @app.job("fail", max_attempts=20, backoff=backoff)
     def fail():
         attempts.append(muster_server.now)
         raise ConnectionError
@@ -35,9 +42,7 @@ def test_twenty_exponential_retries(muster_server, app):
     assert muster_server.drain().now == START
     assert handle.get().state == "retrying"
     muster_server.advance(2**19)
-    assert [(later - earlier).total_seconds() for earlier, later in itertools.pairwise(attempts)] == [
-        2**number for number in range(19)
-    ]
+    assert [(later - earlier).total_seconds() for earlier, later in itertools.pairwise(attempts)] == delays
     assert handle.get().state == "dead"
 
 

@@ -48,6 +48,21 @@ def test_invalid_option(options, message):
     assert str(error.value).startswith(message)
 
 
+@pytest.mark.parametrize(
+    ("delays", "message"),
+    [
+        ([], "backoff.delays: expected 1 to 100 delays"),
+        ([1] * 101, "backoff.delays: expected at most 100 items, got 101"),
+        ("1s", "backoff.delays: expected a list"),
+        (["1s", "32d"], "backoff.delays[1]: expected a duration between 0 s and 31 days, got '32d'"),
+    ],
+)
+def test_invalid_list_of_delays(delays, message):
+    with pytest.raises(muster.InvalidArgument) as error:
+        muster.Backoff.list(delays)
+    assert str(error.value).startswith(message)
+
+
 def circular():
     value = []
     value.append(value)

@@ -61,6 +61,15 @@ class Backoff:
         jitter = check.integer("backoff.jitter_percent", jitter_percent, 0, 100)
         return cls(pb.Backoff(exponential=pb.ExponentialBackoff(**cls._range(base, cap), jitter_percent=jitter)))
 
+    @classmethod
+    def list(cls, delays: Sequence[Duration]) -> Backoff:
+        """Waits for each of 1 to 100 delays in turn. The last delay repeats."""
+        listed = check.items("backoff.delays", delays, 100)
+        if not listed:
+            raise check.invalid("backoff.delays", delays, "1 to 100 delays")
+        durations = [check.duration(f"backoff.delays[{at}]", delay, 0, MONTH) for at, delay in enumerate(listed)]
+        return cls(pb.Backoff(list=pb.ListBackoff(delays=durations)))
+
     @staticmethod
     def _range(base: Duration, cap: Duration | None) -> dict[str, Any]:
         first = check.duration("backoff.base", base, 0, MONTH)

@@ -180,14 +180,16 @@ class Payload(_message.Message):
     def __init__(self, data: _Optional[bytes] = ..., content_type: _Optional[str] = ..., encoding: _Optional[_Union[Encoding, str]] = ..., json: _Optional[_Union[_struct_pb2.Value, _Mapping]] = ..., digest: _Optional[int] = ..., stored_bytes: _Optional[int] = ...) -> None: ...
 
 class Backoff(_message.Message):
-    __slots__ = ("fixed", "linear", "exponential")
+    __slots__ = ("fixed", "linear", "exponential", "list")
     FIXED_FIELD_NUMBER: _ClassVar[int]
     LINEAR_FIELD_NUMBER: _ClassVar[int]
     EXPONENTIAL_FIELD_NUMBER: _ClassVar[int]
+    LIST_FIELD_NUMBER: _ClassVar[int]
     fixed: FixedBackoff
     linear: LinearBackoff
     exponential: ExponentialBackoff
-    def __init__(self, fixed: _Optional[_Union[FixedBackoff, _Mapping]] = ..., linear: _Optional[_Union[LinearBackoff, _Mapping]] = ..., exponential: _Optional[_Union[ExponentialBackoff, _Mapping]] = ...) -> None: ...
+    list: ListBackoff
+    def __init__(self, fixed: _Optional[_Union[FixedBackoff, _Mapping]] = ..., linear: _Optional[_Union[LinearBackoff, _Mapping]] = ..., exponential: _Optional[_Union[ExponentialBackoff, _Mapping]] = ..., list: _Optional[_Union[ListBackoff, _Mapping]] = ...) -> None: ...
 
 class FixedBackoff(_message.Message):
     __slots__ = ("delay",)
@@ -212,6 +214,12 @@ class ExponentialBackoff(_message.Message):
     cap: _duration_pb2.Duration
     jitter_percent: int
     def __init__(self, base: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., cap: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., jitter_percent: _Optional[int] = ...) -> None: ...
+
+class ListBackoff(_message.Message):
+    __slots__ = ("delays",)
+    DELAYS_FIELD_NUMBER: _ClassVar[int]
+    delays: _containers.RepeatedCompositeFieldContainer[_duration_pb2.Duration]
+    def __init__(self, delays: _Optional[_Iterable[_Union[_duration_pb2.Duration, _Mapping]]] = ...) -> None: ...
 
 class Unique(_message.Message):
     __slots__ = ("key", "until", "hold_for", "on_conflict", "max_wait")
