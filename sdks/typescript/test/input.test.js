@@ -126,6 +126,13 @@ test("invalid builds, debug options and token options are rejected", async () =>
   await assert.rejects(handle.watchToken({ allowCancel: 1 }), naming("allowCancel"));
 });
 
+test("a backoff list needs 1 to 100 delays of at most 31 days", () => {
+  const define = (delays) => () => defineJob("listed", { backoff: { type: "list", delays } });
+  for (const delays of [undefined, [], Array(101).fill(0)]) assert.throws(define(delays), naming("backoff.delays"));
+  for (const delay of [-1, "32d", "soon"]) assert.throws(define([0, delay]), naming("backoff.delays[1]"));
+  assert.doesNotThrow(define(Array(100).fill("31d")));
+});
+
 test("the browser helper rejects invalid options without showing the token", () => {
   const valid = { address: "https://muster.example.com/prefix/", token: "mwt_a" };
   assert.ok(new Watcher(valid));

@@ -3,7 +3,8 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { defineJob, Muster } from "muster-jobs";
-import { Cluster, QUIET, run, startWorker, until, WAIT } from "./support.js";
+import { TestServer } from "muster-jobs/testing";
+import { Cluster, MUSTER, QUIET, run, startWorker, until, WAIT } from "./support.js";
 
 describe("operations", { concurrency: 4 }, () => {
   let cluster, muster;
@@ -54,6 +55,20 @@ describe("operations", { concurrency: 4 }, () => {
     await original.cancel();
     await muster.enqueue(job, {});
     await assert.rejects(original.replay(), { name: "NotDoneError", reason: "UNIQUE_CONFLICT" });
+  });
+
+  test("a list of delays is used in order, and its last delay repeats", async (t) => {
+    const server = await TestServer.start({ binary: MUSTER });
+    t.after(() => server.stop());
+    const job = defineJob("listed", { maxAttempts: 5, backoff: { type: "list", delays: ["1h", 60_000, "10m"] } });
+    server.work(worker().handle(job, () => Promise.reject(new Error("failed"))));
+    const handle = await server.muster.enqueue(job, {});
+    await server.advance("2h", { timeout: "90s", patience: "60s" });
+    const { history } = await handle.get();
+    const minutes = history
+      .slice(1)
+      .map(({ startedAt }, index) => Math.round((startedAt - history[index].endedAt) / 60_000));
+    assert.deepEqual(minutes, [60, 1, 10, 10]);
   });
 
   test("debug-level lines are captured only in debug mode", async (t) => {

@@ -8,11 +8,12 @@ import type { BackoffJson, EventWaitJson, JobSpecJson, LimitKeyJson, UniqueJson 
 
 export type Priority = "critical" | "high" | "normal" | "low" | "bulk";
 
-/** The delay between a failed attempt and the next. */
+/** The delay between a failed attempt and the next. A `list` has 1 to 100 delays, and its last delay repeats. */
 export type Backoff =
   | { type: "fixed"; delay: Duration }
   | { type: "linear"; base?: Duration; cap?: Duration }
-  | { type: "exponential"; base?: Duration; cap?: Duration; jitterPercent?: number };
+  | { type: "exponential"; base?: Duration; cap?: Duration; jitterPercent?: number }
+  | { type: "list"; delays: readonly Duration[] };
 
 export interface Unique {
   key: string;
@@ -111,7 +112,12 @@ const ON_CONFLICT = {
   debounce: "ON_CONFLICT_DEBOUNCE",
   supersede: "ON_CONFLICT_SUPERSEDE",
 } as const;
-const BACKOFF_OPTIONS = { fixed: ["delay"], linear: ["base", "cap"], exponential: ["base", "cap", "jitterPercent"] };
+const BACKOFF_OPTIONS = {
+  fixed: ["delay"],
+  linear: ["base", "cap"],
+  exponential: ["base", "cap", "jitterPercent"],
+  list: ["delays"],
+};
 const COST_MAX = 1_000_000;
 
 function backoff(value: Backoff): BackoffJson {
@@ -120,6 +126,12 @@ function backoff(value: Backoff): BackoffJson {
     ...check.choice("backoff.type", check.object("backoff", value).type, BACKOFF_OPTIONS),
   ]);
   if (value.type === "fixed") return { fixed: { delay: check.duration("backoff.delay", value.delay) } };
+  if (value.type === "list") {
+    const delays = check.list("backoff.delays", value.delays, 100, 1);
+    return {
+      list: { delays: Array.from(delays, (delay, index) => check.duration(`backoff.delays[${index}]`, delay)) },
+    };
+  }
   const base = check.optional(check.duration, "backoff.base", value.base);
   const cap = check.optional(
     check.duration,
