@@ -44,6 +44,11 @@ impl Failure {
         Self::of(action, Cause::Call(Box::new(error)))
     }
 
+    /// The failure of a change that has the same effect if it is repeated.
+    pub(crate) fn repeatable(action: impl Into<String>, error: Error) -> Self {
+        Self::new(action, error).if_unknown("it is safe to retry the command")
+    }
+
     pub(crate) fn usage(action: impl Into<String>, message: impl Into<String>) -> Self {
         Self::of(action, Cause::Usage(message.into()))
     }

@@ -46,6 +46,8 @@ struct Request {
     json: Option<Value>,
     #[serde(default)]
     bytes: String,
+    #[serde(default)]
+    compress: bool,
 }
 
 fn emit(event: Value) {
@@ -178,6 +180,9 @@ async fn produce(client: Client) -> Result<(), Box<dyn Error>> {
         }
         if let Some(key) = request.key {
             options = options.idempotency_key(key);
+        }
+        if request.compress {
+            options = options.compress();
         }
         calls.spawn(enqueue(client.clone(), request.number, job, options));
     }

@@ -134,6 +134,8 @@ pub struct RedriveInfo {
     pub group: Option<String>,
     /// Maximum rate of the redrive, if it is limited.
     pub rate: Option<RateLimit>,
+    /// True for a bulk replay. See [`Client::start_replay`].
+    pub replay: bool,
     skipped: Vec<SkippedJobs>,
 }
 
@@ -209,6 +211,7 @@ impl Client {
             begun_at: time(redrive.begun_at),
             ended_at: time(redrive.ended_at),
             stopped: redrive.stopped,
+            replay: redrive.replay,
             skipped: redrive.skipped.into_iter().map(skipped).collect(),
             group: redrive.jobs.map(|jobs| jobs.group).filter(|group| !group.is_empty()),
             rate: redrive.rate.as_ref().map(RateLimit::from_proto),

@@ -270,7 +270,7 @@ impl Client {
     }
 
     /// Returns the count and the log position that it covers.
-    async fn count_ended(&self, jobs: &JobSearch, purgeable: bool) -> Result<(u64, u64)> {
+    pub(crate) async fn count_ended(&self, jobs: &JobSearch, purgeable: bool) -> Result<(u64, u64)> {
         let mut message = v1::CountHistoryRequest {
             jobs: Some(jobs.ended()?),
             page_token: String::new(),

@@ -63,6 +63,7 @@ mod backup;
 mod batches;
 mod client;
 mod cluster;
+mod compression;
 mod connection;
 mod dead;
 mod duration;
@@ -74,6 +75,7 @@ mod jobs;
 mod keys;
 mod kinds;
 mod limits;
+mod operations;
 mod producer;
 mod queues;
 mod schedules;
@@ -95,6 +97,7 @@ pub use crate::events::rules::{EventRule, EventRuleInfo};
 pub use crate::jobs::attempts::{AttemptEnd, AttemptInfo, LogLine};
 pub use crate::jobs::cancel::{CancelGrace, CancelOutcome, Cancelled};
 pub use crate::jobs::definition::{Backoff, Enqueue, Job, OrderingPolicy, RawJob};
+pub use crate::jobs::details::JobDetails;
 pub use crate::jobs::explain::{
     AttemptHolder, Backlog, JobExplanation, LanePosition, LimitCause, LimitWait, OrderingWait, TenantShare,
     UniqueKeyWait, WaitReason, WorkerMatch,
@@ -109,7 +112,7 @@ pub use crate::jobs::states::{JobState, Priority};
 pub use crate::jobs::unique::{OnConflict, Unique, UniqueUntil};
 pub use crate::jobs::views::{JobFailure, JobInfo, JobPage, NextJob, Progress};
 pub use crate::queues::defaults::{JobDefaults, JobOption};
-pub use crate::schedules::views::{PreviewedInstant, ScheduleChange, ScheduleInfo, TickInfo};
+pub use crate::schedules::views::{FinishedRun, PreviewedInstant, ScheduleChange, ScheduleInfo, TickInfo};
 pub use crate::tenants::lifecycle::PurgeReceipt;
 pub use audit::{AuditChecked, AuditInfo, AuditPage, AuditRecord, AuditSearch};
 pub use backup::{ArchiveInfo, BackupInfo, BackupProgress, BackupStatus};
@@ -126,18 +129,20 @@ pub use jobs::{Enqueued, JobHandle, ListJobs};
 pub use keys::{Grant, KeyInfo, Role};
 pub use kinds::{KindInfo, UnroutableJobs};
 pub use limits::{HeldOrder, Limit, LimitInfo, LimitLevel, LimitSelector, LimiterInfo, LimiterState, RateLimit};
+pub use muster_proto::v1 as proto;
+pub use operations::{JobKeys, ReplayPlan};
 pub use queues::QueueInfo;
 pub use schedules::{CatchUp, Overlap, Schedule};
 pub use stats::{Stats, StatsPoint};
 pub use tenants::{NewTenant, Quota, TenantChange, TenantInfo, TenantTotals};
 pub use tonic::Code;
-#[cfg(feature = "log-layer")]
-pub use worker::LogLayer;
 #[cfg(feature = "worker")]
 pub use worker::{
     Context, FetchJobs, FetchedJob, GroupedJob, JobError, RawPayload, Run, StopReason, Worker, WorkerBuilder,
     WorkerStats, shutdown_signal,
 };
+#[cfg(feature = "log-layer")]
+pub use worker::{JobLogFilter, LogLayer};
 pub use workers::WorkerInfo;
 pub use workflows::{
     MemberJob, Need, ParentJob, ParentResult, Workflow, WorkflowCondition, WorkflowInfo, WorkflowRun, WorkflowState,

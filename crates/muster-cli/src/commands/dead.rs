@@ -34,9 +34,9 @@ pub enum Verb {
     },
     /// Run the jobs of a group again, each as a new job with a fresh set of attempts. The redrive continues if this command exits
     Redrive(Redrive),
-    /// List running and recently finished redrives
+    /// List running and recently finished redrives and replays
     Redrives,
-    /// Stop a redrive; jobs that it has already created are not affected
+    /// Stop a redrive or replay; jobs that it has already created are not affected
     Stop {
         /// Redrive id, as shown by `muster dead redrives`
         id: String,
@@ -97,7 +97,7 @@ const ERROR_CHARS: usize = 80;
 pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     match verb {
         Verb::Groups => groups(run).await,
-        Verb::List { group, limit, stale } => jobs::list(run, of(group), limit, stale).await,
+        Verb::List { group, limit, stale } => jobs::list(run, of(group), None, limit, stale).await,
         Verb::Redrive(which) => redrive(run, which).await,
         Verb::Redrives => {
             let redrives = run.client.redrives().await;
@@ -184,7 +184,7 @@ async fn redrive(run: &Run, which: Redrive) -> Result<(), Failure> {
 pub(super) async fn follow(run: &Run, id: &str, blocked_max: Duration) -> Result<RedriveInfo, Failure> {
     // It draws on standard error, and only on a terminal.
     let bar = ProgressBar::no_length().with_finish(indicatif::ProgressFinish::AndClear);
-    if let Ok(style) = ProgressStyle::with_template("{spinner} {human_pos} jobs redriven") {
+    if let Ok(style) = ProgressStyle::with_template("{spinner} {human_pos} jobs enqueued") {
         bar.set_style(style);
     }
     let (mut revived, mut progressed) = (0, Instant::now());
@@ -247,9 +247,14 @@ fn state(redrive: &RedriveInfo) -> &'static str {
     }
 }
 
-fn said(redrive: &RedriveInfo) -> String {
+pub(super) fn said(redrive: &RedriveInfo) -> String {
+    let (noun, verb) = if redrive.replay {
+        ("replay", "replayed")
+    } else {
+        ("redrive", "redriven")
+    };
     let mut text = format!(
-        "redrive {} is {}: {} job(s) redriven",
+        "{noun} {} is {}: {} job(s) {verb}",
         redrive.id,
         state(redrive),
         human::count(redrive.revived)
@@ -263,7 +268,11 @@ fn said(redrive: &RedriveInfo) -> String {
 fn redrive_row(redrive: &RedriveInfo, now: SystemTime) -> Vec<String> {
     vec![
         redrive.id.clone(),
-        redrive.group.clone().unwrap_or_default(),
+        [redrive.group.as_deref(), redrive.replay.then_some("(replay)")]
+            .into_iter()
+            .flatten()
+            .collect::<Vec<_>>()
+            .join(" "),
         human::relative(redrive.begun_at, now),
         state(redrive).to_owned(),
         human::count(redrive.revived),
@@ -272,10 +281,11 @@ fn redrive_row(redrive: &RedriveInfo, now: SystemTime) -> Vec<String> {
     ]
 }
 
-fn redrive_json(redrive: &RedriveInfo) -> Value {
+pub(super) fn redrive_json(redrive: &RedriveInfo) -> Value {
     json!({
         "id": redrive.id,
         "group": redrive.group,
+        "replay": redrive.replay,
         "state": state(redrive).replace(' ', "_"),
         "revived": redrive.revived,
         "not_revived": redrive.not_revived,

@@ -1,12 +1,16 @@
 //! `muster kind …`
 
+use std::time::Duration;
+
 use clap::Subcommand;
 use muster_client::LimitLevel;
 use serde_json::{Value, json};
 
-use crate::commands::{Run, names};
+use crate::commands::pauses::Pauses;
+use crate::commands::{Run, debug, names};
 use crate::failure::Failure;
 use crate::input::defaults::{self, DefaultsArgs};
+use crate::input::parse;
 use crate::output::table;
 use crate::views::kinds;
 
@@ -40,16 +44,40 @@ pub enum Verb {
         #[command(flatten)]
         defaults: Box<DefaultsArgs>,
     },
+    /// Put every job of a kind that starts an attempt into debug mode, for a limited time
+    Debug {
+        /// Kind name
+        kind: String,
+        /// How long debug mode stays on, up to 24h
+        #[arg(long = "for", default_value = "15m", value_parser = parse::duration)]
+        duration: Duration,
+        /// Turn debug mode off
+        #[arg(long, conflicts_with = "duration")]
+        off: bool,
+    },
 }
 
 pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     match verb {
+        Verb::Debug { kind, duration, off } => {
+            debug::kind(run, &kind, if off { Duration::ZERO } else { duration }).await?
+        }
         Verb::List => {
             let failed = |error| Failure::new(format!("list the kinds of tenant {:?}", run.client.tenant()), error);
             let kinds = run.client.kinds().await.map_err(failed)?;
-            let value = kinds.iter().map(kinds::json).collect::<Value>();
-            run.output
-                .rows(value, &kinds::KINDS, kinds.iter().map(kinds::row).collect());
+            let pauses = Pauses::fetch(run, "kind", kinds.iter().any(|kind| kind.paused)).await;
+            let value = kinds
+                .iter()
+                .map(|kind| pauses.json(&kind.name, kinds::json(kind)))
+                .collect::<Value>();
+            run.output.rows(
+                value,
+                &kinds::KINDS,
+                kinds
+                    .iter()
+                    .map(|kind| pauses.row(&kind.name, kinds::row(kind)))
+                    .collect(),
+            );
         }
         Verb::Pause { kind, note } => {
             let action = format!("pause kind {kind:?}");
@@ -78,12 +106,14 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         Verb::Get { kind } => {
             let failed = |error| Failure::new(format!("get kind {kind:?}"), error);
             let found = run.client.get_kind(&kind).await.map_err(failed)?;
+            let pauses = Pauses::fetch(run, "kind", found.paused).await;
             let more = [
+                ("paused", pauses.text(&kind)),
                 ("note", found.note.clone()),
                 ("defaults", defaults::text(&found.defaults)),
             ];
             let page = table::settings(&kinds::KINDS, kinds::row(&found), more);
-            run.output.text(kinds::json(&found), &page);
+            run.output.text(pauses.json(&kind, kinds::json(&found)), &page);
             names::tell_if_unused(run, LimitLevel::Kind, &kind).await;
         }
         Verb::Set { kind, defaults } => {

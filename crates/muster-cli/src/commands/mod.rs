@@ -1,12 +1,14 @@
 //! The client commands, with one module per top-level command.
 
 mod admin;
+mod alerts;
 mod audit;
 mod backup;
 pub(crate) mod batches;
 mod cluster;
 mod context;
 mod dead;
+mod debug;
 pub(crate) mod events;
 mod history;
 pub(crate) mod jobs;
@@ -18,12 +20,17 @@ mod login;
 mod names;
 pub(crate) mod offline;
 mod outbox;
+mod pauses;
 pub(crate) mod queues;
+mod rollouts;
+mod scaling;
 pub(crate) mod schedules;
 mod stats;
 pub(crate) mod tenants;
 mod tls;
 mod top;
+mod usage;
+mod watch_token;
 pub(crate) mod workers;
 pub(crate) mod workflows;
 
@@ -37,13 +44,15 @@ use crate::output::Output;
 
 pub use context::ContextArgs;
 pub use login::{LoginArgs, LogoutArgs};
+pub use scaling::ScalingArgs;
 pub use stats::StatsArgs;
 pub use top::TopArgs;
+pub use usage::UsageArgs;
 
 /// The client commands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Enqueue, inspect, cancel and redrive jobs
+    /// Enqueue, inspect, cancel, redrive and replay jobs
     Job(JobArgs),
     /// List dead jobs grouped by error, and redrive or delete a group
     Dead(DeadArgs),
@@ -79,8 +88,16 @@ pub enum Command {
     Worker(WorkerArgs),
     /// Create, list, verify, restore and prune backups
     Backup(BackupArgs),
-    /// Chart throughput, failures and wait times for the last day
+    /// Chart throughput, failures and wait times, or break them down by tenant, queue or kind
     Stats(StatsArgs),
+    /// Show how many workers are needed to keep waits under a target
+    Scaling(ScalingArgs),
+    /// Manage alert rules and list firing alerts
+    Alert(AlertArgs),
+    /// Report usage, cost and waste, and set prices
+    Usage(UsageArgs),
+    /// Send a share of jobs to a new worker build, then promote it or roll it back
+    Rollout(RolloutArgs),
     /// Show a live view of problems, queues, jobs, workers and tenants
     Top(TopArgs),
     /// Manage named connection settings for clusters
@@ -215,6 +232,17 @@ noun!(
     keyring
 );
 
+noun!(
+    /// `muster alert …`
+    AlertArgs,
+    alerts
+);
+noun!(
+    /// `muster rollout …`
+    RolloutArgs,
+    rollouts
+);
+
 /// For reads.
 #[derive(Args, Clone, Copy, Debug)]
 pub struct Stale {
@@ -265,6 +293,10 @@ pub(crate) async fn run(command: Command, mut root: clap::Command) -> u8 {
         Command::Login(args) => args.global.clone(),
         Command::Logout(args) => args.global.clone(),
         Command::Stats(args) => args.global.clone(),
+        Command::Scaling(args) => args.global.clone(),
+        Command::Alert(args) => args.global.clone(),
+        Command::Usage(args) => args.global.clone(),
+        Command::Rollout(args) => args.global.clone(),
         Command::Top(args) => args.global.clone(),
         Command::Completion { .. } | Command::Context(_) => return exit::OK,
     };
@@ -319,6 +351,10 @@ async fn call(command: Command, global: Global) -> Result<(), Failure> {
         Command::Worker(args) => workers::run(&run, args.verb).await,
         Command::Backup(args) => backup::run(&run, args.verb).await,
         Command::Stats(args) => stats::run(&run, &args).await,
+        Command::Scaling(args) => scaling::run(&run, args).await,
+        Command::Alert(args) => alerts::run(&run, args.verb).await,
+        Command::Usage(args) => usage::run(&run, args).await,
+        Command::Rollout(args) => rollouts::run(&run, args.verb).await,
         Command::Top(args) => top::run(&run, &args).await,
         Command::Admin(_)
         | Command::Completion { .. }
@@ -525,6 +561,32 @@ mod tests {
             "outbox schema --table app.outbox --tenant shop",
             "outbox relay --database postgres://app@db/shop --metrics 127.0.0.1:7301",
             "outbox retry --database postgres://app@db/shop --reason OUTCOME_UNKNOWN",
+            "stats --by tenant,queue,kind --since 30d --all-tenants",
+            "stats --kind send --from 2d --to 2026-01-31T08:00:00Z",
+            "scaling --queue mail --target-wait 30s --slots-per-worker 8",
+            "alert set errors --failure-rate 20% --min-attempts 10 --window 10m --per queue --webhook a --webhook b",
+            "alert set nightly --schedule --notify-kind page --notify-queue ops",
+            "alert set nightly --schedule report",
+            "alert list --firing --all-tenants",
+            "alert silence errors --for 1h --note deploy",
+            "job debug 0190a5d2-0000-7000-8000-000000000001",
+            "kind debug send --for 5m",
+            "kind debug send --off",
+            "job enqueue mail --debug --compress --backoff list:1s,10s,5m",
+            "job list --idempotency-key k --id-suffix abcdef --origin replay",
+            "job watch-token 0190a5d2-0000-7000-8000-000000000001 --ttl 5m --allow-cancel",
+            "batch watch-token 0190a5d2-0000-7000-8000-000000000001",
+            "workflow watch-token 0190a5d2-0000-7000-8000-000000000001",
+            "usage --from 2026-01-01 --by tenant,day --csv",
+            "usage waste --all-tenants -o json",
+            "usage set-prices --currency EUR --slot-hour 0.05",
+            "tenant history-quota shop 2GiB",
+            "rollout start --kind send --build v2 --percent 10 --all-tenants --for-tenant shop",
+            "rollout set --queue mail --percent 50",
+            "rollout rollback --kind send",
+            "job replay 0190a5d2-0000-7000-8000-000000000001",
+            "job replay --kind send --ended-after 2h --rate 5/s --limit 10 --yes",
+            "worker run send --build v2 -- cat",
             "completion fish",
         ];
         for line in lines {
@@ -622,6 +684,24 @@ mod tests {
             "key revoke",
             "outbox schema --table a;b",
             "outbox discard --database postgres://app@db/shop",
+            "stats --since 1h --from 2d",
+            "stats --by day",
+            "alert set errors",
+            "alert set errors --backlog 5 --latency 1m",
+            "alert set errors --backlog 5 --min-attempts 3",
+            "alert set errors --backlog 5 --notify-queue ops",
+            "alert silence errors",
+            "kind debug send --for 5m --off",
+            "job enqueue mail --backoff list:",
+            "usage set-prices",
+            "usage set-prices --slot-hour NaN",
+            "rollout start --kind send",
+            "rollout start --kind send --queue mail --build v2",
+            "rollout set --kind send --for-tenant shop",
+            "job replay",
+            "job replay --yes",
+            "job replay 0190a5d2-0000-7000-8000-000000000001 --dry-run",
+            "job replay 0190a5d2-0000-7000-8000-000000000001 --kind send",
             "completion tcsh",
             "top --every 0s",
             "context set",
@@ -679,6 +759,8 @@ mod tests {
                 "1 to 1000000000",
             ),
             ("history set --disk-percent 91", "--disk-percent", "1 to 90"),
+            ("usage set-prices --slot-hour -0.5", "--slot-hour", "0 to 1,000,000,000"),
+            ("rollout set --kind send --percent -1", "--percent", "0 to 100"),
             ("job enqueue mail --cost -1", "--cost", "1..=1000000"),
             ("job enqueue mail --slots -1", "--slots", "1..=256"),
         ];

@@ -5,6 +5,7 @@ use muster_client::LimitLevel;
 use muster_server::ranges;
 use serde_json::{Value, json};
 
+use crate::commands::pauses::Pauses;
 use crate::commands::{Run, Stale, names};
 use crate::failure::Failure;
 use crate::input::defaults::{self, DefaultsArgs};
@@ -82,8 +83,15 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             } else {
                 (run.client.queues().await.map_err(failed)?, None)
             };
-            let value = queues.iter().map(queues::json).collect::<Value>();
-            let rows = queues.iter().map(queues::row).collect();
+            let pauses = Pauses::fetch(run, "queue", stale.is_none() && queues.iter().any(|queue| queue.paused)).await;
+            let value = queues
+                .iter()
+                .map(|queue| pauses.json(&queue.name, queues::json(queue)))
+                .collect::<Value>();
+            let rows = queues
+                .iter()
+                .map(|queue| pauses.row(&queue.name, queues::row(queue)))
+                .collect();
             run.output.rows_of(value, &queues::HEADINGS, rows, stale.as_ref());
         }
         Verb::Pause { queue, note } => {
@@ -126,13 +134,15 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         Verb::Get { queue } => {
             let failed = |error| Failure::new(format!("get queue {queue:?}"), error);
             let found = run.client.get_queue(&queue).await.map_err(failed)?;
+            let pauses = Pauses::fetch(run, "queue", found.paused).await;
             let more = [
+                ("paused", pauses.text(&queue)),
                 ("unroutable", found.unroutable.to_string()),
                 ("note", found.note.clone()),
                 ("defaults", defaults::text(&found.defaults)),
             ];
             let page = table::settings(&queues::HEADINGS, queues::row(&found), more);
-            run.output.text(queues::json(&found), &page);
+            run.output.text(pauses.json(&queue, queues::json(&found)), &page);
             names::tell_if_unused(run, LimitLevel::Queue, &queue).await;
         }
         Verb::Set { queue, defaults } => {

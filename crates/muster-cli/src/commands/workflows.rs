@@ -9,8 +9,8 @@ use muster_client::{JobId, Need, Workflow, WorkflowCondition};
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::commands::Run;
 use crate::commands::jobs::{EnqueueArgs, template};
+use crate::commands::{Run, watch_token};
 use crate::failure::Failure;
 use crate::input::options_file::{Key, Options, Source, in_file_terms, scalar};
 use crate::input::parse;
@@ -57,6 +57,8 @@ pub enum Verb {
         /// Workflow id
         id: JobId,
     },
+    /// Create a token with which a browser can watch the progress of one workflow
+    WatchToken(watch_token::TokenArgs),
 }
 
 #[derive(Debug, Deserialize)]
@@ -135,6 +137,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     let (client, now) = (&run.client, SystemTime::now());
     let safe = "it is safe to retry the command";
     match verb {
+        Verb::WatchToken(args) => watch_token::run(run, args, |request| &mut request.workflow_id).await?,
         Verb::Run { file, id } => {
             let text = muster_text::file::read(&file).map_err(|error| unreadable(&file, error))?;
             let id = id.unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Parses and formats retry backoff policies: `10s`, `linear:2s:1m`, `exponential:2s:1h:20%`.
+//! Parses and formats retry backoff policies: `10s`, `linear:2s:1m`, `exponential:2s:1h:20%`, `list:1s,10s,5m`.
 
 use std::time::Duration;
 
@@ -11,11 +11,36 @@ use crate::output::json::millis;
 /// The cluster's default.
 const JITTER_PERCENT: u32 = 20;
 
+/// The backoff of a job, which can also be a list of delays.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum JobBackoff {
+    Policy(Backoff),
+    List(Vec<Duration>),
+}
+
+pub(crate) fn parse_for_job(text: &str) -> Result<JobBackoff, String> {
+    let Some(delays) = text.strip_prefix("list:") else {
+        return parse(text).map(JobBackoff::Policy);
+    };
+    let delays = delays.split(',').map(duration::parse).collect::<Result<_, _>>();
+    delays
+        .map(JobBackoff::List)
+        .map_err(|_| format!("{text:?} is not a list of delays like list:1s,10s,5m"))
+}
+
+pub(crate) fn show_list(delays: &[Duration]) -> String {
+    format!(
+        "list:{}",
+        delays.iter().copied().map(duration::show).collect::<Vec<_>>().join(",")
+    )
+}
+
 pub(crate) fn parse(text: &str) -> Result<Backoff, String> {
     let wrong = || format!("{text:?} is not a backoff like 10s, linear:2s:1m or exponential:2s:1h:20%");
     let time = |part: &str| duration::parse(part).map_err(|_| wrong());
     let parts: Vec<&str> = text.split(':').collect();
     match parts[..] {
+        ["list", _] => Err("the command line accepts a list of delays only for jobs, not as a default".to_owned()),
         [delay] => time(delay).map(Backoff::Fixed),
         ["linear", base, cap] => Ok(Backoff::Linear {
             base: time(base)?,
@@ -80,6 +105,16 @@ pub(crate) fn json(backoff: Backoff) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_job_accepts_a_list_of_delays() {
+        let delays = [1, 10, 300].map(Duration::from_secs);
+        assert_eq!(parse_for_job("list:1s,10s,5m"), Ok(JobBackoff::List(delays.into())));
+        assert_eq!(show_list(&delays), "list:1s,10s,5m");
+        for invalid in ["list:", "list:1s,", "list:5"] {
+            assert!(parse_for_job(invalid).is_err(), "{invalid}");
+        }
+    }
 
     #[test]
     fn waits_are_read_as_they_are_written() {

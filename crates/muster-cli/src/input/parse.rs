@@ -97,6 +97,14 @@ pub(crate) fn tag(text: &str) -> Result<String, String> {
     Ok(text.trim().to_owned())
 }
 
+/// A whole percentage, with or without the percent sign.
+pub(crate) fn percent(text: &str) -> Result<u32, String> {
+    let number = text.strip_suffix('%').unwrap_or(text).parse().ok();
+    number
+        .filter(|number| *number <= 100)
+        .ok_or_else(|| format!("{text:?} is not a whole percentage from 0 to 100"))
+}
+
 /// A state after which a job can be redriven.
 pub(crate) fn revivable(text: &str) -> Result<JobState, String> {
     match text.parse() {

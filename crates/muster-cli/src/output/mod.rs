@@ -3,6 +3,7 @@
 pub(crate) mod human;
 pub(crate) mod json;
 pub(crate) mod lines;
+pub(crate) mod message;
 pub(crate) mod table;
 
 use std::io::IsTerminal;

@@ -56,7 +56,11 @@ pub(crate) fn unroutable_row(group: &UnroutableJobs) -> Vec<String> {
         group.slots.to_string(),
         human::count(group.jobs),
         human::duration(group.oldest_wait),
-        explain::lacking(&group.workers).to_owned(),
+        match explain::lacking(&group.workers) {
+            // Every worker has one slot, so only a rollout can have excluded the remaining workers.
+            "slots" if group.slots <= 1 => "build".to_owned(),
+            lacking => lacking.to_owned(),
+        },
     ]
 }
 

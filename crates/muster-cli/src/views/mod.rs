@@ -1,5 +1,6 @@
 //! Formats the objects of each feature as tables, pages and JSON.
 
+pub(crate) mod alerts;
 pub(crate) mod batches;
 pub(crate) mod cluster;
 pub(crate) mod events;
@@ -7,8 +8,11 @@ pub(crate) mod jobs;
 pub(crate) mod kinds;
 pub(crate) mod limits;
 pub(crate) mod queues;
+pub(crate) mod rollouts;
 pub(crate) mod schedules;
 pub(crate) mod stats;
+pub(crate) mod stats_groups;
 pub(crate) mod tenants;
+pub(crate) mod usage;
 pub(crate) mod workers;
 pub(crate) mod workflows;

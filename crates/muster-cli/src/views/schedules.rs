@@ -3,12 +3,12 @@
 use std::fmt::Write;
 use std::time::SystemTime;
 
-use muster_client::{ScheduleInfo, TickInfo};
+use muster_client::{FinishedRun, ScheduleInfo, TickInfo};
 
 use crate::output::human;
 use crate::output::json;
 
-pub(crate) const HEADINGS: [&str; 6] = ["SCHEDULE", "TIMES", "ZONE", "NEXT", "KIND", "NOTE"];
+pub(crate) const HEADINGS: [&str; 7] = ["SCHEDULE", "TIMES", "ZONE", "NEXT", "KIND", "LAST RUN", "NOTE"];
 
 pub(crate) fn row(schedule: &ScheduleInfo, now: SystemTime) -> Vec<String> {
     vec![
@@ -17,8 +17,16 @@ pub(crate) fn row(schedule: &ScheduleInfo, now: SystemTime) -> Vec<String> {
         schedule.zone.clone(),
         next(schedule, now),
         schedule.kind.clone(),
+        schedule
+            .last_run
+            .as_ref()
+            .map_or_else(|| "-".to_owned(), |run| outcome(run, now)),
         human::shorten(&schedule.note, 40),
     ]
+}
+
+fn outcome(run: &FinishedRun, now: SystemTime) -> String {
+    format!("{} {}", run.state, human::relative(run.at, now))
 }
 
 /// Its pattern, or its interval.
@@ -65,6 +73,13 @@ pub(crate) fn page(schedule: &ScheduleInfo, now: SystemTime) -> String {
     line("queue", Some(schedule.queue.clone()));
     line("paused", schedule.paused.then(|| format!("yes: {}", schedule.note)));
     line("next", instant(schedule.next).or_else(|| Some(next(schedule, now))));
+    line(
+        "last run",
+        schedule
+            .last_run
+            .as_ref()
+            .map(|run| format!("{}, job {}", outcome(run, now), run.job_id)),
+    );
     line("unfinished", Some(schedule.live.join(", ")));
     line(
         "waiting",

@@ -101,6 +101,8 @@ pub struct AttemptInfo {
     pub fence: u64,
     /// Name of the worker. `None` if the name was not recorded, as for jobs that finished under release 0.1.
     pub worker: Option<String>,
+    /// Build ID of the worker, if it reported one.
+    pub build: Option<String>,
     /// ID of the node that held the worker's session.
     pub node_id: Option<u64>,
     /// Time at which the attempt started.
@@ -130,6 +132,7 @@ impl From<v1::Attempt> for AttemptInfo {
             number: attempt.number,
             fence: attempt.fence,
             worker: (!attempt.worker.is_empty()).then_some(attempt.worker),
+            build: (!attempt.build.is_empty()).then_some(attempt.build),
             node_id: (attempt.node_id != 0).then_some(attempt.node_id),
             started_at: time(attempt.started_at),
             ended_at: time(attempt.ended_at),

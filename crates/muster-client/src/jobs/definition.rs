@@ -8,10 +8,12 @@ use muster_proto::v1;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::compression;
 use crate::duration::{length, optional};
 use crate::encryption::marker;
 use crate::error::{Error, Result};
 use crate::events::WaitFor;
+use crate::jobs::details::DEBUG;
 use crate::jobs::id::{JobId, id_text};
 use crate::jobs::states::Priority;
 use crate::jobs::unique::{OnConflict, UniqueOptions, UniqueUntil};
@@ -187,6 +189,30 @@ pub enum OrderingPolicy {
     Strict,
 }
 
+/// A [`Backoff`], or a list of delays, which that exhaustive enum cannot represent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum RetryDelays {
+    Policy(Backoff),
+    List(Vec<Duration>),
+}
+
+impl RetryDelays {
+    fn into_proto(self) -> Result<v1::Backoff> {
+        match self {
+            Self::Policy(backoff) => backoff.to_proto(),
+            Self::List(delays) => {
+                let delays = delays
+                    .into_iter()
+                    .map(|delay| length("backoff_list", delay))
+                    .collect::<Result<_>>()?;
+                Ok(v1::Backoff {
+                    policy: Some(v1::backoff::Policy::List(v1::ListBackoff { delays })),
+                })
+            }
+        }
+    }
+}
+
 /// When a job may start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Start {
@@ -216,7 +242,8 @@ pub struct Enqueue {
     idempotency_key: Option<String>,
     max_attempts: Option<u32>,
     max_crashes: Option<u32>,
-    backoff: Option<Backoff>,
+    backoff: Option<RetryDelays>,
+    compress: bool,
     attempt_timeout: Option<Duration>,
     expires_in: Option<Duration>,
     required_labels: HashMap<String, String>,
@@ -304,7 +331,28 @@ impl Enqueue {
 
     /// Sets the policy for the delay between a failed attempt and the next attempt.
     pub fn backoff(mut self, backoff: Backoff) -> Self {
-        self.backoff = Some(backoff);
+        self.backoff = Some(RetryDelays::Policy(backoff));
+        self
+    }
+
+    /// Sets the delay after each failure, as 1 to 100 delays of at most 31 days. The last delay repeats. Replaces
+    /// [`Self::backoff`].
+    pub fn backoff_list(mut self, delays: impl IntoIterator<Item = Duration>) -> Self {
+        self.backoff = Some(RetryDelays::List(delays.into_iter().collect()));
+        self
+    }
+
+    /// Compresses the payload with Zstandard if that makes it smaller. The payload can have up to 64 MiB before
+    /// compression. Workers of release 0.2 cannot decompress it.
+    pub fn compress(mut self) -> Self {
+        self.compress = true;
+        self
+    }
+
+    /// Enqueues the job in debug mode, in which workers capture debug-level log lines and the job is retained for at least
+    /// 7 days.
+    pub fn debug(mut self) -> Self {
+        self.metadata.insert(DEBUG.to_owned(), "true".to_owned());
         self
     }
 
@@ -538,6 +586,7 @@ impl Enqueue {
             max_attempts: self.max_attempts.or(defaults.max_attempts),
             max_crashes: self.max_crashes.or(defaults.max_crashes),
             backoff: self.backoff.or(defaults.backoff),
+            compress: self.compress || defaults.compress,
             attempt_timeout: self.attempt_timeout.or(defaults.attempt_timeout),
             expires_in: self.expires_in.or(defaults.expires_in),
             required_labels,
@@ -564,8 +613,11 @@ impl Enqueue {
         kind: String,
         queue: &str,
         schema_version: u32,
-        payload: v1::Payload,
+        mut payload: v1::Payload,
     ) -> Result<(JobId, v1::JobSpec)> {
+        if self.compress {
+            compression::compress(&mut payload);
+        }
         let id = self.id.unwrap_or_default();
         let (run_at, delay) = match self.start {
             Some(Start::At(at)) => (Some(at.into()), None),
@@ -597,7 +649,7 @@ impl Enqueue {
             idempotency_key: text("idempotency_key", self.idempotency_key)?,
             max_attempts: number("max_attempts", self.max_attempts)?,
             max_crashes: number("max_crashes", self.max_crashes)?,
-            backoff: self.backoff.map(Backoff::to_proto).transpose()?,
+            backoff: self.backoff.map(RetryDelays::into_proto).transpose()?,
             attempt_timeout: optional("attempt_timeout", self.attempt_timeout)?,
             expires_in: optional("expires_in", self.expires_in)?,
             required_labels: self.required_labels,

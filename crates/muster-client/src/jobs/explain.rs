@@ -57,6 +57,11 @@ pub enum WaitReason {
     Ordering(OrderingWait),
     /// No connected worker accepts the job. [`JobExplanation::workers`] shows which requirement is not met.
     NoWorker,
+    /// The only workers that meet the job's requirements have a build that a rollout excludes.
+    OtherBuild {
+        /// Number of excluded workers.
+        workers: u64,
+    },
     /// The job's queue or kind is paused.
     Paused {
         /// Either [`LimitLevel::Queue`] or [`LimitLevel::Kind`].
@@ -351,9 +356,14 @@ fn some(text: String) -> Option<String> {
 }
 
 fn explanation(job: JobInfo, answer: v1::ExplainJobResponse) -> JobExplanation {
+    let excluded = answer.workers.map_or(0, |workers| workers.other_build);
+    let reason = |reason| match WaitReason::from_proto(reason) {
+        WaitReason::NoWorker if excluded > 0 => WaitReason::OtherBuild { workers: excluded },
+        other => other,
+    };
     JobExplanation {
         job,
-        reasons: answer.reasons.into_iter().map(WaitReason::from_proto).collect(),
+        reasons: answer.reasons.into_iter().map(reason).collect(),
         holder: answer.holder.map(session),
         position: answer.position.map(|position| LanePosition {
             before: position.before,

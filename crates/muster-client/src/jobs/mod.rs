@@ -3,6 +3,7 @@
 pub(crate) mod attempts;
 pub(crate) mod cancel;
 pub(crate) mod definition;
+pub(crate) mod details;
 pub(crate) mod explain;
 pub(crate) mod id;
 pub(crate) mod new_job;
@@ -369,7 +370,7 @@ impl Client {
     }
 
     /// A job as the cluster tells it, decrypted as far as this client has the keys.
-    fn job_info(&self, mut job: v1::Job) -> JobInfo {
+    pub(crate) fn job_info(&self, mut job: v1::Job) -> JobInfo {
         self.codec().open_job(&mut job);
         JobInfo::from(job)
     }

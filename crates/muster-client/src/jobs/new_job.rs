@@ -32,6 +32,14 @@ impl NewJob {
         })
     }
 
+    /// Compresses the payload, as [`Enqueue::compress`] does.
+    pub fn compress(mut self) -> Self {
+        if let Some(payload) = &mut self.spec.payload {
+            crate::compression::compress(payload);
+        }
+        self
+    }
+
     /// As it is sent where the cluster gives it an id, and refuses one of the caller. `call`: what a repeat has in common with the first call.
     pub(crate) fn sealed_in(self, codec: &Codec, tenant: &str, call: &str) -> Result<v1::JobSpec> {
         let mut spec = self.spec;

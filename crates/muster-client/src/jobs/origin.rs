@@ -27,6 +27,10 @@ pub enum Origin {
     Callback,
     /// The job was created by an event rule.
     Event,
+    /// The job was created by replaying a finished job.
+    Replay,
+    /// The job is the notification of an alert rule.
+    Alert,
 }
 
 impl Origin {
@@ -40,6 +44,8 @@ impl Origin {
             Self::Parent => "parent",
             Self::Callback => "callback",
             Self::Event => "event",
+            Self::Replay => "replay",
+            Self::Alert => "alert",
         }
     }
 
@@ -51,6 +57,8 @@ impl Origin {
             Ok(v1::JobOrigin::Parent) => Self::Parent,
             Ok(v1::JobOrigin::Callback) => Self::Callback,
             Ok(v1::JobOrigin::Event) => Self::Event,
+            Ok(v1::JobOrigin::Replay) => Self::Replay,
+            Ok(v1::JobOrigin::Alert) => Self::Alert,
             _ => Self::Api,
         }
     }

@@ -67,6 +67,21 @@ pub struct ScheduleInfo {
     pub waiting: u32,
     /// Outcomes of recent ticks, newest first. Empty in lists.
     pub ticks: Vec<TickInfo>,
+    /// The run that finished most recently.
+    pub last_run: Option<FinishedRun>,
+}
+
+/// A finished job of a schedule, or the redrive of such a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct FinishedRun {
+    /// ID of the job.
+    pub job_id: String,
+    /// The job's terminal state.
+    pub state: JobState,
+    /// Time at which the job finished.
+    #[serde(serialize_with = "rfc3339")]
+    pub at: Option<SystemTime>,
 }
 
 /// The outcome of one tick, or of several consecutive ticks that had the same outcome and created no job.
@@ -155,6 +170,11 @@ impl From<v1::Schedule> for ScheduleInfo {
             live: schedule.live,
             waiting: schedule.waiting,
             ticks: schedule.ticks.into_iter().map(TickInfo::from).collect(),
+            last_run: schedule.last_run.map(|run| FinishedRun {
+                job_id: run.job_id,
+                state: JobState::from_proto(run.state),
+                at: time(run.at),
+            }),
         }
     }
 }

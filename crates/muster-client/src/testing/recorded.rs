@@ -54,7 +54,12 @@ impl RecordedJob {
             tenant: set(spec.tenant).unwrap_or_else(|| tenant.to_owned()),
             queue: spec.queue,
             kind: spec.kind,
-            payload: spec.payload.unwrap_or_default().data,
+            payload: spec
+                .payload
+                .map(|payload| {
+                    crate::compression::decode(payload.data.clone(), payload.encoding()).unwrap_or(payload.data)
+                })
+                .unwrap_or_default(),
             priority: (spec.priority != 0).then(|| Priority::from_proto(spec.priority)),
             delay: spec.delay.and_then(|delay| delay.try_into().ok()),
             run_at: time(spec.run_at),

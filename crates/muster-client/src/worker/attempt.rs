@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use muster_proto::v1;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tracing::Instrument;
@@ -14,6 +15,7 @@ use super::context::Context;
 use super::failure::JobError;
 use super::handler::{RawPayload, Registered};
 use super::stats::{Counters, add};
+use crate::compression;
 use crate::encryption::codec::{Codec, Encrypted};
 
 /// An attempt that ended. `None`: it was dropped.
@@ -47,7 +49,7 @@ impl Drop for Slot {
 /// Begins an attempt. `None`: it blocks a thread and cannot be dropped midway.
 pub(super) fn begin(
     handler: Arc<Registered>,
-    payload: RawPayload,
+    payload: v1::Payload,
     codec: Codec,
     context: Context,
     counters: Arc<Counters>,
@@ -69,6 +71,7 @@ pub(super) fn begin(
             if let Some(key) = own.event().and_then(|event| event.payload_key()) {
                 return Err(Encrypted::NoKey { key: key.to_owned() }.into());
             }
+            let encoding = payload.encoding();
             let (data, content_type) = codec.open_job_payload(
                 own.tenant(),
                 own.kind(),
@@ -76,6 +79,9 @@ pub(super) fn begin(
                 payload.data,
                 payload.content_type,
             )?;
+            let data = compression::decode(data, encoding).map_err(|error| {
+                JobError::retry(format!("cannot decompress the payload: {error}")).with_class("Decode")
+            })?;
             handler.run(RawPayload { data, content_type }, own).await
         };
         slot.end(caught(&context, &counters, run).await);

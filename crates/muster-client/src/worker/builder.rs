@@ -27,6 +27,8 @@ use crate::jobs::definition::Job;
 /// The protocol's bounds.
 const NAME_BYTES_MAX: usize = 128;
 const LABELS_MAX: usize = 16;
+/// The label that holds the build ID.
+const BUILD_LABEL: &str = "muster.build";
 /// A job that waits for others counts as running.
 const LINGER_MAX: Duration = Duration::from_mins(1);
 /// Orchestrators give a process 30 s to end.
@@ -78,7 +80,11 @@ impl Worker {
             name: format!("worker-{}", std::process::id()),
             tenants: Vec::new(),
             queues: Vec::new(),
-            labels: HashMap::new(),
+            labels: std::env::var("MUSTER_BUILD")
+                .into_iter()
+                .filter(|id| !id.is_empty())
+                .map(|id| (BUILD_LABEL.to_owned(), id))
+                .collect(),
             handlers: Vec::new(),
             hooks: Vec::new(),
             state: State::default(),
@@ -156,6 +162,12 @@ impl WorkerBuilder {
     pub fn label(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.labels.insert(key.into(), value.into());
         self
+    }
+
+    /// Sets the ID of the worker's build, by which rollouts route jobs. Defaults to the environment variable `MUSTER_BUILD`.
+    /// The ID is reported in the label `muster.build`.
+    pub fn build_id(self, id: impl Into<String>) -> Self {
+        self.label(BUILD_LABEL, id)
     }
 
     /// Sets the maximum number of jobs that run concurrently, from 1 to 10,000. Defaults to 16.

@@ -21,6 +21,7 @@ use super::step::Steps;
 use crate::client::Client;
 use crate::duration::after;
 use crate::events::ReceivedEvent;
+use crate::jobs::details::{DEBUG, REPLAY_OF};
 use crate::jobs::id::JobId;
 use crate::jobs::views::time;
 use crate::workflows::ParentResult;
@@ -202,6 +203,22 @@ impl Context {
     /// Returns the metadata with which the job was enqueued.
     pub fn metadata(&self) -> &HashMap<String, String> {
         &self.inner.metadata
+    }
+
+    /// Returns the ID of the original job if this job is a replay. A handler can use it to skip side effects that must not
+    /// be repeated.
+    pub fn replay_of(&self) -> Option<JobId> {
+        self.inner.metadata.get(REPLAY_OF)?.parse().ok()
+    }
+
+    /// Returns true if this job is a replay of a finished job.
+    pub fn is_replay(&self) -> bool {
+        self.inner.metadata.contains_key(REPLAY_OF)
+    }
+
+    /// Returns true if the job is in debug mode.
+    pub fn is_debug(&self) -> bool {
+        self.inner.metadata.get(DEBUG).is_some_and(|value| value == "true")
     }
 
     /// Returns the time of the schedule tick that created the job, regardless of how late the job runs. A nightly

@@ -117,6 +117,7 @@ impl Client {
     fn fetched(&self, mut job: v1::LeasedJob) -> FetchedJob {
         let checkpoint = secret::open_checkpoint(self.codec(), &mut job);
         let payload = job.payload.unwrap_or_default();
+        let encoding = payload.encoding();
         let (data, content_type) = (payload.data, payload.content_type);
         let opened = self.codec().open_job_payload(
             &job.tenant,
@@ -125,7 +126,14 @@ impl Client {
             data.clone(),
             content_type.clone(),
         );
-        let (payload, content_type) = opened.unwrap_or((data, content_type));
+        let (payload, content_type) = match opened {
+            Ok((plain, content_type)) => match crate::compression::decode(plain.clone(), encoding) {
+                Ok(decoded) => (decoded, content_type),
+                // The media type tells the caller that the data is still compressed.
+                Err(_) => (plain, "application/zstd".to_owned()),
+            },
+            Err(_) => (data, content_type),
+        };
         let length = |length: Option<prost_types::Duration>| Duration::try_from(length?).ok();
         let parent = |parent| ParentResult::opened(parent, &job.tenant, self.codec());
         FetchedJob {

@@ -10,7 +10,6 @@ use super::attempt;
 use super::builder::{Handlers, Worker, find_handler};
 use super::context::Context;
 use super::failure::JobError;
-use super::handler::RawPayload;
 use super::state::State;
 use crate::client::Client;
 use crate::jobs::id::JobId;
@@ -37,14 +36,13 @@ impl InlineWorker {
         id: JobId,
         mut job: v1::LeasedJob,
     ) -> Result<(Bytes, Vec<v1::JobSpec>), JobError> {
-        let v1::Payload { data, content_type, .. } = job.payload.take().unwrap_or_default();
+        let payload = job.payload.take().unwrap_or_default();
         let codec = client.codec().clone();
         let context = Context::new(id, job, Arc::clone(&self.state), Arc::default(), client);
         let Some(handler) = find_handler(&self.handlers, &context) else {
             return Err(JobError::retry(format!("no handler for kind {:?}", context.kind())).with_class("NoHandler"));
         };
         let (sender, mut ended) = mpsc::unbounded_channel();
-        let payload = RawPayload { data, content_type };
         attempt::begin(handler, payload, codec, context.clone(), Arc::default(), sender);
         let result = ended.recv().await.and_then(|ended| ended.result);
         let result = result.unwrap_or_else(|| Err(JobError::retry("the runtime is shutting down")))?;

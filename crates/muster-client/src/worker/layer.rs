@@ -3,8 +3,10 @@
 use std::fmt::{self, Write as _};
 
 use tracing::field::{Field, Visit};
-use tracing::{Event, Span, Subscriber};
-use tracing_subscriber::layer::{self, Layer};
+use tracing::level_filters::LevelFilter;
+use tracing::subscriber::Interest;
+use tracing::{Event, Level, Metadata, Span, Subscriber};
+use tracing_subscriber::layer::{self, Filter, Layer};
 use tracing_subscriber::registry::{LookupSpan, Registry};
 
 use super::context::Context;
@@ -12,13 +14,12 @@ use super::context::Context;
 /// A `tracing` layer that stores each handler's events in the log of its attempt, as [`Context::log`] does.
 ///
 /// ```
-/// use muster_client::LogLayer;
-/// use tracing_subscriber::filter::LevelFilter;
+/// use muster_client::{JobLogFilter, LogLayer};
 /// use tracing_subscriber::prelude::*;
 ///
 /// let subscriber = tracing_subscriber::registry()
 ///     .with(tracing_subscriber::fmt::layer())
-///     .with(LogLayer::new().with_filter(LevelFilter::INFO));
+///     .with(LogLayer::new().with_filter(JobLogFilter::new()));
 /// # drop(subscriber);
 /// ```
 ///
@@ -33,6 +34,45 @@ impl LogLayer {
     /// Creates the layer. Add it to the application's subscriber.
     pub fn new() -> Self {
         Self
+    }
+}
+
+/// A filter for [`LogLayer`] that passes events at `INFO` and above, and also `DEBUG` events of jobs in debug mode.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct JobLogFilter;
+
+impl JobLogFilter {
+    /// Creates the filter. Pass it to the layer's `with_filter` method.
+    pub fn new() -> Self {
+        Self
+    }
+}
+
+impl<S: Subscriber + for<'a> LookupSpan<'a>> Filter<S> for JobLogFilter {
+    fn enabled(&self, metadata: &Metadata<'_>, context: &layer::Context<'_, S>) -> bool {
+        if *metadata.level() != Level::DEBUG {
+            return *metadata.level() <= Level::INFO;
+        }
+        context.lookup_current().is_some_and(|current| {
+            current.scope().any(|span| {
+                span.extensions()
+                    .get::<Attempt>()
+                    .is_some_and(|attempt| attempt.0.is_debug())
+            })
+        })
+    }
+
+    fn callsite_enabled(&self, metadata: &'static Metadata<'static>) -> Interest {
+        match *metadata.level() {
+            Level::TRACE => Interest::never(),
+            Level::DEBUG => Interest::sometimes(),
+            _ => Interest::always(),
+        }
+    }
+
+    fn max_level_hint(&self) -> Option<LevelFilter> {
+        Some(LevelFilter::DEBUG)
     }
 }
 

@@ -48,7 +48,7 @@ pub use group::GroupedJob;
 pub use handler::{RawPayload, Run};
 pub(crate) use inline::InlineWorker;
 #[cfg(feature = "log-layer")]
-pub use layer::LogLayer;
+pub use layer::{JobLogFilter, LogLayer};
 pub use signal::shutdown_signal;
 pub use stats::WorkerStats;
 pub use test_context::TestContext;

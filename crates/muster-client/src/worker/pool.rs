@@ -15,7 +15,6 @@ use super::builder::{Handlers, find_handler};
 use super::children::spec_bytes;
 use super::context::{Context, StopReason};
 use super::failure::JobError;
-use super::handler::RawPayload;
 use super::notes::Notes;
 use super::state::State;
 use super::stats::{Counters, add};
@@ -32,7 +31,7 @@ const REPORT_BYTES_MAX: usize = 8 << 20;
 /// A job that came before there was a free slot for it, or while an earlier attempt of it has yet to end.
 struct Waiting {
     context: Context,
-    payload: RawPayload,
+    payload: v1::Payload,
     session: u64,
     slots: u32,
 }
@@ -280,10 +279,7 @@ impl Pool {
         self.leases.insert(fence, lease);
         self.waiting.push_back(Waiting {
             context,
-            payload: RawPayload {
-                data: payload.data,
-                content_type: payload.content_type,
-            },
+            payload,
             session: self.session,
             slots,
         });

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use muster_client::{Client, Context, Job, JobError, LogLayer, Worker};
+use muster_client::{Client, Context, Job, JobError, JobLogFilter, LogLayer, Worker};
 use muster_proto::v1;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::prelude::*;
 
-use crate::fake::{Act, Cluster, Fake, WorkerStream};
+use crate::fake::{Act, Cluster, Fake, WorkerStream, leased};
 
 #[derive(Serialize, Deserialize)]
 struct Import;
@@ -86,5 +86,29 @@ async fn events_of_a_handler_are_lines_of_its_attempt() {
     session.job(1, "import", "null").await;
     let line = "WARN many rows rows=7 file=\"a.csv\"".to_owned();
     assert_eq!(lines(&mut session).await, (0, vec![line], true));
+    worker.abort();
+}
+
+#[tokio::test]
+async fn debug_events_are_stored_only_for_jobs_in_debug_mode() {
+    let layer = LogLayer::new().with_filter(JobLogFilter::new());
+    let _guard = tracing_subscriber::registry().with(layer).set_default();
+    let mut node = Fake::start(&Cluster::default(), |_| Act::Accept).await;
+    let client = Client::builder().addresses([node.address.clone()]).connect_lazy().unwrap();
+    let handler = |_: Import, _: Context| async {
+        tracing::trace!("never");
+        tracing::debug!("detail");
+        tracing::info!("done");
+        Ok::<_, JobError>(())
+    };
+    let worker = Worker::builder(&client).handler(handler).build().unwrap();
+    let worker = tokio::spawn(worker.run_until(std::future::pending()));
+    let mut session = node.worker().await;
+    session.job(1, "import", "null").await;
+    assert_eq!(lines(&mut session).await.1, ["INFO done"]);
+    let mut job = leased(2, "import", "null");
+    job.metadata.insert("muster-debug".to_owned(), "true".to_owned());
+    session.lease(job).await;
+    assert_eq!(lines(&mut session).await.1, ["DEBUG detail", "INFO done"]);
     worker.abort();
 }

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::commands::batches::add::AddArgs;
 use crate::commands::jobs;
-use crate::commands::{Run, Stale};
+use crate::commands::{Run, Stale, watch_token};
 use crate::exit;
 use crate::failure::Failure;
 use crate::input::parse;
@@ -79,6 +79,8 @@ pub enum Verb {
         /// Batch id
         id: JobId,
     },
+    /// Create a token with which a browser can watch the progress of one batch
+    WatchToken(watch_token::TokenArgs),
 }
 
 /// A batch as described on the command line.
@@ -113,6 +115,7 @@ pub struct OpenArgs {
 pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     let (client, now) = (&run.client, SystemTime::now());
     match verb {
+        Verb::WatchToken(args) => watch_token::run(run, args, |request| &mut request.batch_id).await?,
         Verb::Open(args) => open(run, args).await?,
         Verb::Add(args) => add::run(run, *args).await?,
         Verb::Seal { id } => {
@@ -150,7 +153,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             if failed {
                 filter.states = vec![JobState::Dead, JobState::Expired];
             }
-            jobs::list(run, filter, limit, stale).await?;
+            jobs::list(run, filter, None, limit, stale).await?;
         }
         Verb::Wait { id } => wait(run, id).await?,
         Verb::Cancel { id, grace } => {

@@ -4,6 +4,7 @@ pub(crate) mod cancel;
 pub(crate) mod logs;
 pub(crate) mod operate;
 pub(crate) mod redrive;
+mod replay;
 pub(crate) mod wait;
 
 use std::fmt::Write as _;
@@ -12,12 +13,12 @@ use std::time::{Duration, SystemTime};
 use clap::{Args, Subcommand};
 use futures::StreamExt;
 use muster_client::{
-    Backoff, Enqueue, JobId, JobInfo, JobSearch, JobState, ListJobs, OrderingPolicy, Origin, Priority, RawJob,
+    Enqueue, JobId, JobInfo, JobKeys, JobSearch, JobState, ListJobs, OrderingPolicy, Origin, Priority, RawJob,
 };
 use muster_server::ranges;
 use serde_json::{Value, json};
 
-use crate::commands::{Run, Stale, names};
+use crate::commands::{Run, Stale, debug, names, watch_token};
 use crate::exit;
 use crate::failure::Failure;
 use crate::input::backoff;
@@ -88,9 +89,18 @@ pub enum Verb {
         /// Only jobs created by this job
         #[arg(long, value_name = "ID")]
         parent: Option<JobId>,
-        /// Only jobs with this origin: api, schedule, event, parent, callback, cancel or redrive
+        /// Only jobs with this origin: api, schedule, event, parent, callback, cancel, redrive, replay or alert
         #[arg(long)]
         origin: Option<Origin>,
+        /// Only jobs that were enqueued with this idempotency key
+        #[arg(long, value_name = "KEY", conflicts_with = "stale")]
+        idempotency_key: Option<String>,
+        /// Only jobs with this unique key
+        #[arg(long, value_name = "KEY", conflicts_with = "stale")]
+        unique_key: Option<String>,
+        /// Only jobs whose id ends with these 6 to 12 hexadecimal digits
+        #[arg(long, value_name = "DIGITS", conflicts_with = "stale")]
+        id_suffix: Option<String>,
         /// Only jobs that have been running more than ten times as long as is typical for their kind
         #[arg(long, conflicts_with_all = ["state", "ended_after", "ended_before"])]
         stuck: bool,
@@ -135,6 +145,13 @@ pub enum Verb {
         #[command(flatten)]
         which: Dead,
     },
+    /// Run finished jobs again, including those that succeeded, by id or filter; each runs as a new job
+    Replay(Box<replay::ReplayArgs>),
+    /// Put a live job into debug mode, in which workers capture debug-level logs and the job is retained for at least 7 days
+    Debug {
+        /// Job id
+        id: JobId,
+    },
     /// Print each change to a job until it finishes; without an id, print changes to all jobs that match the filter
     Watch {
         /// Job id
@@ -154,6 +171,8 @@ pub enum Verb {
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
         attempt: Option<u32>,
     },
+    /// Create a token with which a browser can watch the progress of one job
+    WatchToken(watch_token::TokenArgs),
 }
 
 /// Live jobs, by id or by filter.
@@ -255,9 +274,15 @@ pub struct EnqueueArgs {
     /// Maximum number of attempts lost to worker crashes before the job is dead [default: 3]
     #[arg(long)]
     max_crashes: Option<u32>,
-    /// Delay between attempts: 10s, linear:2s:1m or exponential:2s:1h:20% [default: exponential:2s:1h:20%]
-    #[arg(long, value_parser = backoff::parse)]
-    backoff: Option<Backoff>,
+    /// Delay between attempts: 10s, linear:2s:1m, exponential:2s:1h:20% or list:1s,10s,5m [default: exponential:2s:1h:20%]
+    #[arg(long, value_parser = backoff::parse_for_job)]
+    backoff: Option<backoff::JobBackoff>,
+    /// Compress the payload with Zstandard; workers of release 0.2 cannot decompress it
+    #[arg(long)]
+    compress: bool,
+    /// Enqueue the job in debug mode, in which workers capture debug-level logs and the job is retained for at least 7 days
+    #[arg(long)]
+    debug: bool,
     /// Time limit for each attempt [default: 10m]
     #[arg(long, value_parser = parse::duration)]
     attempt_timeout: Option<Duration>,
@@ -317,6 +342,7 @@ pub struct EnqueueArgs {
 
 pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     match verb {
+        Verb::WatchToken(args) => watch_token::run(run, args, |request| &mut request.job_id).await,
         Verb::Enqueue(args) => enqueue(run, *args).await,
         Verb::Get { id, details: true, .. } => {
             let details = run.client.error_details(id).await;
@@ -334,13 +360,14 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             details: false,
         } => {
             let failed = |error| Failure::new(format!("get job {id}"), error);
-            let (job, stale) = if stale.stale {
-                let (job, stale) = run.client.stale().get(id).await.map_err(failed)?.split();
-                (job, Some(stale))
+            let (details, stale) = if stale.stale {
+                let (details, stale) = run.client.stale().get_details(id).await.map_err(failed)?.split();
+                (details, Some(stale))
             } else {
-                (run.client.get(id).await.map_err(failed)?, None)
+                (run.client.get_details(id).await.map_err(failed)?, None)
             };
-            let page = || jobs::page(&job, SystemTime::now());
+            let job = &details.job;
+            let page = || jobs::details_page(&details, SystemTime::now());
             match stale {
                 _ if (payload || result) && job.data_withheld => {
                     return Err(Failure::local("read the job's data", jobs::WITHHELD, exit::FAILED));
@@ -351,8 +378,8 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 }
                 _ if payload => muster_print::bytes(plain(&job.payload, job.payload_key())?),
                 _ if result => muster_print::bytes(plain(&job.result, job.result_key())?),
-                None => run.output.text(jobs::json(&job, true), &page()),
-                Some(stale) => run.output.stale_text(jobs::json(&job, true), &page(), &stale),
+                None => run.output.text(jobs::details_json(&details), &page()),
+                Some(stale) => run.output.stale_text(jobs::details_json(&details), &page(), &stale),
             }
             Ok(())
         }
@@ -374,6 +401,9 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             batch,
             parent,
             origin,
+            idempotency_key,
+            unique_key,
+            id_suffix,
             stuck,
             ended_after,
             ended_before,
@@ -386,7 +416,16 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             (filter.tag, filter.correlation_id) = (tag, correlation_id);
             filter.suspected_stuck = stuck;
             (filter.batch, filter.parent, filter.origin) = (batch, parent, origin);
-            list(run, filter, limit, stale).await
+            let mut keys = JobKeys::default();
+            (keys.idempotency_key, keys.unique_key, keys.id_suffix) = (idempotency_key, unique_key, id_suffix);
+            list(
+                run,
+                filter,
+                Some(keys).filter(|keys| *keys != JobKeys::default()),
+                limit,
+                stale,
+            )
+            .await
         }
         Verb::Wait { id } => {
             let action = format!("wait for job {id}");
@@ -403,6 +442,8 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             set_priority(run, priority, &ids, filter).await
         }
         Verb::Redrive { which } => redrive::run(run, which).await,
+        Verb::Replay(args) => replay::run(run, *args).await,
+        Verb::Debug { id } => debug::job(run, id).await,
         Verb::RunNow(args) => operate::run_now(run, args).await,
         Verb::Delete { ids } => operate::delete(run, &ids).await,
         Verb::Watch { id: Some(id), .. } => watch(run, id).await,
@@ -525,8 +566,16 @@ fn options(id: JobId, args: EnqueueArgs) -> Enqueue {
     if let Some(crashes) = args.max_crashes {
         options = options.max_crashes(crashes);
     }
-    if let Some(backoff) = args.backoff {
-        options = options.backoff(backoff);
+    match args.backoff {
+        Some(backoff::JobBackoff::Policy(policy)) => options = options.backoff(policy),
+        Some(backoff::JobBackoff::List(delays)) => options = options.backoff_list(delays),
+        None => {}
+    }
+    if args.compress {
+        options = options.compress();
+    }
+    if args.debug {
+        options = options.debug();
     }
     if let Some(timeout) = args.attempt_timeout {
         options = options.attempt_timeout(timeout);
@@ -570,7 +619,13 @@ fn options(id: JobId, args: EnqueueArgs) -> Enqueue {
     args.event.add_to(args.unique.add_to(options))
 }
 
-pub(super) async fn list(run: &Run, mut filter: JobSearch, limit: u32, stale: Stale) -> Result<(), Failure> {
+pub(super) async fn list(
+    run: &Run,
+    mut filter: JobSearch,
+    keys: Option<JobKeys>,
+    limit: u32,
+    stale: Stale,
+) -> Result<(), Failure> {
     let failed = |error| Failure::new(format!("list the jobs of tenant {:?}", run.client.tenant()), error);
     let mut jobs: Vec<JobInfo> = Vec::new();
     // Of the page that may be the oldest.
@@ -587,6 +642,8 @@ pub(super) async fn list(run: &Run, mut filter: JobSearch, limit: u32, stale: St
                 oldest = Some(of_page);
             }
             page
+        } else if let Some(keys) = &keys {
+            run.client.find_jobs(keys, &filter).await.map_err(failed)?
         } else {
             run.client.search(&filter).await.map_err(failed)?
         };

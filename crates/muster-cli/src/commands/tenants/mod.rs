@@ -91,6 +91,14 @@ pub enum Verb {
         #[command(flatten)]
         settings: Settings,
     },
+    /// Show or set the limit on the total size of a tenant's finished jobs; the oldest are removed first, even dead jobs
+    HistoryQuota {
+        /// Tenant name
+        name: String,
+        /// The new quota, at least 64KiB, or `none` to remove it
+        #[arg(allow_negative_numbers = true, value_parser = parse::bytes_bound)]
+        size: Option<u64>,
+    },
 }
 
 /// Settings of a tenant.
@@ -147,6 +155,7 @@ async fn bound_schedules(run: &Run, tenant: &str, most: Option<u32>) -> Result<(
 
 pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     match verb {
+        Verb::HistoryQuota { name, size } => return super::usage::history_quota(run, &name, size).await,
         Verb::Create { name, settings } => {
             let action = format!("create tenant {name:?}");
             let (created, schedules_max) = (name.clone(), settings.schedules_max);

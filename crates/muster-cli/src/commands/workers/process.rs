@@ -114,6 +114,11 @@ impl JobCommand {
             .env("MUSTER_JOB_MAX_ATTEMPTS", context.max_attempts().to_string())
             .env("MUSTER_JOB_FENCE", context.fence().to_string())
             .env("MUSTER_JOB_CONTENT_TYPE", &payload.content_type)
+            .env(
+                "MUSTER_JOB_REPLAY_OF",
+                context.replay_of().map(|id| id.to_string()).unwrap_or_default(),
+            )
+            .env("MUSTER_JOB_DEBUG", if context.is_debug() { "true" } else { "" })
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())

@@ -34,6 +34,9 @@ pub struct RunArgs {
     /// The worker's name in lists and job histories [default: worker-PID]
     #[arg(long)]
     name: Option<String>,
+    /// The worker's build id, by which rollouts route jobs [default: $MUSTER_BUILD]
+    #[arg(long)]
+    build: Option<String>,
     /// How long to wait for running commands to finish after the worker receives SIGTERM or SIGINT
     #[arg(long, default_value = "25s", value_parser = parse::duration, value_name = "DURATION")]
     drain: Duration,
@@ -78,6 +81,9 @@ pub(super) async fn run(run: &Run, args: RunArgs) -> Result<(), Failure> {
     }
     if let Some(name) = args.name {
         builder = builder.name(name);
+    }
+    if let Some(build) = args.build {
+        builder = builder.build_id(build);
     }
     let failed = |error| Failure::new(ACTION, error);
     let worker = builder.build().map_err(failed)?;

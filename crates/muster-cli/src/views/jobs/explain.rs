@@ -131,6 +131,10 @@ fn line(reason: &WaitReason, explained: &JobExplanation, now: SystemTime) -> Str
         }
         WaitReason::Ordering(wait) => ordering(wait, job),
         WaitReason::NoWorker => missing(job, explained.workers.unwrap_or_default()),
+        WaitReason::OtherBuild { workers } => format!(
+            "a worker with another build: a rollout excludes the {} matching worker(s); see muster rollout list",
+            human::count(*workers)
+        ),
         WaitReason::Paused { level, name, note } => {
             let note = if note.is_empty() {
                 String::new()
@@ -411,6 +415,7 @@ fn reason_json(reason: &WaitReason) -> Value {
             "before": wait.before,
         }),
         WaitReason::NoWorker => json!({ "reason": "no_worker" }),
+        WaitReason::OtherBuild { workers } => json!({ "reason": "other_build", "workers": workers }),
         WaitReason::Paused { level, name, note } => {
             json!({ "reason": "paused", "level": level.as_str(), "name": name, "note": note })
         }

@@ -7,9 +7,9 @@ pub(crate) mod timeline;
 use std::fmt::Write as _;
 use std::time::SystemTime;
 
-use muster_client::{JobInfo, JobState, NextJob, OrderingPolicy, Origin};
+use muster_client::{JobDetails, JobInfo, JobState, NextJob, OrderingPolicy, Origin};
 
-pub(crate) use self::scripts::{enqueued, json};
+pub(crate) use self::scripts::{details_json, enqueued, json};
 use crate::input::backoff;
 use crate::input::unique;
 use crate::output::human;
@@ -66,6 +66,28 @@ fn error(job: &JobInfo) -> Option<String> {
 
 /// All about one job, a line per fact.
 pub(crate) fn page(job: &JobInfo, now: SystemTime) -> String {
+    page_with(job, None, now)
+}
+
+/// Like [`page`], with the properties that only `job get` requests.
+pub(crate) fn details_page(details: &JobDetails, now: SystemTime) -> String {
+    page_with(&details.job, Some(details), now)
+}
+
+fn checkpoint(details: &JobDetails) -> Option<String> {
+    if let Some(key) = details.checkpoint_key() {
+        return Some(encrypted(key));
+    }
+    let data = &details.checkpoint;
+    let text = std::str::from_utf8(data).map_or_else(|_| hex(data), str::to_owned);
+    (!data.is_empty()).then(|| format!("{}: {}", human::size(data.len() as u64), human::shorten(&text, 200)))
+}
+
+fn page_with(job: &JobInfo, details: Option<&JobDetails>, now: SystemTime) -> String {
+    let delays = details
+        .map(|details| &details.backoff_list[..])
+        .filter(|delays| !delays.is_empty());
+    let compressed = details.and_then(|details| details.compressed_bytes);
     let instant = |at: Option<SystemTime>| {
         let text = rfc3339(at?)?;
         Some(format!("{text} ({})", human::relative(at, now)))
@@ -131,11 +153,13 @@ pub(crate) fn page(job: &JobInfo, now: SystemTime) -> String {
         ),
         ("schedule", scheduled(job)),
         ("enqueued", instant(job.enqueued_at)),
+        ("enqueued by", details.and_then(|details| details.enqueued_by.clone())),
         ("available", instant(job.available_at)),
         ("started", instant(job.started_at)),
         ("ended", instant(job.ended_at)),
         ("last run", ran),
         ("progress", progress(job)),
+        ("checkpoint", details.and_then(checkpoint)),
         ("expected end", instant(job.expected_end)),
         ("lease until", instant(job.lease_until)),
         ("deadline", instant(job.deadline)),
@@ -151,7 +175,12 @@ pub(crate) fn page(job: &JobInfo, now: SystemTime) -> String {
         ("steps done", (!job.steps.is_empty()).then(|| job.steps.join(", "))),
         ("unique", job.unique.as_ref().map(unique::line)),
         ("run at", instant(job.run_at)),
-        ("backoff", job.backoff.map(backoff::show)),
+        (
+            "backoff",
+            job.backoff
+                .map(backoff::show)
+                .or_else(|| delays.map(backoff::show_list)),
+        ),
         ("timeout", job.attempt_timeout.map(human::duration)),
         ("expires in", job.expires_in.map(human::duration)),
         ("heartbeat", job.heartbeat_timeout.map(human::duration)),
@@ -165,12 +194,17 @@ pub(crate) fn page(job: &JobInfo, now: SystemTime) -> String {
         ("batch", job.batch.clone()),
         ("needs", job.wait_for.as_deref().map(events::named)),
         ("got event", job.event.as_ref().map(|event| format!("{:?}", event.id))),
+        ("replay of", job.replay_of().map(str::to_owned)),
         ("redriven from", job.redriven_from.clone()),
         ("redriven as", job.redriven_as.clone()),
         ("group", job.group.clone()),
         ("tags", (!tags.is_empty()).then_some(tags)),
         ("on cancel", job.on_cancel_job.as_deref().map(next_job)),
         ("metadata", (!metadata.is_empty()).then_some(metadata)),
+        (
+            "compressed",
+            compressed.map(|bytes| format!("to {} with zstd", human::size(bytes))),
+        ),
         (
             "payload",
             payload.or_else(|| job.data_withheld.then(|| WITHHELD.to_owned())),

@@ -1,6 +1,6 @@
 //! Formats jobs as JSON.
 
-use muster_client::{CancelOutcome, Enqueued, JobFailure, JobInfo, NextJob, OrderingPolicy};
+use muster_client::{CancelOutcome, Enqueued, JobDetails, JobFailure, JobInfo, NextJob, OrderingPolicy};
 use serde_json::{Value, json};
 
 use crate::input::unique;
@@ -63,7 +63,8 @@ pub(crate) fn json(job: &JobInfo, with_payload: bool) -> Json {
         "suspected_stuck": job.suspected_stuck,
         "lease_until": instant(job.lease_until),
     });
-    let source = json!({ "origin": job.origin, "parent": job.parent, "batch": job.batch });
+    let source =
+        json!({ "origin": job.origin, "parent": job.parent, "batch": job.batch, "replay_of": job.replay_of() });
     let value = Json::from(joined(joined(told, source), options(job)))
         .with("event", events::received_json(job.event.as_deref()))
         .with("result", secret(&job.result, job.result_key()));
@@ -86,6 +87,19 @@ pub(crate) fn json(job: &JobInfo, with_payload: bool) -> Json {
         Some(next) => value.with("on_cancel_job", next_job(next)),
         None => value,
     }
+}
+
+/// Like [`json`], with the properties that only `job get` requests.
+pub(crate) fn details_json(details: &JobDetails) -> Json {
+    let value = json(&details.job, true)
+        .with("enqueued_by", json!(details.enqueued_by))
+        .with("compressed_bytes", json!(details.compressed_bytes))
+        .with("checkpoint", secret(&details.checkpoint, details.checkpoint_key()));
+    if details.backoff_list.is_empty() {
+        return value;
+    }
+    let delays: Vec<_> = details.backoff_list.iter().copied().map(millis).collect();
+    value.with("backoff", json!({ "policy": "list", "delays_ms": delays }))
 }
 
 /// The job that comes if this one is cancelled.

@@ -26,7 +26,10 @@ pub(crate) fn lines(job: &JobInfo) -> Vec<String> {
     let brought = match (&job.redriven_from, &job.cancelled_parent) {
         (Some(dead), _) => format!(", as a redrive of {dead}"),
         (None, Some(parent)) => format!(", because {parent} was cancelled"),
-        (None, None) => String::new(),
+        (None, None) => job
+            .replay_of()
+            .map(|original| format!(", as a replay of {original}"))
+            .unwrap_or_default(),
     };
     tell(job.enqueued_at, format!("accepted{brought}"));
     let mut since = job.enqueued_at;
@@ -70,6 +73,9 @@ fn line(attempt: &AttemptInfo, since: Option<SystemTime>) -> String {
     }
     if let Some(worker) = &attempt.worker {
         let _ = write!(line, ", by worker {worker}");
+    }
+    if let Some(build) = &attempt.build {
+        let _ = write!(line, " (build {build})");
     }
     if let Some(node) = attempt.node_id {
         let _ = write!(line, " on node {node}");
@@ -145,6 +151,7 @@ pub(crate) fn attempts(job: &JobInfo) -> Value {
             "number": attempt.number,
             "fence": attempt.fence,
             "worker": attempt.worker,
+            "build": attempt.build,
             "node_id": attempt.node_id,
             "started_at": instant(attempt.started_at),
             "ended_at": instant(attempt.ended_at),

@@ -1,0 +1,289 @@
+//! `muster alert …`
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand, ValueEnum};
+use muster_client::proto::alert_rule::Condition;
+use muster_client::proto::{self, AlertDestination, AlertGrouping, AlertRule};
+use serde_json::{Value, json};
+
+use crate::commands::Run;
+use crate::failure::Failure;
+use crate::input::parse;
+use crate::output::{human, message};
+use crate::views::alerts;
+
+/// Subcommands for alerts.
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// Create or replace an alert rule
+    Set(Box<RuleArgs>),
+    /// List alert rules and their firing alerts
+    List {
+        /// Only rules that are firing
+        #[arg(long)]
+        firing: bool,
+        /// List the rules of all tenants
+        #[arg(long)]
+        all_tenants: bool,
+    },
+    /// Prevent new alerts of a rule for a time; alerts that are already firing still resolve
+    Silence {
+        /// Rule name
+        name: String,
+        /// How long to silence the rule, up to 31d
+        #[arg(long = "for", value_parser = parse::duration)]
+        duration: Duration,
+        /// The reason, shown to other operators
+        #[arg(long, default_value = "")]
+        note: String,
+    },
+    /// End the silence of a rule
+    Unsilence {
+        /// Rule name
+        name: String,
+    },
+    /// Send a test notification to each destination of a rule, and print the ids of the notification jobs
+    Test {
+        /// Rule name
+        name: String,
+    },
+    /// Delete a rule and its alerts, without sending notifications
+    Delete {
+        /// Rule name
+        name: String,
+    },
+}
+
+/// The arguments of `muster alert set`.
+#[derive(Args, Debug)]
+pub struct RuleArgs {
+    /// Rule name, matching [A-Za-z0-9._-]{1,128}
+    name: String,
+    #[command(flatten)]
+    condition: ConditionArgs,
+    /// Minimum number of finished attempts in the window for --failure-rate [default: 5]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(conflicts_with_all = ["dead_jobs", "latency", "backlog", "no_workers", "schedule"])]
+    min_attempts: Option<u32>,
+    /// The period for --failure-rate and --dead-jobs, from 1m to 6h [default: 5m]
+    #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
+    window: Option<Duration>,
+    /// Only jobs in this queue
+    #[arg(long)]
+    queue: Option<String>,
+    /// Only jobs of this kind
+    #[arg(long)]
+    kind: Option<String>,
+    /// Fire separately for each kind or queue, or once for all selected jobs [default: kind]
+    #[arg(long, value_enum)]
+    per: Option<Per>,
+    /// Notify this webhook from the cluster's configuration; can be repeated
+    #[arg(long, value_name = "NAME")]
+    webhook: Vec<String>,
+    /// Notify by enqueueing a job of this kind
+    #[arg(long, value_name = "KIND")]
+    notify_kind: Option<String>,
+    /// Queue of the --notify-kind job [default: default]
+    #[arg(long, value_name = "QUEUE", requires = "notify_kind")]
+    notify_queue: Option<String>,
+}
+
+#[derive(Args, Debug)]
+#[group(required = true, multiple = false)]
+struct ConditionArgs {
+    /// Fire while more than this percentage of the attempts in the window fail
+    #[arg(long, value_name = "PERCENT", allow_negative_numbers = true, value_parser = parse::percent)]
+    failure_rate: Option<u32>,
+    /// Fire while at least this many jobs have become dead in the window
+    #[arg(long, value_name = "N", allow_negative_numbers = true)]
+    dead_jobs: Option<u64>,
+    /// Fire while the oldest available job has waited for longer than this
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    latency: Option<Duration>,
+    /// Fire while more than this many jobs are available
+    #[arg(long, value_name = "N", allow_negative_numbers = true)]
+    backlog: Option<u64>,
+    /// Fire while a job has been available for longer than this and no connected worker accepts it
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    no_workers: Option<Duration>,
+    /// Fire while the latest tick of this schedule, or of any schedule, was missed or its latest run did not succeed
+    #[arg(long, value_name = "NAME")]
+    #[allow(clippy::option_option, reason = "clap's type for an option with an optional value")]
+    schedule: Option<Option<String>>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Per {
+    Kind,
+    Queue,
+    Total,
+}
+
+impl RuleArgs {
+    fn into_rule(self) -> AlertRule {
+        let (given, min_attempts) = (self.condition, self.min_attempts.unwrap_or_default());
+        let conditions = [
+            given
+                .failure_rate
+                .map(|percent| Condition::FailureRate(proto::FailureRateCondition { percent, min_attempts })),
+            given.dead_jobs.map(Condition::DeadJobs),
+            given.latency.map(message::duration).map(Condition::Latency),
+            given.backlog.map(Condition::Backlog),
+            given.no_workers.map(message::duration).map(Condition::NoWorkers),
+            given.schedule.map(|name| {
+                Condition::Schedule(proto::ScheduleCondition {
+                    name: name.unwrap_or_default(),
+                })
+            }),
+        ];
+        let grouping = match self.per {
+            None => AlertGrouping::Unspecified,
+            Some(Per::Kind) => AlertGrouping::Kind,
+            Some(Per::Queue) => AlertGrouping::Queue,
+            Some(Per::Total) => AlertGrouping::Total,
+        };
+        let webhooks = self.webhook.into_iter().map(|webhook| AlertDestination {
+            webhook,
+            ..AlertDestination::default()
+        });
+        let job = self.notify_kind.map(|kind| AlertDestination {
+            kind,
+            queue: self.notify_queue.unwrap_or_default(),
+            ..AlertDestination::default()
+        });
+        AlertRule {
+            name: self.name,
+            condition: conditions.into_iter().flatten().next(),
+            window: self.window.map(message::duration),
+            queue: self.queue.unwrap_or_default(),
+            kind: self.kind.unwrap_or_default(),
+            grouping: grouping.into(),
+            notify: webhooks.chain(job).collect(),
+        }
+    }
+}
+
+pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
+    match verb {
+        Verb::Set(args) => {
+            let rule = args.into_rule();
+            let name = &rule.name;
+            let set = run
+                .client
+                .set_alert_rule(proto::SetAlertRuleRequest {
+                    rule: Some(rule.clone()),
+                })
+                .await;
+            set.map_err(|error| Failure::repeatable(format!("set alert rule {name:?}"), error))?;
+            run.output.text(
+                alerts::rule_json(&rule),
+                &format!("alert rule {name} set: {}", alerts::condition(&rule)),
+            );
+        }
+        Verb::List { firing, all_tenants } => {
+            let request = proto::ListAlertsRequest {
+                all_tenants,
+                firing_only: firing,
+                ..Default::default()
+            };
+            let found = run.client.list_alerts(request).await;
+            let found = found.map_err(|error| Failure::new("list the alert rules", error))?;
+            let rows = found.rules.iter().flat_map(alerts::rows).collect();
+            run.output.rows(
+                found.rules.iter().map(alerts::json).collect::<Value>(),
+                &alerts::HEADINGS,
+                rows,
+            );
+            if found.more {
+                run.output
+                    .remark("further rules are not shown; add --firing or select one tenant");
+            }
+        }
+        Verb::Silence { name, duration, note } => silence(run, &name, duration, note).await?,
+        Verb::Unsilence { name } => silence(run, &name, Duration::ZERO, String::new()).await?,
+        Verb::Test { name } => {
+            let sent = run
+                .client
+                .test_alert_rule(proto::TestAlertRuleRequest { name: name.clone() })
+                .await;
+            let ids = sent
+                .map_err(|error| Failure::new(format!("test alert rule {name:?}"), error))?
+                .job_ids;
+            run.output
+                .remark(&format!("{} test notification(s) enqueued", ids.len()));
+            run.output
+                .text(json!({ "name": name, "job_ids": ids }), &ids.join("\n"));
+        }
+        Verb::Delete { name } => {
+            let deleted = run
+                .client
+                .delete_alert_rule(proto::DeleteAlertRuleRequest { name: name.clone() })
+                .await;
+            deleted.map_err(|error| Failure::repeatable(format!("delete alert rule {name:?}"), error))?;
+            run.output.text(
+                json!({ "name": name, "deleted": true }),
+                &format!("alert rule {name} deleted"),
+            );
+        }
+    }
+    Ok(())
+}
+
+async fn silence(run: &Run, name: &str, duration: Duration, note: String) -> Result<(), Failure> {
+    let request = proto::SilenceAlertRuleRequest {
+        name: name.to_owned(),
+        duration: Some(message::duration(duration)),
+        note,
+    };
+    let changed = run.client.silence_alert_rule(request).await;
+    changed.map_err(|error| Failure::repeatable(format!("change the silence of alert rule {name:?}"), error))?;
+    let text = if duration.is_zero() {
+        format!("alert rule {name} is not silenced")
+    } else {
+        format!("alert rule {name} silenced for {}", human::duration(duration))
+    };
+    run.output
+        .text(json!({ "name": name, "silenced": !duration.is_zero() }), &text);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::FromArgMatches;
+
+    use super::*;
+
+    fn rule(line: &str) -> AlertRule {
+        let matches = RuleArgs::augment_args(clap::Command::new("set")).get_matches_from(line.split(' '));
+        RuleArgs::from_arg_matches(&matches).unwrap().into_rule()
+    }
+
+    #[test]
+    fn each_option_selects_its_condition() {
+        for (options, expected) in [
+            (
+                "--failure-rate 20% --window 10m --kind send",
+                "failure rate above 20% in 10m, kind send",
+            ),
+            ("--dead-jobs 3", "at least 3 dead job(s)"),
+            ("--latency 90s --queue mail", "oldest wait above 1m30s, queue mail"),
+            ("--backlog 0", "more than 0 available job(s)"),
+            ("--no-workers 1m", "no worker for 1m"),
+            ("--schedule", "any schedule misses or fails a run"),
+            ("--schedule nightly", "schedule nightly misses or fails a run"),
+        ] {
+            assert_eq!(alerts::condition(&rule(&format!("set name {options}"))), expected);
+        }
+    }
+
+    #[test]
+    fn webhooks_and_a_job_are_separate_destinations() {
+        let rule = rule("set name --backlog 1 --webhook ops --notify-kind page --notify-queue urgent");
+        let expected = json!([
+            { "webhook": "ops", "kind": null, "queue": null },
+            { "webhook": null, "kind": "page", "queue": "urgent" },
+        ]);
+        assert_eq!(alerts::rule_json(&rule)["notify"], expected);
+    }
+}

@@ -1,0 +1,185 @@
+//! `muster job replay …`
+
+use std::io::IsTerminal;
+use std::time::{Duration, SystemTime};
+
+use clap::Args;
+use muster_client::proto::{ReplayJobsRequest, Replayed};
+use muster_client::{JobId, JobSearch, JobState, RateLimit};
+use serde_json::{Value, json};
+
+use crate::commands::{Run, dead};
+use crate::exit;
+use crate::failure::Failure;
+use crate::input::global::Format;
+use crate::input::parse;
+use crate::output::human;
+use crate::output::message::optional;
+
+const ACTION: &str = "replay the jobs";
+
+/// The arguments of `muster job replay`.
+#[derive(Args, Debug)]
+pub struct ReplayArgs {
+    #[command(flatten)]
+    selection: Selection,
+    /// Maximum replay rate, e.g. 50/s or 600/m [default: unlimited]
+    #[arg(long, value_parser = parse::rate, conflicts_with = "ids")]
+    rate: Option<RateLimit>,
+    /// Replay at most this many: the newest jobs without an ordering key, then the earliest with one
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..), conflicts_with = "ids")]
+    limit: Option<u64>,
+    /// Only count the matching jobs
+    #[arg(long, conflicts_with = "ids")]
+    dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    yes: bool,
+    /// Return as soon as the replay has started
+    #[arg(long, conflicts_with = "ids")]
+    no_wait: bool,
+}
+
+#[derive(Args, Debug)]
+#[group(required = true, multiple = true)]
+struct Selection {
+    /// Ids of up to 100 finished jobs
+    #[arg(conflicts_with_all = ["queue", "kind", "state", "tag", "correlation_id", "group", "batch", "ended_after", "ended_before"])]
+    ids: Vec<JobId>,
+    /// Select jobs in this queue
+    #[arg(long)]
+    queue: Option<String>,
+    /// Select jobs of this kind
+    #[arg(long)]
+    kind: Option<String>,
+    /// Select jobs in any of these states: succeeded, dead, cancelled, expired [default: succeeded, or dead with --group]
+    #[arg(long, value_delimiter = ',')]
+    state: Vec<JobState>,
+    /// Select jobs with this tag
+    #[arg(long)]
+    tag: Option<String>,
+    /// Select jobs with this correlation id
+    #[arg(long, value_name = "ID")]
+    correlation_id: Option<String>,
+    /// Select the jobs of this group, as shown by `muster dead groups`
+    #[arg(long)]
+    group: Option<String>,
+    /// Select jobs in this batch or its nested batches
+    #[arg(long, value_name = "ID")]
+    batch: Option<JobId>,
+    /// Select jobs that finished at or after this time: a timestamp such as 2026-01-31T08:00:00Z, or an age such as 2h
+    #[arg(long, value_parser = parse::past)]
+    ended_after: Option<SystemTime>,
+    /// Select jobs that finished before this time: a timestamp or an age
+    #[arg(long, value_parser = parse::past)]
+    ended_before: Option<SystemTime>,
+}
+
+impl Selection {
+    fn into_search(self) -> JobSearch {
+        let mut search = JobSearch::default();
+        (search.queue, search.kind, search.states) = (self.queue, self.kind, self.state);
+        (search.tag, search.correlation_id) = (self.tag, self.correlation_id);
+        (search.group, search.batch) = (self.group, self.batch);
+        (search.ended_from, search.ended_before) = (self.ended_after, self.ended_before);
+        if search.group.is_some() && search.states.is_empty() {
+            search.states.push(JobState::Dead);
+        }
+        search
+    }
+}
+
+pub(super) async fn run(run: &Run, args: ReplayArgs) -> Result<(), Failure> {
+    if !args.selection.ids.is_empty() {
+        return by_id(run, &args.selection.ids).await;
+    }
+    let plan = run.client.plan_replay(&args.selection.into_search()).await;
+    let plan = plan.map_err(|error| Failure::new("count the jobs to replay", error))?;
+    let jobs = args.limit.map_or(plan.jobs, |limit| plan.jobs.min(limit));
+    if args.dry_run || jobs == 0 {
+        let text = match jobs {
+            0 => "no finished job matches the filter".to_owned(),
+            jobs => format!("up to {} job(s) would be replayed", human::count(jobs)),
+        };
+        run.output.text(json!({ "jobs": jobs, "replayed": false }), &text);
+        return Ok(());
+    }
+    if !args.yes {
+        confirm(jobs)?;
+    }
+    let started = run
+        .client
+        .start_replay(&plan, args.rate, args.limit.unwrap_or_default())
+        .await;
+    let id = started.map_err(|error| {
+        Failure::new(ACTION, error)
+            .if_unknown("check `muster dead redrives` first, because a retry could replay the jobs twice")
+    })?;
+    let replay = if args.no_wait {
+        dead::find(run, &id).await?
+    } else {
+        run.output.remark(&format!(
+            "replay {id} started; it continues if you interrupt this command"
+        ));
+        dead::follow(run, &id, Duration::MAX).await?
+    };
+    run.output.text(dead::redrive_json(&replay), &dead::said(&replay));
+    dead::report_skipped(run, &replay);
+    Ok(())
+}
+
+fn confirm(jobs: u64) -> Result<(), Failure> {
+    let (input, jobs) = (std::io::stdin(), human::count(jobs));
+    if !input.is_terminal() {
+        let message =
+            format!("replaying {jobs} job(s) requires confirmation, but standard input is not a terminal; add --yes");
+        return Err(Failure::usage(ACTION, message));
+    }
+    muster_print::remark(format!(
+        "This runs {jobs} job(s) again, including their side effects. Continue? [y/N]"
+    ));
+    let mut answer = String::new();
+    match input.read_line(&mut answer) {
+        Ok(_) if matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") => Ok(()),
+        _ => Err(Failure::usage(
+            ACTION,
+            "the replay was not confirmed; no job was replayed",
+        )),
+    }
+}
+
+/// Prints the ids of the new jobs, and fails if a job was skipped.
+async fn by_id(run: &Run, ids: &[JobId]) -> Result<(), Failure> {
+    let request = ReplayJobsRequest {
+        ids: ids.iter().map(ToString::to_string).collect(),
+    };
+    let replayed = run.client.replay_jobs(request).await.map_err(|error| {
+        Failure::new(ACTION, error)
+            .if_unknown("check `muster job list --origin replay` first, because a retry could replay the jobs twice")
+    })?;
+    let (skipped, created): (Vec<_>, Vec<_>) = replayed.jobs.iter().partition(|job| job.id.is_empty());
+    let result = |job: &Replayed| {
+        json!({
+            "original_id": job.original_id,
+            "id": optional(&job.id),
+            "reason": optional(&job.reason),
+            "message": optional(&job.message),
+        })
+    };
+    if run.output.format == Format::Json || !created.is_empty() {
+        let ids: Vec<_> = created.iter().map(|job| job.id.as_str()).collect();
+        run.output
+            .text(replayed.jobs.iter().map(result).collect::<Value>(), &ids.join("\n"));
+    }
+    for job in &skipped {
+        run.output.remark(&format!(
+            "job {} was skipped with {}: {}",
+            job.original_id, job.reason, job.message
+        ));
+    }
+    if skipped.is_empty() {
+        return Ok(());
+    }
+    let message = format!("{} of {} job(s) were skipped", skipped.len(), ids.len());
+    Err(Failure::local("replay every job", message, exit::FAILED))
+}

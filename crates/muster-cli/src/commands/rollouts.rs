@@ -1,0 +1,169 @@
+//! `muster rollout …`
+
+use std::time::Duration;
+
+use clap::{ArgGroup, Args, Subcommand};
+use muster_client::proto::{self, RolloutTarget, SetRolloutRequest};
+use serde_json::{Value, json};
+
+use crate::commands::Run;
+use crate::failure::Failure;
+use crate::input::parse;
+use crate::output::message;
+use crate::views::rollouts;
+
+/// Subcommands for rollouts.
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// Start sending a share of a kind's or queue's jobs to a new worker build
+    Start {
+        /// The new build id, which a connected worker must report
+        #[arg(long)]
+        build: String,
+        #[command(flatten)]
+        settings: Settings,
+    },
+    /// Change an active rollout; options that are omitted keep their values
+    Set {
+        /// The rollout's build id
+        #[arg(long)]
+        build: Option<String>,
+        #[command(flatten)]
+        settings: Settings,
+    },
+    /// List rollouts with the results of each build
+    List,
+    /// Send all jobs to the new build
+    Promote(Target),
+    /// Send no more jobs to the new build; running attempts continue
+    Rollback(Target),
+    /// Delete a rollout, so that workers receive its jobs regardless of their build
+    Delete(Target),
+}
+
+/// Identifies a rollout.
+#[derive(Args, Debug)]
+#[command(group(ArgGroup::new("jobs").required(true)))]
+pub struct Target {
+    /// The kind that the rollout covers
+    #[arg(long, group = "jobs")]
+    kind: Option<String>,
+    /// The queue that the rollout covers
+    #[arg(long, group = "jobs")]
+    queue: Option<String>,
+    /// The rollout covers the kind or queue in every tenant
+    #[arg(long)]
+    all_tenants: bool,
+}
+
+/// The settings of a rollout.
+#[derive(Args, Debug)]
+pub struct Settings {
+    #[command(flatten)]
+    target: Target,
+    /// Percentage of jobs that go to the new build; a new rollout starts at 0
+    #[arg(long, allow_negative_numbers = true, value_parser = parse::percent)]
+    percent: Option<u32>,
+    /// Send all jobs of this tenant to the new build; can be repeated, and replaces the previous list
+    #[arg(long, value_name = "TENANT", requires = "all_tenants")]
+    for_tenant: Vec<String>,
+    /// How long the new build's jobs wait after its workers disconnect, before other builds run them; initially 1m
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    fallback_after: Option<Duration>,
+    /// Roll back when more than this percentage of the new build's attempts have failed; initially 0, which disables this
+    #[arg(long, value_name = "PERCENT", allow_negative_numbers = true, value_parser = parse::percent)]
+    max_failure_percent: Option<u32>,
+    /// Number of attempts that the new build must complete before --max-failure-percent applies; initially 20
+    #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = parse::number(1..=1_000_000))]
+    min_attempts: Option<u32>,
+}
+
+impl From<Target> for RolloutTarget {
+    fn from(target: Target) -> Self {
+        Self {
+            kind: target.kind.unwrap_or_default(),
+            queue: target.queue.unwrap_or_default(),
+            all_tenants: target.all_tenants,
+        }
+    }
+}
+
+impl Settings {
+    fn into_request(self, build: String) -> SetRolloutRequest {
+        SetRolloutRequest {
+            target: Some(self.target.into()),
+            build,
+            percent: self.percent,
+            tenants: (!self.for_tenant.is_empty()).then_some(proto::TenantList { names: self.for_tenant }),
+            fallback_after: self.fallback_after.map(message::duration),
+            max_failure_percent: self.max_failure_percent,
+            min_attempts: self.min_attempts,
+        }
+    }
+}
+
+pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
+    let client = &run.client;
+    let failed = |verb: &'static str| move |error| Failure::repeatable(format!("{verb} the rollout"), error);
+    let rollout = match verb {
+        Verb::Start { build, settings } => {
+            client
+                .set_rollout(settings.into_request(build))
+                .await
+                .map_err(failed("start"))?
+                .rollout
+        }
+        Verb::Set { build, settings } => {
+            let request = settings.into_request(build.unwrap_or_default());
+            client.set_rollout(request).await.map_err(failed("change"))?.rollout
+        }
+        Verb::Promote(target) => {
+            let request = proto::PromoteRolloutRequest {
+                target: Some(target.into()),
+            };
+            client
+                .promote_rollout(request)
+                .await
+                .map_err(failed("promote"))?
+                .rollout
+        }
+        Verb::Rollback(target) => {
+            let request = proto::RollBackRolloutRequest {
+                target: Some(target.into()),
+            };
+            client
+                .roll_back_rollout(request)
+                .await
+                .map_err(failed("roll back"))?
+                .rollout
+        }
+        Verb::Delete(target) => {
+            let target = RolloutTarget::from(target);
+            let request = proto::DeleteRolloutRequest {
+                target: Some(target.clone()),
+            };
+            client.delete_rollout(request).await.map_err(failed("delete"))?;
+            let value = json!({ "target": rollouts::target_json(&target), "deleted": true });
+            run.output
+                .text(value, &format!("rollout for {} deleted", rollouts::target(&target)));
+            return Ok(());
+        }
+        Verb::List => {
+            let found = client.list_rollouts(proto::ListRolloutsRequest::default()).await;
+            let found = found
+                .map_err(|error| Failure::new("list the rollouts", error))?
+                .rollouts;
+            let rows = found.iter().flat_map(rollouts::rows).collect();
+            run.output.rows(
+                found.iter().map(rollouts::json).collect::<Value>(),
+                &rollouts::HEADINGS,
+                rows,
+            );
+            return Ok(());
+        }
+    };
+    let rollout = rollout.unwrap_or_default();
+    run.output
+        .rows(rollouts::json(&rollout), &rollouts::HEADINGS, rollouts::rows(&rollout));
+    Ok(())
+}

@@ -1,0 +1,105 @@
+//! The properties of a job that [`JobInfo`] does not have.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use muster_proto::v1;
+use muster_proto::v1::job_service_client::JobServiceClient;
+
+use crate::client::Client;
+use crate::compression;
+use crate::connection::rpc::rpc;
+use crate::encryption::marker;
+use crate::error::Result;
+use crate::jobs::id::JobId;
+use crate::jobs::stale_reads::{Answer, Consistency, Stale, StaleReads};
+use crate::jobs::views::JobInfo;
+
+/// The metadata key whose value is `true` for a job in debug mode.
+pub(crate) const DEBUG: &str = "muster-debug";
+/// The metadata key that holds the ID of a replay's original.
+pub(crate) const REPLAY_OF: &str = "muster-replay-of";
+
+/// A job with further properties. Returned by [`Client::get_details`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JobDetails {
+    /// The job. Its payload is decompressed if the client can read it.
+    pub job: JobInfo,
+    /// Size of the payload before this client decompressed it.
+    pub compressed_bytes: Option<u64>,
+    /// Name of the API key or user that enqueued the job. `None` if the caller did not authenticate.
+    pub enqueued_by: Option<String>,
+    /// The checkpoint that the next attempt would receive. Empty once the job has finished.
+    pub checkpoint: Bytes,
+    /// The delays of a list backoff, for which [`JobInfo::backoff`] is `None`. Empty for other policies.
+    pub backoff_list: Vec<Duration>,
+}
+
+impl JobDetails {
+    /// Returns the ID of the encryption key if the client could not decrypt the checkpoint.
+    pub fn checkpoint_key(&self) -> Option<&str> {
+        marker::result(&self.checkpoint).map(|(key, _)| key)
+    }
+}
+
+impl JobInfo {
+    /// Returns the ID of the original job if this job is a replay.
+    pub fn replay_of(&self) -> Option<&str> {
+        self.metadata.get(REPLAY_OF).map(String::as_str)
+    }
+}
+
+impl Client {
+    /// Like [`Client::get`], but also returns the enqueuer, the checkpoint and a list backoff, and decompresses the payload.
+    pub async fn get_details(&self, id: JobId) -> Result<JobDetails> {
+        Ok(self.read_details(id, Consistency::Linearizable).await?.0)
+    }
+
+    async fn read_details(&self, id: JobId, consistency: Consistency) -> Result<Answer<JobDetails>> {
+        let request = v1::GetJobRequest {
+            id: id.to_string(),
+            consistency: consistency.to_proto(),
+        };
+        let response = self.read(consistency, rpc!(JobServiceClient::get_job), request).await?;
+        let message = response.job.as_ref();
+        let enqueued_by = message
+            .map(|job| job.enqueued_by.clone())
+            .filter(|name| !name.is_empty());
+        let checkpoint = message.map(|job| job.checkpoint.clone()).unwrap_or_default();
+        let backoff_list = match message.and_then(|job| job.backoff.as_ref()?.policy.as_ref()) {
+            Some(v1::backoff::Policy::List(list)) => list
+                .delays
+                .iter()
+                .filter_map(|delay| Duration::try_from(*delay).ok())
+                .collect(),
+            _ => Vec::new(),
+        };
+        let mut job = self.found(response.job)?;
+        let mut compressed_bytes = None;
+        if job.encoding.is_some()
+            && job.payload_key().is_none()
+            && let Ok(payload) = compression::decompress(&job.payload)
+        {
+            compressed_bytes = Some(job.payload.len() as u64);
+            (job.payload, job.encoding) = (payload, None);
+        }
+        let decrypted = self.codec().open_result(&job.tenant, &job.kind, checkpoint.clone());
+        let checkpoint = decrypted.unwrap_or(checkpoint);
+        let details = JobDetails {
+            job,
+            compressed_bytes,
+            enqueued_by,
+            checkpoint,
+            backoff_list,
+        };
+        Ok((details, response.freshness))
+    }
+}
+
+impl StaleReads<'_> {
+    /// Returns a job with further properties. See [`Client::get_details`].
+    pub async fn get_details(&self, id: JobId) -> Result<Stale<JobDetails>> {
+        self.client.read_details(id, Consistency::Stale).await.map(Stale::new)
+    }
+}

@@ -1,0 +1,154 @@
+//! Monitoring, alerts, usage, rollouts, replays and watch tokens. Most of these methods take and return the messages of
+//! [`crate::proto`], whose fields are documented in the `.proto` files.
+
+use muster_proto::v1;
+use muster_proto::v1::alert_service_client::AlertServiceClient;
+use muster_proto::v1::monitoring_service_client::MonitoringServiceClient;
+use muster_proto::v1::replay_service_client::ReplayServiceClient;
+use muster_proto::v1::rollout_service_client::RolloutServiceClient;
+use muster_proto::v1::usage_service_client::UsageServiceClient;
+use muster_proto::v1::watch_token_service_client::WatchTokenServiceClient;
+
+use crate::client::Client;
+use crate::connection::rpc::rpc;
+use crate::error::Result;
+use crate::history::JobSearch;
+use crate::jobs::definition::text;
+use crate::jobs::stale_reads::{Consistency, Stale, StaleReads};
+use crate::jobs::states::JobState;
+use crate::jobs::views::JobPage;
+use crate::limits::RateLimit;
+
+macro_rules! methods {
+    ($($(#[$doc:meta])* $how:ident $service:ident::$method:ident($request:ident) -> $response:ident;)*) => {
+        impl Client {$(
+            $(#[$doc])*
+            pub async fn $method(&self, request: v1::$request) -> Result<v1::$response> {
+                self.$how(rpc!($service::$method), request).await
+            }
+        )*}
+    };
+}
+
+methods! {
+    /// Returns the current depth and the activity during a period, grouped by tenant, queue or kind.
+    ask MonitoringServiceClient::query_stats(QueryStatsRequest) -> QueryStatsResponse;
+    /// Returns the number of workers that keeps the wait of a queue or kind under a target.
+    ask MonitoringServiceClient::get_scaling_advice(GetScalingAdviceRequest) -> GetScalingAdviceResponse;
+    /// Lists who paused the tenant's queues, kinds and schedules, and when.
+    ask MonitoringServiceClient::list_pauses(ListPausesRequest) -> ListPausesResponse;
+    /// Turns on debug mode for a live job, or for a kind for a limited time.
+    change MonitoringServiceClient::set_debug(SetDebugRequest) -> SetDebugResponse;
+    /// Lists the tenant's kinds that are in debug mode.
+    ask MonitoringServiceClient::list_debug_kinds(ListDebugKindsRequest) -> ListDebugKindsResponse;
+    /// Creates or replaces an alert rule.
+    change AlertServiceClient::set_alert_rule(SetAlertRuleRequest) -> SetAlertRuleResponse;
+    /// Deletes an alert rule and its alerts.
+    change AlertServiceClient::delete_alert_rule(DeleteAlertRuleRequest) -> DeleteAlertRuleResponse;
+    /// Lists alert rules and their firing alerts.
+    ask AlertServiceClient::list_alerts(ListAlertsRequest) -> ListAlertsResponse;
+    /// Prevents new alerts of a rule for a time. A duration of 0 ends the silence.
+    change AlertServiceClient::silence_alert_rule(SilenceAlertRuleRequest) -> SilenceAlertRuleResponse;
+    /// Sends a test notification to each destination of an alert rule.
+    change AlertServiceClient::test_alert_rule(TestAlertRuleRequest) -> TestAlertRuleResponse;
+    /// Returns one page of usage with its cost, and the sources of waste.
+    ask UsageServiceClient::get_usage(GetUsageRequest) -> GetUsageResponse;
+    /// Returns the prices that usage reports apply.
+    ask UsageServiceClient::get_prices(GetPricesRequest) -> GetPricesResponse;
+    /// Changes the prices that are set in the request.
+    change UsageServiceClient::set_prices(SetPricesRequest) -> SetPricesResponse;
+    /// Returns the tenant's history quota.
+    ask UsageServiceClient::get_history_quota(GetHistoryQuotaRequest) -> GetHistoryQuotaResponse;
+    /// Limits the total size of a tenant's finished jobs.
+    change UsageServiceClient::set_history_quota(SetHistoryQuotaRequest) -> SetHistoryQuotaResponse;
+    /// Starts a rollout, or changes the active one.
+    change RolloutServiceClient::set_rollout(SetRolloutRequest) -> SetRolloutResponse;
+    /// Sends all of a rollout's jobs to the new build.
+    change RolloutServiceClient::promote_rollout(PromoteRolloutRequest) -> PromoteRolloutResponse;
+    /// Sends no more of a rollout's jobs to the new build.
+    change RolloutServiceClient::roll_back_rollout(RollBackRolloutRequest) -> RollBackRolloutResponse;
+    /// Deletes a rollout, so that workers receive its jobs regardless of their build.
+    change RolloutServiceClient::delete_rollout(DeleteRolloutRequest) -> DeleteRolloutResponse;
+    /// Lists rollouts with the results of each build.
+    ask RolloutServiceClient::list_rollouts(ListRolloutsRequest) -> ListRolloutsResponse;
+    /// Runs up to 100 finished jobs again, each as a new job.
+    change ReplayServiceClient::replay_jobs(ReplayJobsRequest) -> ReplayJobsResponse;
+    /// Creates a token with which a browser can watch one job, batch or workflow.
+    ask WatchTokenServiceClient::create_watch_token(CreateWatchTokenRequest) -> CreateWatchTokenResponse;
+}
+
+impl StaleReads<'_> {
+    /// Returns grouped statistics. See [`Client::query_stats`].
+    pub async fn query_stats(&self, mut request: v1::QueryStatsRequest) -> Result<Stale<v1::QueryStatsResponse>> {
+        request.consistency = Consistency::Stale.to_proto();
+        let read = self
+            .client
+            .read(Consistency::Stale, rpc!(MonitoringServiceClient::query_stats), request);
+        let mut response = read.await?;
+        let freshness = response.freshness.take();
+        Ok(Stale::new((response, freshness)))
+    }
+}
+
+/// The keys for [`Client::find_jobs`]. At least one is required, and a job must match all that are set.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JobKeys {
+    /// The idempotency key with which the job was enqueued.
+    pub idempotency_key: Option<String>,
+    /// The job's unique key.
+    pub unique_key: Option<String>,
+    /// The last 6 to 12 hexadecimal digits of the job's ID.
+    pub id_suffix: Option<String>,
+}
+
+/// The jobs that [`Client::plan_replay`] counted.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct ReplayPlan {
+    /// Number of matching jobs.
+    pub jobs: u64,
+    selection: v1::EndedJobs,
+}
+
+impl Client {
+    /// Like [`Client::search`], but also filters by key. A page may be empty although more results follow.
+    pub async fn find_jobs(&self, keys: &JobKeys, search: &JobSearch) -> Result<JobPage> {
+        let request = v1::FindJobsRequest {
+            idempotency_key: text("idempotency_key", keys.idempotency_key.clone())?,
+            unique_key: text("unique_key", keys.unique_key.clone())?,
+            id_suffix: text("id_suffix", keys.id_suffix.clone())?,
+            list: Some(search.to_proto(Consistency::Linearizable)?),
+        };
+        let response = self.ask(rpc!(MonitoringServiceClient::find_jobs), request).await?;
+        Ok(JobPage {
+            jobs: response.jobs.into_iter().map(|job| self.job_info(job)).collect(),
+            next: (!response.next_page_token.is_empty()).then_some(response.next_page_token),
+        })
+    }
+
+    /// Counts the finished jobs that a bulk replay would run again. If no states are given, succeeded jobs are selected.
+    pub async fn plan_replay(&self, search: &JobSearch) -> Result<ReplayPlan> {
+        let mut search = search.clone();
+        if search.states.is_empty() {
+            search.states.push(JobState::Succeeded);
+        }
+        let (jobs, as_of) = self.count_ended(&search, false).await?;
+        let selection = v1::EndedJobs {
+            as_of,
+            ..search.ended()?
+        };
+        Ok(ReplayPlan { jobs, selection })
+    }
+
+    /// Starts replaying the counted jobs, and returns an ID for [`Client::redrives`] and [`Client::stop_redrive`]. Jobs
+    /// that finished after the count are not replayed. A `limit` of 0 replays all counted jobs.
+    pub async fn start_replay(&self, plan: &ReplayPlan, rate: Option<RateLimit>, limit: u64) -> Result<String> {
+        let request = v1::StartReplayRequest {
+            jobs: Some(plan.selection.clone()),
+            rate: rate.map(RateLimit::to_proto).transpose()?,
+            limit,
+        };
+        Ok(self.change(rpc!(ReplayServiceClient::start_replay), request).await?.id)
+    }
+}
