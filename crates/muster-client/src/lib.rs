@@ -51,12 +51,13 @@
 //!
 //! # Feature flags
 //!
-//! All features are enabled by default.
+//! All features except `opentelemetry` are enabled by default.
 //!
 //! - `worker`: the worker runtime and the `testing` module. Without it, the crate can only enqueue and manage jobs.
 //! - `log-layer`: `LogLayer`, which stores a handler's `tracing` events in the log of its attempt.
 //! - `secrets`: `Keyring`, for client-side payload encryption.
 //! - `tls`: support for `https://` addresses. A producer that connects only to its own machine does not need it.
+//! - `opentelemetry`: producer and consumer spans from the global tracer provider, and W3C trace context in job metadata.
 
 mod audit;
 mod backup;
@@ -80,6 +81,8 @@ mod producer;
 mod queues;
 mod schedules;
 mod secret_file;
+#[cfg_attr(not(feature = "opentelemetry"), path = "no_spans.rs")]
+mod spans;
 mod stats;
 mod tenants;
 #[cfg(feature = "worker")]

@@ -329,13 +329,15 @@ impl Client {
                 spec.id.clear();
             }
         }
+        let sending = crate::spans::send(jobs.iter_mut().filter_map(|job| job.job.as_mut()));
         let message = v1::RunWorkflowRequest {
             id: id.to_string(),
             name,
             jobs,
         };
-        let response = self.change(rpc!(WorkflowServiceClient::run_workflow), message).await?;
-        let existed = response.existed;
+        let response = self.change(rpc!(WorkflowServiceClient::run_workflow), message).await;
+        sending.record(&response);
+        let existed = response?.existed;
         Ok(WorkflowRun { id, existed })
     }
 

@@ -211,8 +211,11 @@ impl Client {
     /// Publishes an event. This atomically enqueues a job for each matching rule and unblocks the jobs that are waiting
     /// for the event.
     pub async fn publish(&self, event: Event) -> Result<Published> {
-        let message = self.sealed_event(event)?;
-        let response = self.call(rpc!(EventServiceClient::publish_event), message).await?;
+        let mut message = self.sealed_event(event)?;
+        let sending = crate::spans::publish(&mut message);
+        let response = self.call(rpc!(EventServiceClient::publish_event), message).await;
+        sending.record(&response);
+        let response = response?;
         let jobs = response
             .jobs
             .into_iter()

@@ -35,6 +35,7 @@ use crate::jobs::stale_reads::{Answer, Consistency};
 use crate::jobs::states::JobState;
 use crate::jobs::views::{JobInfo, JobPage};
 use crate::producer::Entry;
+use crate::spans;
 
 /// Maximum number of jobs in an all-or-nothing call.
 const MANY_MAX: usize = 10_000;
@@ -172,7 +173,7 @@ impl Client {
         let (id, spec) = options.typed(&job)?;
         drop(job);
         let owner = self.owner(&spec)?;
-        let enqueued = self.submit(self.entry(id, spec)?, deadline).await?;
+        let enqueued = self.submit(id, spec, deadline).await?;
         Ok(JobHandle::new(owner, enqueued))
     }
 
@@ -196,11 +197,15 @@ impl Client {
         Ok(Entry::new(id, spec))
     }
 
-    async fn submit(&self, entry: Entry, deadline: Instant) -> Result<Enqueued> {
-        match self.interceptor() {
+    async fn submit(&self, id: JobId, mut spec: v1::JobSpec, deadline: Instant) -> Result<Enqueued> {
+        let sending = spans::send([&mut spec]);
+        let entry = self.entry(id, spec)?;
+        let result = match self.interceptor() {
             None => self.producer().enqueue(entry, deadline).await,
             Some(interceptor) => interceptor.enqueue(self.tenant(), entry.into_spec()).await,
-        }
+        };
+        sending.record(&result);
+        result
     }
 
     async fn submit_many(&self, entries: Vec<Entry>) -> Vec<Result<Enqueued>> {
@@ -227,19 +232,27 @@ impl Client {
     pub async fn enqueue_raw(&self, job: RawJob, options: Enqueue) -> Result<Enqueued> {
         let deadline = self.deadline_of(options.call_deadline());
         let (id, spec) = options.raw(job)?;
-        self.submit(self.entry(id, spec)?, deadline).await
+        self.submit(id, spec, deadline).await
     }
 
     /// Enqueues multiple jobs and returns one result per job, in input order. The jobs share frames with those of other
     /// callers.
     pub async fn enqueue_many<J: Job>(&self, jobs: impl IntoIterator<Item = J>) -> Result<Vec<Result<JobHandle<J>>>> {
-        let (mut entries, mut owners) = (Vec::new(), Vec::new());
+        let (mut specs, mut owners) = (Vec::new(), Vec::new());
         for job in jobs {
             let (id, spec) = Enqueue::new().typed(&job)?;
             owners.push(self.owner(&spec)?);
-            entries.push(self.entry(id, spec)?);
+            specs.push((id, spec));
         }
+        let sending = spans::send(specs.iter_mut().map(|(_, spec)| spec));
+        let entries = specs
+            .into_iter()
+            .map(|(id, spec)| self.entry(id, spec))
+            .collect::<Result<Vec<_>>>()?;
         let results = self.submit_many(entries).await;
+        for result in &results {
+            sending.record(result);
+        }
         Ok(results
             .into_iter()
             .zip(owners)
@@ -250,19 +263,22 @@ impl Client {
     /// Like [`Self::enqueue_many`], but for jobs without a Rust type.
     pub async fn enqueue_many_raw(&self, jobs: impl IntoIterator<Item = (RawJob, Enqueue)>) -> Vec<Result<Enqueued>> {
         let mut entries = Vec::new();
-        let invalid: Vec<Option<Error>> = jobs
+        let mut specs: Vec<_> = jobs.into_iter().map(|(job, options)| options.raw(job)).collect();
+        let sending = spans::send(specs.iter_mut().flatten().map(|(_, spec)| spec));
+        let invalid: Vec<Option<Error>> = specs
             .into_iter()
-            .map(
-                |(job, options)| match options.raw(job).and_then(|(id, spec)| self.entry(id, spec)) {
-                    Ok(entry) => {
-                        entries.push(entry);
-                        None
-                    }
-                    Err(error) => Some(error),
-                },
-            )
+            .map(|spec| match spec.and_then(|(id, spec)| self.entry(id, spec)) {
+                Ok(entry) => {
+                    entries.push(entry);
+                    None
+                }
+                Err(error) => Some(error),
+            })
             .collect();
         let sent = self.submit_many(entries).await;
+        for result in &sent {
+            sending.record(result);
+        }
         let mut sent = sent.into_iter();
         let result = |invalid: Option<Error>| invalid.map_or_else(|| sent.next(), |error| Some(Err(error)));
         invalid.into_iter().filter_map(result).collect()
@@ -273,6 +289,7 @@ impl Client {
     pub async fn enqueue_all(&self, jobs: impl IntoIterator<Item = (RawJob, Enqueue)>) -> Result<Vec<Enqueued>> {
         let jobs = jobs.into_iter().map(|(job, options)| options.raw(job));
         let (ids, mut specs): (Vec<_>, Vec<_>) = jobs.collect::<Result<Vec<_>>>()?.into_iter().unzip();
+        let sending = spans::send(&mut specs);
         for spec in &mut specs {
             self.codec().seal_job(self.tenant(), spec)?;
         }
@@ -289,14 +306,16 @@ impl Client {
         let payloads = request.jobs.iter().filter_map(|job| job.payload.as_ref());
         let bytes = payloads.map(|payload| payload.data.len()).sum();
         let attempt = self.members().timing().attempt_with(bytes);
-        let (response, maybe_done) = self
+        let result = self
             .call_until(
                 self.deadline_of(None),
                 attempt,
                 rpc!(JobServiceClient::enqueue_many),
                 request,
             )
-            .await?;
+            .await;
+        sending.record(&result);
+        let (response, maybe_done) = result?;
         let mut accepted = Vec::with_capacity(ids.len());
         let mut refused = None;
         for (result, id) in response.results.into_iter().zip(&ids) {
@@ -311,7 +330,7 @@ impl Client {
                 _ => {}
             }
         }
-        match refused {
+        let result = match refused {
             Some(Attempt::Refused(reason) | Attempt::Retry(reason)) => Err(settle(reason, maybe_done)),
             Some(Attempt::Unanswered(reason) | Attempt::Strange(reason)) => Err(settle(reason, true)),
             None if accepted.len() == ids.len() => Ok(accepted),
@@ -319,7 +338,9 @@ impl Client {
                 local(Code::Internal, "BAD_ANSWER", "the response has fewer results than jobs"),
                 true,
             )),
-        }
+        };
+        sending.record(&result);
+        result
     }
 
     /// Returns one job, which may be live or finished.

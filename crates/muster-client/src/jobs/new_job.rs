@@ -43,6 +43,7 @@ impl NewJob {
     /// As it is sent where the cluster gives it an id, and refuses one of the caller. `call`: what a repeat has in common with the first call.
     pub(crate) fn sealed_in(self, codec: &Codec, tenant: &str, call: &str) -> Result<v1::JobSpec> {
         let mut spec = self.spec;
+        let _sending = crate::spans::send([&mut spec]);
         let id = std::mem::replace(&mut spec.id, call.to_owned());
         codec.seal_job(tenant, &mut spec)?;
         spec.id = if self.id_given { id } else { String::new() };

@@ -17,6 +17,7 @@ use super::handler::{RawPayload, Registered};
 use super::stats::{Counters, add};
 use crate::compression;
 use crate::encryption::codec::{Codec, Encrypted};
+use crate::spans;
 
 /// An attempt that ended. `None`: it was dropped.
 pub(super) struct Ended {
@@ -84,7 +85,7 @@ pub(super) fn begin(
             })?;
             handler.run(RawPayload { data, content_type }, own).await
         };
-        slot.end(caught(&context, &counters, run).await);
+        slot.end(spans::process(&context, caught(&context, &counters, run)).await);
     };
     let task = tokio::spawn(task.instrument(span));
     (!blocking).then(|| task.abort_handle())

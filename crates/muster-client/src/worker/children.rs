@@ -81,6 +81,7 @@ impl Context {
         if jobs.is_empty() {
             return Ok(());
         }
+        let sending = crate::spans::send(&mut jobs);
         for job in &mut jobs {
             client.codec().seal_job(self.tenant(), job)?;
         }
@@ -90,6 +91,8 @@ impl Context {
             jobs,
         };
         let sent = client.call(rpc!(BatchServiceClient::extend_batch), message);
-        sent.await.map(drop)
+        let result = sent.await.map(drop);
+        sending.record(&result);
+        result
     }
 }

@@ -114,6 +114,12 @@ impl JobError {
         &self.message
     }
 
+    /// Returns true if the job was snoozed or throttled, which is not a failure.
+    #[cfg(feature = "opentelemetry")]
+    pub(crate) fn is_postponement(&self) -> bool {
+        matches!(self.fate, Disposition::Snooze(_) | Disposition::Throttled(..))
+    }
+
     pub(super) fn panicked(payload: &(dyn std::any::Any + Send)) -> Self {
         let text = payload
             .downcast_ref::<&str>()

@@ -123,7 +123,7 @@ impl Registered {
                 async move {
                     let job = decode::<J>(&payload)?;
                     let run = move || span.in_scope(|| encode(&handler(job, context)?));
-                    match tokio::task::spawn_blocking(run).await {
+                    match tokio::task::spawn_blocking(crate::spans::bind(run)).await {
                         Ok(result) => result,
                         Err(error) => match error.try_into_panic() {
                             Ok(panic) => std::panic::resume_unwind(panic),

@@ -94,7 +94,10 @@ async fn debug_events_are_stored_only_for_jobs_in_debug_mode() {
     let layer = LogLayer::new().with_filter(JobLogFilter::new());
     let _guard = tracing_subscriber::registry().with(layer).set_default();
     let mut node = Fake::start(&Cluster::default(), |_| Act::Accept).await;
-    let client = Client::builder().addresses([node.address.clone()]).connect_lazy().unwrap();
+    let client = Client::builder()
+        .addresses([node.address.clone()])
+        .connect_lazy()
+        .unwrap();
     let handler = |_: Import, _: Context| async {
         tracing::trace!("never");
         tracing::debug!("detail");

@@ -1,0 +1,170 @@
+//! OpenTelemetry spans. All attribute names are in this module, because the messaging conventions still change.
+
+use std::collections::{BTreeMap, HashMap};
+
+use muster_proto::v1;
+use opentelemetry::trace::{SpanContext, SpanKind, Status, TraceContextExt, Tracer};
+use opentelemetry::{Context, KeyValue, global};
+
+use crate::error::Result;
+
+const TRACEPARENT: &str = "traceparent";
+const TRACESTATE: &str = "tracestate";
+/// The cluster's limits on a job's metadata.
+const METADATA_PAIRS_MAX: usize = 16;
+const METADATA_BYTES_MAX: usize = 1_024;
+
+/// The producer spans of one call. They end when this value is dropped.
+pub(crate) struct Sending(Vec<Context>);
+
+impl Sending {
+    /// Marks the spans as failed if the result is an error.
+    pub(crate) fn record<T>(&self, result: &Result<T>) {
+        if let Err(error) = result {
+            for context in &self.0 {
+                context.span().set_status(Status::error(error.to_string()));
+            }
+        }
+    }
+}
+
+/// Starts one producer span per queue, and adds its context to the metadata of the jobs.
+pub(crate) fn send<'a>(specs: impl IntoIterator<Item = &'a mut v1::JobSpec>) -> Sending {
+    let mut queues: BTreeMap<String, Vec<&mut v1::JobSpec>> = BTreeMap::new();
+    for spec in specs {
+        queues.entry(spec.queue.clone()).or_default().push(spec);
+    }
+    let mut spans = Vec::new();
+    for (queue, jobs) in queues {
+        let mut attributes = Vec::new();
+        if jobs.len() > 1 {
+            attributes.push(KeyValue::new("messaging.batch.message_count", jobs.len() as i64));
+        } else if !jobs[0].id.is_empty() {
+            attributes.push(KeyValue::new("messaging.message.id", jobs[0].id.clone()));
+        }
+        if jobs.iter().all(|job| job.kind == jobs[0].kind) {
+            attributes.push(KeyValue::new("muster.job.kind", jobs[0].kind.clone()));
+        }
+        let context = start("send", &queue, SpanKind::Producer, attributes, &Context::current());
+        for job in jobs {
+            inject(context.span().span_context(), &mut job.metadata);
+            if let Some(next) = &mut job.on_cancel {
+                inject(context.span().span_context(), &mut next.metadata);
+            }
+        }
+        spans.push(context);
+    }
+    Sending(spans)
+}
+
+/// Like [`send`], for an event. The jobs of matching rules inherit the event's metadata.
+pub(crate) fn publish(event: &mut v1::PublishEventRequest) -> Sending {
+    let attributes = vec![KeyValue::new("messaging.message.id", event.id.clone())];
+    let context = start(
+        "publish",
+        &event.name,
+        SpanKind::Producer,
+        attributes,
+        &Context::current(),
+    );
+    inject(context.span().span_context(), &mut event.metadata);
+    Sending(vec![context])
+}
+
+/// Runs an attempt in a consumer span, which is a child of the context in the job's metadata.
+#[cfg(feature = "worker")]
+pub(crate) async fn process<T>(
+    job: &crate::Context,
+    attempt: impl Future<Output = Result<T, crate::JobError>>,
+) -> Result<T, crate::JobError> {
+    let attributes = vec![
+        KeyValue::new("messaging.message.id", job.job_id().to_string()),
+        KeyValue::new("muster.tenant", job.tenant().to_owned()),
+        KeyValue::new("muster.job.kind", job.kind().to_owned()),
+        KeyValue::new("muster.job.attempt", i64::from(job.attempt())),
+    ];
+    let parent =
+        extract(job.metadata()).map_or_else(Context::new, |remote| Context::new().with_remote_span_context(remote));
+    let context = start("process", job.queue(), SpanKind::Consumer, attributes, &parent);
+    let result = opentelemetry::trace::FutureExt::with_context(attempt, context.clone()).await;
+    if let Some(error) = result.as_ref().err().filter(|error| !error.is_postponement()) {
+        // The message is not exported, because the application may have chosen to encrypt it.
+        context
+            .span()
+            .set_attribute(KeyValue::new("error.type", error.class().to_owned()));
+        context.span().set_status(Status::error(""));
+    }
+    context.span().end();
+    result
+}
+
+/// Makes a function run in the current context, even on another thread.
+#[cfg(feature = "worker")]
+pub(crate) fn bind<T>(function: impl FnOnce() -> T) -> impl FnOnce() -> T {
+    let context = Context::current();
+    move || {
+        let _guard = context.attach();
+        function()
+    }
+}
+
+fn start(
+    operation: &'static str,
+    destination: &str,
+    kind: SpanKind,
+    mut attributes: Vec<KeyValue>,
+    parent: &Context,
+) -> Context {
+    let operation_type = if kind == SpanKind::Producer { "send" } else { "process" };
+    attributes.extend([
+        KeyValue::new("messaging.system", "muster"),
+        KeyValue::new("messaging.operation.name", operation),
+        KeyValue::new("messaging.operation.type", operation_type),
+        KeyValue::new("messaging.destination.name", destination.to_owned()),
+    ]);
+    let tracer = global::tracer("muster");
+    let builder = tracer
+        .span_builder(format!("{operation} {destination}"))
+        .with_kind(kind)
+        .with_attributes(attributes);
+    parent.with_span(builder.start_with_context(&tracer, parent))
+}
+
+/// Adds as much of the W3C trace context as fits. A context that the caller supplied takes precedence.
+fn inject(span: &SpanContext, metadata: &mut HashMap<String, String>) {
+    if !span.is_valid() || metadata.contains_key(TRACEPARENT) {
+        return;
+    }
+    let traceparent = format!(
+        "00-{}-{}-{:02x}",
+        span.trace_id(),
+        span.span_id(),
+        u8::from(span.is_sampled())
+    );
+    let mut bytes: usize = metadata.iter().map(|(key, value)| key.len() + value.len()).sum();
+    for (key, value) in [(TRACEPARENT, traceparent), (TRACESTATE, span.trace_state().header())] {
+        bytes += key.len() + value.len();
+        if value.is_empty() || metadata.len() >= METADATA_PAIRS_MAX || bytes > METADATA_BYTES_MAX {
+            return;
+        }
+        metadata.entry(key.to_owned()).or_insert(value);
+    }
+}
+
+/// Reads the W3C trace context. The OpenTelemetry API crate has no propagator; only the SDK does.
+#[cfg(feature = "worker")]
+fn extract(metadata: &HashMap<String, String>) -> Option<SpanContext> {
+    use opentelemetry::trace::{SpanId, TraceFlags, TraceId};
+
+    let mut parts = metadata.get(TRACEPARENT)?.split('-');
+    let mut hex = |digits: usize| {
+        parts
+            .next()
+            .filter(|part| part.len() == digits && part.bytes().all(|byte| byte.is_ascii_hexdigit()))
+    };
+    hex(2).filter(|version| *version != "ff")?;
+    let (trace, span) = (TraceId::from_hex(hex(32)?).ok()?, SpanId::from_hex(hex(16)?).ok()?);
+    let flags = TraceFlags::new(u8::from_str_radix(hex(2)?, 16).ok()? & 1);
+    let state = metadata.get(TRACESTATE).and_then(|state| state.parse().ok());
+    Some(SpanContext::new(trace, span, flags, true, state.unwrap_or_default())).filter(SpanContext::is_valid)
+}
