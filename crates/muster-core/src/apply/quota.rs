@@ -89,8 +89,7 @@ impl Core {
         Planned {
             quotas: HashMap::from_iter([(tenant, (used, (0, 0)))]),
             demand: Demand::default(),
-            // The allowance covers a child that is slightly larger than its parent, if only by the link to it.
-            freed: 2 * job.spec.memory(),
+            freed: job.spec.memory_as_child(),
         }
     }
 

@@ -145,13 +145,18 @@ impl JobSpec {
         let on_cancel = extras.on_cancel.as_ref().map_or(0, |next| next.memory() - next.bytes());
         let unique = if self.unique().is_some() { UNIQUE_KEY_MEMORY } else { 0 };
         let member = if self.member().is_some() { MEMBER_MEMORY } else { 0 };
-        let related = if self.batch().is_some() || self.parent().is_some() {
-            RELATED_MEMORY
-        } else {
-            0
-        };
+        let related = if self.is_related() { RELATED_MEMORY } else { 0 };
         let wait = if self.wait().is_some() { WAIT_MEMORY } else { 0 };
         plain + on_cancel + unique + member + related + wait
+    }
+
+    /// The memory of an equal job that has a parent. A job can always be replaced with such a child.
+    pub(crate) fn memory_as_child(&self) -> u64 {
+        self.memory() + if self.is_related() { 0 } else { RELATED_MEMORY }
+    }
+
+    fn is_related(&self) -> bool {
+        self.batch().is_some() || self.parent().is_some()
     }
 }
 

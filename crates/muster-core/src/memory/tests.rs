@@ -223,7 +223,7 @@ fn errors_are_truncated_when_memory_is_exhausted() {
 }
 
 #[test]
-fn a_tenant_at_its_share_can_replace_a_job_with_its_child() {
+fn a_tenant_at_its_share_can_replace_a_job_with_one_child_but_not_two() {
     let mut bed = limited(LEVEL_MAX);
     let jobs = (1..=200).map(|id| large(job(id), PAYLOAD)).collect();
     bed.one(Command::EnqueueMany {
@@ -231,9 +231,13 @@ fn a_tenant_at_its_share_can_replace_a_job_with_its_child() {
         all_or_nothing: false,
     });
     assert!(bed.core.live().total() < 200);
-    bed.open(1, 1);
-    let reply = bed.end(1, with_children(vec![large(job(999), PAYLOAD)]));
-    assert_eq!(reply, ReportReply::Accepted(JobState::Succeeded));
+    bed.open(1, 2);
+    let children = |ids: &[u128]| with_children(ids.iter().map(|id| large(job(*id), PAYLOAD)).collect());
+    let succeeded = ReportReply::Accepted(JobState::Succeeded);
+    assert_eq!(bed.end(1, children(&[999])), succeeded);
+    let live = bed.core.live().total();
+    assert_ne!(bed.end(2, children(&[1_000, 1_001])), succeeded);
+    assert_eq!(bed.core.live().total(), live);
 }
 
 #[test]
