@@ -439,6 +439,13 @@ pub struct WorkerClass {
     pub slots: u32,
 }
 
+impl WorkerClass {
+    /// Whether these workers serve the tenant.
+    pub(crate) fn accepts(&self, tenant: &str) -> bool {
+        self.tenants.is_empty() || self.tenants.iter().any(|name| &**name == tenant)
+    }
+}
+
 /// Name of the kind of a worker that takes every kind. No job has it.
 pub const ANY_KIND: &str = "*";
 

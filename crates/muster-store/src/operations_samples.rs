@@ -130,6 +130,8 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
         ended_at: NOW + 1,
         automatic: true,
         hold_until: NOW + 2,
+        awaited: vec![samples::session().class],
+        stable: Some("v1".into()),
         rejected: vec!["v0".into()],
         results: vec![BuildResults {
             build: "v2".into(),

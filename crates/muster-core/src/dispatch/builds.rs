@@ -3,8 +3,10 @@
 use smallvec::SmallVec;
 
 use super::lane::Lane;
+use super::route::matches;
+use crate::command::WorkerClass;
 use crate::core::Core;
-use crate::ids::LogIndex;
+use crate::ids::{LogIndex, Name};
 use crate::job::JobState;
 use crate::limit::LimitLevel;
 use crate::rollout::RolloutKey;
@@ -14,22 +16,35 @@ impl Core {
     /// The classes that should serve a lane. The result depends only on stored state, so a restored core computes the same.
     pub(super) fn classes_for(&self, lane: &Lane) -> SmallVec<[u32; 4]> {
         let classes = &self.dispatch.classes;
-        let tenant = &self.tenants[lane.tenant as usize].row.name;
-        let of_route = self.dispatch.routes.get(lane.route).classes.iter().copied();
-        let matching = of_route.filter(|class| classes[*class].accepts(tenant));
+        let (tenant, route) = (
+            &self.tenants[lane.tenant as usize].row,
+            self.dispatch.routes.get(lane.route),
+        );
+        let matching = route
+            .classes
+            .iter()
+            .copied()
+            .filter(|class| classes[*class].accepts(&tenant.name));
         let Some(rollout) = lane.rollout.as_ref().and_then(|key| self.rollouts.rows.get(key)) else {
             return matching.collect();
         };
         let build = |class: &u32| classes[*class].what.build();
-        let (new, stable): (SmallVec<_>, SmallVec<_>) = matching
-            .filter(|class| build(class).is_none_or(|build| !rollout.rejected.contains(build)))
+        let is_excluded = |build: &Name| {
+            let mut covering = self.rollouts.covering(tenant.id, &route.key.queue, &route.key.kind);
+            *build != rollout.build && covering.any(|row| row.excludes(build))
+        };
+        let (new, mut others): (SmallVec<_>, SmallVec<[u32; 4]>) = matching
+            .filter(|class| !build(class).is_some_and(is_excluded))
             .partition(|class| build(class) == Some(&rollout.build));
-        let falls_back = new.is_empty() && rollout.hold_until == 0;
-        if rollout.sends_to_new_build(lane.canary) && !falls_back {
-            new
-        } else {
-            stable
+        let is_awaited = |class: &WorkerClass| class.accepts(&tenant.name) && matches(class, &route.key);
+        if rollout.sends_to_new_build(lane.canary) && (!new.is_empty() || rollout.awaited.iter().any(is_awaited)) {
+            return new;
         }
+        let is_stable = |class: &u32| rollout.stable.is_some() && build(class) == rollout.stable.as_ref();
+        if others.iter().any(is_stable) {
+            others.retain(|class| is_stable(class));
+        }
+        others
     }
 
     /// The rollout that applies to a lane.

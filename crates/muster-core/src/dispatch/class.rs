@@ -91,7 +91,7 @@ impl Class {
 
     /// Whether it serves the tenant at all.
     pub(crate) fn accepts(&self, tenant: &str) -> bool {
-        self.what.tenants.is_empty() || self.what.tenants.iter().any(|name| &**name == tenant)
+        self.what.accepts(tenant)
     }
 
     pub(crate) fn shelf(&self, slots: u32) -> Option<&WidthGroup> {

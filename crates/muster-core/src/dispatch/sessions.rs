@@ -122,7 +122,10 @@ impl Core {
         self.dispatch.hot.retain(|hot| *hot != number);
         self.dispatch.routes.drop_class(number);
         let lanes: Vec<u32> = self.dispatch.lanes.iter().map(|(lane, _)| lane).collect();
+        let mut in_rollouts = Vec::new();
         for lane in lanes {
+            let own = &self.dispatch.lanes[lane];
+            in_rollouts.extend((own.rollout.is_some() && own.classes.contains(&number)).then_some(lane));
             self.leave_lane(number, lane);
         }
         let fleet = self.dispatch.classes[number].fleet;
@@ -133,9 +136,9 @@ impl Core {
         self.dispatch.fleets.leave(fleet, number, now, &mut self.timers);
         self.dispatch.class_of.remove(&class.what);
         self.entry.may_stick = true;
-        if let Some(build) = class.what.build() {
-            self.hold_for_build(build);
-        }
+        self.hold_for_build(&class.what);
+        // Another build may take over.
+        self.match_classes(&in_rollouts);
     }
 
     /// The class no longer serves this lane.

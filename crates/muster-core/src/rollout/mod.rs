@@ -8,6 +8,7 @@ mod row;
 #[cfg(test)]
 mod tests;
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 pub use command::{RolloutAction, RolloutCommand, RolloutSettings};
@@ -15,6 +16,7 @@ pub use row::{BUILD_LABEL, BuildResults, RolloutKey, RolloutRow, RolloutState};
 
 use crate::apply::out_of_range;
 use crate::attempt::AttemptEnd;
+use crate::command::WorkerClass;
 use crate::core::Core;
 use crate::hash::{Effect, digest};
 use crate::ids::{Name, TenantId, Timestamp};
@@ -27,6 +29,8 @@ use crate::stats::{ALL_TENANTS, MINUTE};
 
 /// The most rolled-back builds that a queue or kind remembers.
 const REJECTED_MAX: usize = 16;
+/// The most classes of disconnected workers that a rollout waits for.
+const AWAITED_MAX: usize = 8;
 
 /// All rollouts.
 #[derive(Debug, Default)]
@@ -41,18 +45,24 @@ impl Rollouts {
         self.rows.len() == 0
     }
 
-    /// The rollout that applies to such jobs. A tenant's own takes precedence over one for all tenants, and a kind's over a queue's.
-    pub(crate) fn find(&self, tenant: TenantId, queue: &Name, kind: &Name) -> Option<RolloutKey> {
-        if self.is_empty() {
-            return None;
-        }
+    /// The rollouts that cover such jobs: a tenant's own before those for all tenants, and a kind's before a queue's.
+    pub(crate) fn covering(&self, tenant: TenantId, queue: &Name, kind: &Name) -> impl Iterator<Item = &RolloutRow> {
         let keys = [tenant, ALL_TENANTS].into_iter().flat_map(|tenant| {
             [
                 (tenant, LimitLevel::Kind, kind.clone()),
                 (tenant, LimitLevel::Queue, queue.clone()),
             ]
         });
-        keys.into_iter().find(|key| self.rows.contains(key))
+        keys.filter_map(|key| self.rows.get(&key))
+    }
+
+    /// The rollout that applies to such jobs: the first active one that covers them, or else the one that started last.
+    pub(crate) fn find(&self, tenant: TenantId, queue: &Name, kind: &Name) -> Option<RolloutKey> {
+        if self.is_empty() {
+            return None;
+        }
+        let order = |row: &&RolloutRow| (row.state != RolloutState::Active).then_some(Reverse(row.id));
+        self.covering(tenant, queue, kind).min_by_key(order).map(Stored::key)
     }
 
     pub(crate) fn first_hold(&self) -> Option<Timestamp> {
@@ -120,18 +130,20 @@ impl Core {
     }
 
     /// The number of connected workers that report `build` (empty for none) and serve the rollout's tenant and its queue or kind.
-    pub fn workers_of_build(&self, (tenant, level, name): &RolloutKey, build: &str) -> u64 {
+    pub fn workers_of_build(&self, key: &RolloutKey, build: &str) -> u64 {
         let classes = self.dispatch.classes().iter().map(|(_, class)| class);
-        let matching = classes.filter(|class| {
-            let what = &class.what;
-            what.build().map_or("", |own| own) == build
-                && self.tenant_name(*tenant).is_none_or(|tenant| class.accepts(tenant))
-                && match level {
-                    LimitLevel::Kind => what.kinds.iter().any(|kind| kind.names(name)),
-                    _ => what.queues.is_empty() || what.queues.iter().any(|queue| crate::dispatch::fits(queue, name)),
-                }
-        });
+        let matching =
+            classes.filter(|class| class.what.build().map_or("", |own| own) == build && self.serves(&class.what, key));
         matching.map(crate::dispatch::Class::workers).sum()
+    }
+
+    /// Whether these workers serve the rollout's tenant and its queue or kind.
+    fn serves(&self, class: &WorkerClass, (tenant, level, name): &RolloutKey) -> bool {
+        self.tenant_name(*tenant).is_none_or(|tenant| class.accepts(tenant))
+            && match level {
+                LimitLevel::Kind => class.kinds.iter().any(|kind| kind.names(name)),
+                _ => class.queues.is_empty() || class.queues.iter().any(|queue| crate::dispatch::fits(queue, name)),
+            }
     }
 
     pub(crate) fn rollout_command(&mut self, command: RolloutCommand) -> Result<Reply, Refusal> {
@@ -222,8 +234,10 @@ impl Core {
             let allowed = format!("at most {ROLLOUTS_MAX} rollouts per tenant; delete one first");
             return Err(out_of_range(key.1.as_str(), &key.2, &allowed));
         }
-        let mut rejected = Vec::new();
+        let (mut rejected, mut stable) = (Vec::new(), None);
         if let Some(previous) = previous {
+            let promoted = (previous.state == RolloutState::Promoted).then(|| previous.build.clone());
+            stable = promoted.or(previous.stable);
             rejected = previous.rejected;
             rejected.extend((previous.state == RolloutState::RolledBack).then_some(previous.build));
             rejected.retain(|other| *other != build);
@@ -249,6 +263,8 @@ impl Core {
             ended_at: 0,
             automatic: false,
             hold_until: 0,
+            awaited: Vec::new(),
+            stable,
             rejected,
         })
     }
@@ -299,15 +315,19 @@ impl Core {
     }
 
     /// Starts the wait for a build whose workers have disconnected. A wait in progress is not extended, so that a crash loop cannot stall jobs.
-    pub(crate) fn hold_for_build(&mut self, build: &Name) {
-        let affected = self
-            .rollouts
-            .rows
-            .iter()
-            .filter(|row| row.build == *build && row.hold_until == 0);
-        for row in affected.cloned().collect::<Vec<_>>() {
-            let (key, hold_until) = (row.key(), self.meta.now.saturating_add(row.fallback_after));
-            self.rollouts.put(RolloutRow { hold_until, ..row });
+    pub(crate) fn hold_for_build(&mut self, class: &WorkerClass) {
+        let Some(build) = class.build() else { return };
+        let of_build = self.rollouts.rows.iter().filter(|row| row.build == *build);
+        let affected = of_build.filter(|row| !row.awaited.contains(class) && self.serves(class, &row.key()));
+        for mut row in affected.cloned().collect::<Vec<_>>() {
+            if row.hold_until == 0 {
+                row.hold_until = self.meta.now.saturating_add(row.fallback_after);
+            }
+            if row.awaited.len() < AWAITED_MAX {
+                row.awaited.push(class.clone());
+            }
+            let key = row.key();
+            self.rollouts.put(row);
             self.reroute_lanes(&key);
         }
     }
@@ -324,7 +344,9 @@ impl Core {
             return false;
         };
         self.rollouts.holds.pop_first();
-        self.rollouts.rows.change(&key, |row| row.hold_until = 0);
+        self.rollouts
+            .rows
+            .change(&key, |row| (row.hold_until, row.awaited) = (0, Vec::new()));
         self.reroute_lanes(&key);
         true
     }

@@ -86,6 +86,10 @@ pub struct RolloutRow {
     pub automatic: bool,
     /// The end of the current wait for the new build's workers; 0 if there is none.
     pub hold_until: Timestamp,
+    /// The disconnected workers of the new build. The jobs that they would accept wait until `hold_until`.
+    pub awaited: Vec<WorkerClass>,
+    /// The most recently promoted earlier build. While it has workers, only they run the stable jobs.
+    pub stable: Option<Name>,
     /// The builds of earlier rollouts that were rolled back. They receive no jobs.
     pub rejected: Vec<Name>,
     /// The results of each build, starting with the new one.
@@ -102,6 +106,11 @@ impl RolloutRow {
         };
         self.state == RolloutState::Active
             && (hash % 100 < self.percent.into() || self.tenants.binary_search(&spec.tenant).is_ok())
+    }
+
+    /// Whether this rollout or an earlier one rolled back `build`.
+    pub(crate) fn excludes(&self, build: &Name) -> bool {
+        self.rejected.contains(build) || (self.state == RolloutState::RolledBack && self.build == *build)
     }
 
     /// Whether jobs with this mark belong on the new build.

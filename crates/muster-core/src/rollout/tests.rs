@@ -185,3 +185,52 @@ fn invalid_changes_are_rejected_and_change_nothing() {
         Reply::Refused(Refusal::NotFound { .. })
     ));
 }
+
+#[test]
+fn jobs_wait_only_for_disconnected_workers_that_would_accept_them() {
+    let mut bed = started(9, settings("v2", 100));
+    let close = |session| Command::CloseSession {
+        session: SessionId(session),
+    };
+    bed.one(close(CANARY));
+    bed.tick();
+    let mut other = hello(3, bed.index);
+    other.class.labels = vec![(BUILD_LABEL.into(), "v2".into())];
+    other.class.tenants = vec!["beta".into()];
+    bed.all(vec![Command::OpenSession(Box::new(other)), close(3)]);
+    bed.enqueue(job(1));
+    assert_eq!(assigned(&bed, STABLE), [1].into());
+}
+
+#[test]
+fn a_retired_build_runs_stable_jobs_only_while_the_promoted_one_has_no_workers() {
+    let mut bed = started(99, settings("v2", 0));
+    change(&mut bed, RolloutAction::Promote);
+    connect(&mut bed, 3, "v3", 99);
+    change(&mut bed, RolloutAction::Set(settings("v3", 0)));
+    enqueue(&mut bed, (1..=10).map(job));
+    assert_eq!(assigned(&bed, CANARY).len(), 10);
+    bed.one(Command::CloseSession {
+        session: SessionId(CANARY),
+    });
+    assert_eq!(assigned(&bed, STABLE).len(), 10);
+    connect(&mut bed, 4, "v2", 99);
+    enqueue(&mut bed, (11..=20).map(job));
+    assert_eq!(assigned(&bed, 4).len(), 10);
+}
+
+#[test]
+fn an_active_rollout_overrides_a_finished_one_but_keeps_its_exclusion() {
+    let mut bed = started(99, settings("v2", 0));
+    change(&mut bed, RolloutAction::RollBack);
+    connect(&mut bed, 3, "v3", 99);
+    let of_queue = RolloutCommand {
+        tenant: None,
+        level: LimitLevel::Queue,
+        name: job(1).queue,
+        action: RolloutAction::Set(settings("v3", 0)),
+    };
+    assert_eq!(bed.one(of_queue.into()), Reply::Done);
+    enqueue(&mut bed, (1..=20).map(job));
+    assert_eq!(assigned(&bed, STABLE).len(), 20);
+}
