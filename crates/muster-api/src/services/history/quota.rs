@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use muster_core::{HistoryCommand, HistoryQuotaRow, JobFilter, LogIndex, SettingsCommand, TenantId};
+use muster_core::{HistoryCommand, HistoryQuotaRow, JobFilter, JobId, LogIndex, SettingsCommand, TenantId};
 use muster_proto::v1;
 use muster_raft::Role;
 use tokio::time::Instant;
@@ -22,6 +22,34 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const PAGE: usize = 32;
 /// Measuring reads up to a whole quota, so it is repeated only after the history has grown by this fraction of the quota.
 const GROWTH_DIVISOR: u64 = 10;
+/// The most jobs that one command can delete by id.
+const DELETE_MAX: usize = 1_000;
+
+/// The finished jobs that do not fit into a quota.
+#[derive(Default)]
+struct Excess {
+    /// All jobs that finished at or before this log index.
+    up_to: Option<LogIndex>,
+    /// Later jobs that exceed the quota alone, or that finished in the same log entry as jobs that fit.
+    jobs: Vec<JobId>,
+}
+
+impl Excess {
+    fn commands(self, tenant: &str) -> impl Iterator<Item = HistoryCommand> + use<> {
+        let purge = self.up_to.map(|as_of| HistoryCommand::Purge {
+            tenant: tenant.into(),
+            filter: JobFilter {
+                as_of,
+                ..JobFilter::default()
+            },
+        });
+        let delete = (!self.jobs.is_empty()).then(|| HistoryCommand::Delete {
+            tenant: tenant.into(),
+            jobs: self.jobs,
+        });
+        purge.into_iter().chain(delete)
+    }
+}
 
 /// The last measurement of each tenant: its quota row at that time, and the size that remained.
 type Measured = BTreeMap<TenantId, (HistoryQuotaRow, u64)>;
@@ -100,44 +128,47 @@ impl Api {
                 core.history_quota(quota.tenant)
                     .is_some_and(|now| now.bytes_max == quota.bytes_max)
             });
-            if let Some(as_of) = excess.filter(|_| is_current) {
-                let tenant = self.tenant_name(quota.tenant);
+            let tenant = self.tenant_name(quota.tenant);
+            for command in excess.commands(&tenant).filter(|_| is_current).collect::<Vec<_>>() {
                 tracing::info!(
                     tenant,
                     quota = quota.bytes_max,
-                    "the history exceeds its quota; removing the oldest finished jobs"
+                    "the history exceeds its quota; removing finished jobs"
                 );
-                let purge = HistoryCommand::Purge {
-                    tenant: tenant.into(),
-                    filter: JobFilter {
-                        as_of,
-                        ..JobFilter::default()
-                    },
-                };
-                self.propose(purge.into(), deadline).await?;
+                self.propose(command.into(), deadline).await?;
             }
             measured.insert(quota.tenant, (quota, size));
         }
         Ok(())
     }
 
-    /// Sums the newest jobs that fit into the quota. Also returns the log index at which the first job that does not fit finished.
-    async fn measure_history(&self, quota: HistoryQuotaRow) -> Result<(u64, Option<LogIndex>), Error> {
-        let (mut size, mut cursor) = (0, None);
+    /// Sums the newest jobs that fit into the quota, and finds the others.
+    async fn measure_history(&self, quota: HistoryQuotaRow) -> Result<(u64, Excess), Error> {
+        let (mut size, mut excess, mut cursor) = (0, Excess::default(), None);
+        let mut full_at = None;
         loop {
             let read = move |store: &muster_store::StateStore| {
                 store.history_list(quota.tenant, &JobFilter::default(), cursor, PAGE, HISTORY_BUDGET)
             };
             let (jobs, next) = self.ended(Instant::now() + TIMEOUT, read).await?;
             for job in jobs {
-                if size + job.history_bytes() > quota.bytes_max {
-                    return Ok((size, Some(job.changed_index)));
+                if full_at.is_some_and(|index| job.changed_index < index) || excess.jobs.len() == DELETE_MAX {
+                    excess.up_to = Some(job.changed_index);
+                    return Ok((size, excess));
                 }
-                size += job.history_bytes();
+                let bytes = job.history_bytes();
+                if size + bytes <= quota.bytes_max {
+                    size += bytes;
+                    continue;
+                }
+                excess.jobs.push(job.spec.id);
+                if bytes <= quota.bytes_max {
+                    full_at = Some(job.changed_index);
+                }
             }
             cursor = next;
             if cursor.is_none() {
-                return Ok((size, None));
+                return Ok((size, excess));
             }
         }
     }
