@@ -7,9 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use muster_core::{
-    ALL_TENANTS, LogIndex, Minute, RecentStats, Resolution, Series, StatsRow, StatsScope, TenantId, Timestamp,
-};
+use muster_core::{ALL_TENANTS, LogIndex, Minute, RecentStats, Resolution, StatsRow, StatsScope, TenantId, Timestamp};
 use rocksdb::{IteratorMode, ReadOptions, Snapshot, WriteBatch};
 
 use super::StateStore;
@@ -51,35 +49,46 @@ fn get(disk: &Snapshot<'_>, key: &[u8]) -> Result<Option<StatsRow>> {
 pub(super) fn put(state: &Generation, batch: &mut WriteBatch, minutes: &[Arc<Minute>]) -> Result<()> {
     let Some(last) = minutes.last() else { return Ok(()) };
     let disk = state.db.snapshot();
-    let summaries: Vec<StatsRow> = minutes
-        .iter()
-        .flat_map(|minute| minute.rows(StatsScope::Summary))
-        .collect();
-    for resolution in Resolution::ALL {
-        let mut intervals: BTreeMap<(Timestamp, TenantId), Vec<&Series>> = BTreeMap::new();
-        for row in minutes.iter().flat_map(|minute| &minute.tenants).chain(&summaries) {
-            intervals
-                .entry((resolution.floor(row.from), row.tenant))
-                .or_default()
-                .extend(&row.series);
+    let mut intervals: BTreeMap<Vec<u8>, StatsRow> = BTreeMap::new();
+    // Each minute is added separately. The series that keep their names would otherwise depend on this node's checkpoint boundaries.
+    for minute in minutes {
+        let summary = minute.rows(StatsScope::Summary);
+        for row in minute.tenants.iter().chain(&summary) {
+            for resolution in Resolution::ALL {
+                let key = key(resolution, resolution.floor(row.from), row.tenant);
+                let earlier = intervals
+                    .remove(&key)
+                    .map_or_else(|| get(&disk, &key), |row| Ok(Some(row)))?;
+                let series = earlier.iter().flat_map(|row| &row.series).chain(&row.series);
+                intervals.insert(key, StatsRow::combine(row.tenant, resolution, row.from, series));
+            }
         }
-        for ((from, tenant), added) in intervals {
-            let key = key(resolution, from, tenant);
-            let stored = get(&disk, &key)?;
-            let series = stored.iter().flat_map(|row| &row.series).chain(added);
-            batch.put(key, encode_stats(&StatsRow::combine(tenant, resolution, from, series))?);
-        }
+    }
+    for (key, row) in intervals {
+        batch.put(key, encode_stats(&row)?);
     }
     if Resolution::Hour.floor(last_minute(&disk)?.1) != Resolution::Hour.floor(last.from) {
         for resolution in Resolution::ALL {
-            let expired = resolution.floor(last.from.saturating_sub(resolution.retention()));
-            batch.delete_range(key(resolution, 0, ALL_TENANTS), key(resolution, expired, ALL_TENANTS));
+            expire(&disk, batch, resolution, last.from)?;
         }
     }
     batch.put(
         LAST_MINUTE,
         (u128::from(last.number) << 64 | u128::from(last.from)).to_be_bytes(),
     );
+    Ok(())
+}
+
+/// Removes expired intervals, but at most one day of them, so that a clock that was set too far ahead does not erase the usage records.
+fn expire(disk: &Snapshot<'_>, batch: &mut WriteBatch, resolution: Resolution, now: Timestamp) -> Result<()> {
+    let start = |from| key(resolution, from, ALL_TENANTS);
+    let expired = resolution.floor(now.saturating_sub(resolution.retention()));
+    let mut options = ReadOptions::default();
+    options.set_iterate_range(start(0)..start(expired));
+    if let Some(item) = disk.iterator_opt(IteratorMode::Start, options).next() {
+        let oldest = decode_stats(&item.map_err(Error::database(READING))?.1)?.from;
+        batch.delete_range(start(0), start(expired.min(oldest + Resolution::Day.step())));
+    }
     Ok(())
 }
 
@@ -151,7 +160,7 @@ impl StateStore {
 
 #[cfg(test)]
 mod tests {
-    use muster_core::{Changes, Core, Counts};
+    use muster_core::{Changes, Core, Counts, Series};
 
     use super::*;
     use crate::state::Checkpoint;
@@ -230,5 +239,14 @@ mod tests {
         write(store, &[START + 400 * DAY]);
         assert_eq!(Resolution::ALL.map(own), [vec![], vec![], vec![], vec![3]]);
         check(&store.state()).unwrap();
+    }
+
+    #[test]
+    fn a_clock_that_jumps_ahead_expires_only_the_oldest_day() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = &open(dir.path());
+        write(store, &[START, START + DAY]);
+        write(store, &[START + 3_650 * DAY]);
+        assert_eq!(enqueued(store, StatsScope::Summary, Resolution::Day), [2]);
     }
 }
