@@ -91,7 +91,12 @@ impl Core {
 
     /// Counts a finished job, and meters its storage until the end of its retention.
     pub(crate) fn count_finished(&mut self, lane: u32, row: &JobRow) {
-        let until = match row.leaves_at {
+        // A dead job that holds an ordering key has no expiry yet.
+        let leaves_at = match row.leaves_at {
+            0 => self.leaves_at(self.dispatch.lanes()[lane].tenant, &row.spec, row.state),
+            time => time,
+        };
+        let until = match leaves_at {
             0 => row.ended_at.saturating_add(INDEFINITE),
             time => time % HELD,
         };

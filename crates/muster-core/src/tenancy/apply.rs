@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::command::{PurgeReceipt, TenancyCommand};
 use crate::apply::out_of_range;
+use crate::attempt::AttemptEnd;
 use crate::command::TenantSettings;
 use crate::core::{Core, DEFAULT_TENANT, SYSTEM_TENANT};
 use crate::hash::{Effect, text};
@@ -133,6 +134,7 @@ impl Core {
                     job: id,
                     lease,
                 });
+                self.count_attempt(job, AttemptEnd::Cancelled, &Name::default());
                 self.stop_attempt(job, false);
             }
             self.end_job(job, JobState::Cancelled, Bytes::new(), None);
