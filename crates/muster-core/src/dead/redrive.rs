@@ -39,7 +39,8 @@ impl Core {
         let own = self
             .redrives()
             .filter(move |row| row.tenant == tenant && row.what.jobs.batch.is_some_and(&batches));
-        own.filter(|row| row.ended_at == 0).map(|row| row.what.id)
+        own.filter(|row| row.ended_at == 0 && !row.what.replay)
+            .map(|row| row.what.id)
     }
 
     pub(crate) fn dead_command(&mut self, command: DeadCommand) -> Result<Reply, Refusal> {
