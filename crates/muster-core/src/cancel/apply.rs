@@ -80,10 +80,7 @@ impl Core {
 
     /// Lets a cancelled job keep its lease until `earliest`, because its worker could not report during an outage.
     pub(crate) fn postpone_cancel(&mut self, number: u32, earliest: Timestamp) {
-        if self.jobs[number]
-            .cancel_until()
-            .is_some_and(|until| until <= self.meta.now)
-        {
+        if self.jobs[number].cancel_until().is_some_and(|until| until < earliest) {
             self.set_cancel_until(number, earliest);
         }
     }
