@@ -3,7 +3,7 @@
 //! By Little's law, arrivals keep `rate × run time` jobs running. The square root of that number is added for random bursts, and enough
 //! further slots to work off the backlog in time. Limits then cap the result, because workers beyond a limit would be idle.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use muster_core::{ALL_TENANTS, Counts, LaneLimit, LaneLoad, LimitLevel, Millis, Name, Resolution, StatsRow, TenantId};
 use muster_proto::v1;
@@ -58,6 +58,10 @@ fn seconds(millis: Millis) -> f64 {
     millis as f64 / 1e3
 }
 
+fn series_of(lane: &LaneLoad) -> SeriesKey {
+    (lane.tenant, lane.queue.clone(), lane.kind.clone())
+}
+
 fn is_stopped(lane: &LaneLoad) -> bool {
     lane.paused || lane.limits.iter().any(|limit| limit.throttled)
 }
@@ -87,22 +91,46 @@ fn capacity(limit: &LaneLimit, lane: &LaneLoad) -> f64 {
     by_rate.into_iter().chain(by_concurrency).fold(f64::INFINITY, f64::min)
 }
 
+/// Stands in for a series that ran jobs recently but has none at this instant, which is common when jobs are short.
+fn idle_lane((tenant, queue, kind): SeriesKey, counts: &Counts) -> Option<LaneLoad> {
+    Some(LaneLoad {
+        tenant,
+        queue,
+        kind,
+        available: 0,
+        running: 0,
+        delayed: 0,
+        oldest: None,
+        slots: 1,
+        mean_run: Some(counts.slot_ms.checked_div(counts.started)?.max(1)),
+        served: false,
+        worker_slots: 0,
+        paused: false,
+        limits: Vec::new(),
+    })
+}
+
 fn advise(lanes: &[LaneLoad], rates: &BTreeMap<SeriesKey, Rates>, target: Millis) -> Advice {
-    let key = |lane: &LaneLoad| (lane.tenant, lane.queue.clone(), lane.kind.clone());
     let mut jobs: BTreeMap<SeriesKey, (u64, u64)> = BTreeMap::new();
     for lane in lanes {
-        let (active, available) = jobs.entry(key(lane)).or_default();
+        let (active, available) = jobs.entry(series_of(lane)).or_default();
         (*active, *available) = (*active + lane.available + lane.running, *available + lane.available);
     }
     let arrivals = lanes.iter().map(|lane| {
-        let (rates, (active, available)) = (rates.get(&key(lane)).copied().unwrap_or_default(), jobs[&key(lane)]);
+        let (rates, (active, available)) = (
+            rates.get(&series_of(lane)).copied().unwrap_or_default(),
+            jobs[&series_of(lane)],
+        );
         // Without a backlog, jobs that were enqueued but have not started are delayed or blocked, and need no worker yet.
         let rate = if available == 0 {
             rates.starting.min(rates.arriving)
         } else {
             rates.arriving
         };
-        let share = (lane.available + lane.running) as f64 / active.max(1) as f64;
+        let share = match active {
+            0 => 1.0,
+            _ => (lane.available + lane.running) as f64 / active as f64,
+        };
         if is_stopped(lane) { 0.0 } else { rate * share }
     });
     let arrivals: Vec<f64> = arrivals.collect();
@@ -185,6 +213,11 @@ impl Api {
             }
         };
         let sums = self.fold_stats(source, caller.deadline, BTreeMap::new(), add).await?;
+        let live: BTreeSet<SeriesKey> = lanes.iter().map(series_of).collect();
+        let idle = sums
+            .iter()
+            .filter(|(key, _)| selection.covers(&key.1, &key.2) && !live.contains(key));
+        lanes.extend(idle.filter_map(|(key, [both, _])| idle_lane(key.clone(), both)));
         let rates = sums.into_iter().map(|(key, [both, latest])| {
             (
                 key,
@@ -293,6 +326,18 @@ mod tests {
         );
         assert_eq!(needed(&[lane(1, 0, Some(1))], 0.0), (1, 1, false));
         assert_eq!(needed(&[], 50.0), (0, 0, false));
+    }
+
+    #[test]
+    fn steady_arrivals_need_workers_between_two_jobs() {
+        let key = series_of(&lane(0, 0, None));
+        let counts = Counts {
+            started: 60,
+            slot_ms: 3_000,
+            ..Counts::default()
+        };
+        assert_eq!(needed(&[idle_lane(key.clone(), &counts).unwrap()], 1.0), (1, 1, false));
+        assert!(idle_lane(key, &Counts::default()).is_none());
     }
 
     #[test]
