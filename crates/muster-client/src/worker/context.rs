@@ -298,8 +298,9 @@ impl Context {
     /// Saves up to 64 KiB of state for the next attempt, in case this attempt does not succeed.
     ///
     /// The next attempt receives the most recent checkpoint from [`Context::last_checkpoint`]. The checkpoint is queued
-    /// when this method returns and is written to the log within about a second. A queued checkpoint is always recorded
-    /// before the outcome that the attempt reports.
+    /// when this method returns and is written to the log within about a second. A queued checkpoint is recorded before
+    /// the outcome that the attempt reports. While the cluster's job memory is exhausted, the job keeps its earlier
+    /// checkpoint instead of a larger one.
     pub fn checkpoint(&self, state: impl Into<Bytes>) -> Result<(), JobError> {
         let state = state.into();
         notes::check_checkpoint(state.len())?;

@@ -8,8 +8,6 @@ use muster_core::{
     ScheduleView, StatsRow, TickOutcome, Timestamp, instant_text,
 };
 
-use crate::convert::state_name;
-
 /// The available jobs of one queue and kind.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Waiting {
@@ -104,9 +102,13 @@ pub(super) fn schedule_problem(schedule: &ScheduleView, from: Timestamp) -> Opti
         .filter(|run| matches!(run.state, JobState::Dead | JobState::Expired));
     let failed = failed.map(|run| {
         format!(
-            "The latest run of schedule {name}, job {}, is {}.",
+            "The latest run of schedule {name}, job {}, {}.",
             run.job,
-            state_name(run.state)
+            if run.state == JobState::Dead {
+                "is dead"
+            } else {
+                "has expired"
+            }
         )
     });
     failed.or(missed).filter(|_| schedule.row.paused.is_none())

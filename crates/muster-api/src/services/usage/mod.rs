@@ -59,8 +59,7 @@ fn days(request: &v1::GetUsageRequest, now: Timestamp) -> Result<(Date, Date), V
         parse("from", &request.from)?
     };
     if !(oldest..=to).contains(&from) {
-        let allowed =
-            format!("a date from {oldest}, because usage is retained for 13 months, that is not after `to` or today");
+        let allowed = format!("a date from {oldest} to {to}; usage is retained for 13 months");
         return Err(Violation::new(Reason::OutOfRange, "from", from.to_string(), allowed));
     }
     Ok((from, to))
@@ -121,7 +120,8 @@ impl Api {
         let report = self.fold_stats(source, caller.deadline, report, Report::add).await?;
         if report.too_large {
             let allowed = format!("a report of at most {ROWS_MAX} rows; select one tenant, one kind or fewer days");
-            return Err(Violation::new(Reason::OutOfRange, "group_by", "too fine", allowed).into());
+            let given: Vec<_> = report.group_by.iter().map(UsageDimension::as_str_name).collect();
+            return Err(Violation::new(Reason::OutOfRange, "group_by", given.join(", "), allowed).into());
         }
 
         let prices = prices::described(&self.prices());
