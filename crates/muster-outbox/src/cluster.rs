@@ -2,6 +2,7 @@
 //!
 //! The client library is not used, because it retries rejected jobs individually, which would reorder them.
 
+use std::error::Error;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use muster_proto::v1::job_service_client::JobServiceClient;
 use rustls::pki_types::ServerName;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Request, Status};
+use tonic::{Code, ConnectError, Request, Status};
 use tonic_types::StatusExt;
 
 use crate::batch::{Failure, Outcome};
@@ -196,6 +197,9 @@ impl Node {
                 Failure::new(&info.reason, status.message()),
                 status.get_details_retry_info().is_some(),
             ),
+            None if is_connect_error(status) => {
+                self.classify(Code::Unavailable, Failure::new("NO_ANSWER", describe(status)), true)
+            }
             // The status comes from the transport or a proxy, so the call may have reached the node.
             None => self.classify(Code::Unknown, Failure::new("NO_ANSWER", describe(status)), true),
         }
@@ -234,8 +238,15 @@ async fn with_timeout<T>(
     }
 }
 
+/// Returns true if the call was never sent, because no connection could be established.
+fn is_connect_error(status: &Status) -> bool {
+    std::iter::successors(status.source(), |&error| error.source()).any(|error| error.is::<ConnectError>())
+}
+
 fn describe(status: &Status) -> String {
-    std::error::Error::source(status).map_or_else(|| status.message().to_owned(), muster_tls::root_cause)
+    status
+        .source()
+        .map_or_else(|| status.message().to_owned(), muster_tls::root_cause)
 }
 
 #[cfg(test)]
@@ -265,6 +276,9 @@ mod tests {
             assert_eq!(node.has_failed(), reconnects, "{reason}");
             // Without Muster's error details, the same status could come from a proxy.
             assert!(matches!(node.call_outcome(&Status::new(code, "")), Outcome::Unknown(_)));
+            let refused = ConnectError(Box::new(io::Error::from(io::ErrorKind::ConnectionRefused)));
+            let unsent = node.call_outcome(&Status::from_error(Box::new(refused)));
+            assert!(matches!(unsent, Outcome::Deferred(_)));
         }
     }
 }

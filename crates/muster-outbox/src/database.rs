@@ -132,12 +132,11 @@ pub(crate) async fn with_timeout<T>(call: impl Future<Output = Result<T, tokio_p
     Ok(result.map_err(|_| Error::Timeout(TIMEOUT))??)
 }
 
-/// Every mode that uses TLS verifies the server's certificate and host name.
+/// Every mode except `disable` requires TLS, and verifies the server's certificate and host name.
 fn ssl_mode(text: &str) -> Result<SslMode, Error> {
     match text {
         "disable" => Ok(SslMode::Disable),
-        "prefer" => Ok(SslMode::Prefer),
-        "require" | "verify-ca" | "verify-full" => Ok(SslMode::Require),
+        "prefer" | "require" | "verify-ca" | "verify-full" => Ok(SslMode::Require),
         _ => Err(Error::Invalid(format!(
             "sslmode must be disable, prefer, require, verify-ca or verify-full, got {text:?}"
         ))),
@@ -161,6 +160,7 @@ mod tests {
             ("postgres://app@db.example/shop", SslMode::Require),
             ("postgres://app@localhost,db.example/shop", SslMode::Require),
             ("postgres://app@db.example/shop?sslmode=disable", SslMode::Disable),
+            ("postgres://app@db.example/shop?sslmode=prefer", SslMode::Require),
             ("postgresql://app@127.0.0.1:5433/shop", SslMode::Disable),
             ("postgres:///shop?host=/run/postgresql", SslMode::Disable),
             ("postgres://localhost?sslrootcert=ca.pem", SslMode::Require),

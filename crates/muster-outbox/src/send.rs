@@ -105,11 +105,12 @@ impl Sender<'_> {
     }
 }
 
-/// Returns true if the order of the jobs matters. With a unique key, it decides which job replaces the other.
+/// Returns true if the order of the jobs matters. With a unique or idempotency key, it decides which job is kept.
 fn has_repeated_key(jobs: &[&v1::JobSpec]) -> bool {
-    let (mut ordering, mut unique) = (HashSet::new(), HashSet::new());
+    let (mut ordering, mut unique, mut idempotent) = (HashSet::new(), HashSet::new(), HashSet::new());
     jobs.iter().any(|job| {
         (!job.ordering_key.is_empty() && !ordering.insert(&job.ordering_key))
+            || (!job.idempotency_key.is_empty() && !idempotent.insert(&job.idempotency_key))
             || job.unique.as_ref().is_some_and(|rule| !unique.insert(&rule.key))
     })
 }

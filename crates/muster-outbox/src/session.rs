@@ -65,6 +65,12 @@ impl Session {
         let connection = database.connect().await?;
         let client = &connection.client;
         with_timeout(client.batch_execute(SETTINGS)).await?;
+        // Such a database stores invalid UTF-8, and one such row would fail the query for all rows.
+        let encoding = with_timeout(client.query_one("SHOW server_encoding", &[])).await?;
+        if encoding.try_get::<_, &str>(0)? == "SQL_ASCII" {
+            let message = "the database's encoding is SQL_ASCII; the outbox needs another encoding, such as UTF8";
+            return Err(Error::Invalid(message.to_owned()));
+        }
         Ok(Self {
             claim: with_timeout(client.prepare(&table.sql(CLAIM))).await?,
             settle: with_timeout(client.prepare(&table.sql(SETTLE))).await?,

@@ -221,7 +221,8 @@ async fn only_the_rows_in_flight_become_uncertain_during_a_cluster_outage() {
     relay.logged("the cluster is unavailable").await;
     outbox.insert_ordered("default", 11, 15, 1).await;
     relay.metric_reaches("muster_outbox_lag_seconds", |lag| lag > 1.0).await;
-    assert_eq!(outbox.count("muster_outbox WHERE sent_at IS NOT NULL").await, 5);
+    // The first five rows were in flight only if the relay had not yet noticed the closed connection.
+    assert!(outbox.count("muster_outbox WHERE sent_at IS NOT NULL").await <= 5);
 
     outbox.cluster.start_all();
     outbox.relayed("true").await;

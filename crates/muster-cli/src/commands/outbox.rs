@@ -46,7 +46,7 @@ pub enum Verb {
         #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=100_000))]
         limit: u32,
     },
-    /// Send rows that were set aside again; --all omits rows whose outcome is unknown
+    /// Retry rows that were set aside; --all omits rows whose outcome is unknown
     Retry(Rows),
     /// Delete rows that were set aside
     Discard(Rows),
@@ -194,6 +194,9 @@ async fn cluster_options(global: &Global) -> Result<ClusterOptions, Failure> {
         tracing::warn!(
             "the relay does not use the keyring; payloads are encrypted only if the application encrypts them"
         );
+    }
+    if context.token.is_some() {
+        tracing::warn!("the relay does not renew a login token and stalls when it expires; use an API key");
     }
     Ok(ClusterOptions {
         addresses,
