@@ -1,0 +1,161 @@
+//! Alert rules with a job as their destination.
+
+use std::collections::BTreeSet;
+
+use muster_tests::eventually;
+
+use super::*;
+
+async fn set(node: &Node, name: &str, mut rule: Value) {
+    rule["name"] = json!(name);
+    rule["notify"] = json!([{ "kind": "page" }]);
+    node.call("AlertService/SetAlertRule", json!({ "rule": rule })).await;
+}
+
+/// Waits until exactly these rules fire for these subjects.
+async fn until_firing(node: &Node, expected: &[&str]) {
+    let firing = async || {
+        let rules = list(&node.call("AlertService/ListAlerts", json!({})).await["rules"]);
+        let alerts = rules.iter().flat_map(|rule| {
+            let named = |alert: Value| {
+                format!(
+                    "{} {}",
+                    rule["rule"]["name"].as_str().unwrap(),
+                    alert["subject"].as_str().unwrap()
+                )
+            };
+            list(&rule["firing"]).into_iter().map(named)
+        });
+        (alerts.collect::<Vec<_>>() == expected).then_some(())
+    };
+    eventually(&format!("{expected:?} are firing"), TIMEOUT, firing).await;
+}
+
+/// Runs the notification jobs, and returns each one's rule and status.
+async fn notifications(node: &Node, error: Option<&str>) -> Vec<String> {
+    let jobs = node.run("page", error).await;
+    let text = |job: &Value, field: &str| job["payload"]["json"][field].as_str().unwrap().to_owned();
+    let mut texts: Vec<_> = jobs
+        .iter()
+        .map(|job| format!("{} {}", text(job, "rule"), text(job, "status")))
+        .collect();
+    texts.sort();
+    texts
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_condition_fires_once_and_resolves_once_across_a_leader_change() {
+    let (server, node) = start().await;
+    let rules = [
+        ("backlog", json!({ "backlog": 1, "kind": "report" })),
+        ("dead", json!({ "deadJobs": 1 })),
+        (
+            "failures",
+            json!({ "failureRate": { "percent": 50, "minAttempts": 1 } }),
+        ),
+        (
+            "latency",
+            json!({ "latency": "30s", "grouping": "ALERT_GROUPING_QUEUE" }),
+        ),
+        ("schedule", json!({ "schedule": {} })),
+        ("workers", json!({ "noWorkers": "30s" })),
+    ];
+    for (name, rule) in rules.clone() {
+        set(&node, name, rule).await;
+    }
+    let schedule = json!({ "name": "nightly", "cron": "0 3 * * *", "job": { "kind": "sync", "maxAttempts": 1 } });
+    node.call("ScheduleService/CreateSchedule", json!({ "schedule": schedule }))
+        .await;
+    let run_schedule = async |error| {
+        node.call("ScheduleService/TriggerSchedule", json!({ "name": "nightly" }))
+            .await;
+        assert_eq!(node.run("sync", error).await.len(), 1);
+    };
+    run_schedule(Some("Boom")).await;
+    node.enqueue((0..2).map(|_| json!({ "kind": "report", "queue": "slow" })))
+        .await;
+    advance(&server, MINUTE).await;
+    until_firing(
+        &node,
+        &[
+            "backlog report",
+            "dead sync",
+            "failures sync",
+            "latency slow",
+            "schedule nightly",
+            "workers report",
+        ],
+    )
+    .await;
+    let each = |status| {
+        rules
+            .iter()
+            .map(|(name, _)| format!("{name} {status}"))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(notifications(&node, None).await, each("firing"));
+
+    server.change_leader_gracefully().await.unwrap();
+    node.run("report", None).await;
+    run_schedule(None).await;
+    advance(&server, 6 * MINUTE).await;
+    until_firing(&node, &[]).await;
+    assert_eq!(notifications(&node, None).await, each("resolved"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn neither_a_failing_notification_nor_a_silenced_rule_fires() {
+    let (server, node) = start().await;
+    set(
+        &node,
+        "failures",
+        json!({ "failureRate": { "percent": 0, "minAttempts": 1 } }),
+    )
+    .await;
+    set(&node, "silenced", json!({ "backlog": 0 })).await;
+    set(&node, "witness", json!({ "backlog": 0 })).await;
+    node.call(
+        "AlertService/SilenceAlertRule",
+        json!({ "name": "silenced", "duration": "60s" }),
+    )
+    .await;
+    node.call("AlertService/TestAlertRule", json!({ "name": "failures" }))
+        .await;
+    assert_eq!(notifications(&node, Some("PagerDown")).await, ["failures test"]);
+
+    // The witness is evaluated after the other two rules.
+    node.enqueue([json!({ "kind": "report" })]).await;
+    until_firing(&node, &["witness report"]).await;
+    advance(&server, MINUTE).await;
+    until_firing(&node, &["silenced report", "witness report"]).await;
+    let sent: BTreeSet<_> = notifications(&node, None).await.into_iter().collect();
+    assert_eq!(
+        sent,
+        ["failures test", "silenced firing", "witness firing"]
+            .map(String::from)
+            .into()
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_invalid_rule_is_rejected_with_its_field() {
+    let (_server, node) = start().await;
+    for (rule, words) in [
+        (json!({ "name": "a" }), "rule.condition"),
+        (json!({ "name": "a b", "backlog": 1 }), "rule.name"),
+        (
+            json!({ "name": "a", "failureRate": { "percent": 150 } }),
+            "rule.failure_rate.percent is 150",
+        ),
+        (json!({ "name": "a", "deadJobs": 1, "window": "1s" }), "rule.window"),
+        (
+            json!({ "name": "a", "backlog": 1, "notify": [{ "webhook": "pager" }] }),
+            "rule.notify[0].webhook",
+        ),
+    ] {
+        node.rejects("AlertService/SetAlertRule", json!({ "rule": rule }), words)
+            .await;
+    }
+    node.rejects("AlertService/DeleteAlertRule", json!({ "name": "a" }), "does not exist")
+        .await;
+}

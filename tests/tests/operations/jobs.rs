@@ -1,0 +1,125 @@
+//! Searching by key, debug mode, history quotas, and what depends on the caller's identity.
+
+use muster_tests::{Cluster, eventually, muster};
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn live_and_finished_jobs_are_found_by_key_and_short_id() {
+    let (_server, node) = start().await;
+    let ids = node
+        .enqueue([
+            json!({ "kind": "a", "idempotencyKey": "order-1" }),
+            json!({ "kind": "b", "unique": { "key": "feed" } }),
+        ])
+        .await;
+    node.run("a", None).await;
+    for (request, id) in [
+        (json!({ "idempotencyKey": "order-1" }), &ids[0]),
+        (json!({ "uniqueKey": "feed" }), &ids[1]),
+        (json!({ "idSuffix": ids[0][28..] }), &ids[0]),
+    ] {
+        let found = list(&node.call("MonitoringService/FindJobs", request).await["jobs"]);
+        assert_eq!(
+            found.iter().map(|job| job["id"].as_str().unwrap()).collect::<Vec<_>>(),
+            [id]
+        );
+    }
+    node.rejects("MonitoringService/FindJobs", json!({ "idSuffix": "xyz" }), "id_suffix")
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn debug_mode_reaches_the_worker_and_retains_the_job_longer() {
+    let (server, node) = start().await;
+    node.call(
+        "MonitoringService/SetDebug",
+        json!({ "kind": "mail", "duration": "60s" }),
+    )
+    .await;
+    let mut ids = Vec::new();
+    for expected in [json!("true"), Value::Null] {
+        ids.extend(node.enqueue([json!({ "kind": "mail" })]).await);
+        assert_eq!(node.run("mail", None).await[0]["metadata"]["muster-debug"], expected);
+        advance(&server, MINUTE).await;
+    }
+    advance(&server, 3 * DAY).await;
+    node.job(&ids[0]).await;
+    node.rejects("JobService/GetJob", json!({ "id": ids[1] }), "does not exist")
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_history_quota_removes_the_oldest_jobs_and_any_that_exceed_it_alone() {
+    let (_server, node) = start().await;
+    node.rejects(
+        "UsageService/SetHistoryQuota",
+        json!({ "name": "default", "bytesMax": 5 }),
+        "bytes_max is 5",
+    )
+    .await;
+    let mut ids = Vec::new();
+    for size in [20_000, 20_000, 20_000, 20_000, 20_000, 70_000] {
+        ids.extend(
+            node.enqueue([json!({ "kind": "big", "payload": { "json": "x".repeat(size) } })])
+                .await,
+        );
+        node.run("big", None).await;
+    }
+    node.call(
+        "UsageService/SetHistoryQuota",
+        json!({ "name": "default", "bytesMax": 65_536 }),
+    )
+    .await;
+    let retained = eventually("the history is within its quota", TIMEOUT, async || {
+        Some(list(&node.call("JobService/ListJobs", json!({})).await["jobs"])).filter(|jobs| jobs.len() <= 3)
+    });
+    let retained = retained.await;
+    assert_eq!(
+        retained
+            .iter()
+            .rev()
+            .map(|job| job["id"].as_str().unwrap())
+            .collect::<Vec<_>>(),
+        ids[2..5]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_is_recorded_with_its_actions_and_sees_only_its_own_tenant() {
+    let cluster = Cluster::start().await;
+    let (node, address) = (Node(cluster.address(1)), cluster.address(1));
+    node.call(
+        "AlertService/SetAlertRule",
+        json!({ "rule": { "name": "theirs", "backlog": 9 } }),
+    )
+    .await;
+    node.enqueue([json!({ "kind": "theirs" })]).await;
+    cluster.muster("tenant create shop").await.good();
+    let created = cluster
+        .muster("key create --tenant shop --role tenant-admin --name checkout")
+        .await
+        .good();
+    let environment = [("MUSTER_ADDRESS", &*address), ("MUSTER_KEY", created.stdout.trim())];
+    let run = async |line: &str| muster(&line.split(' ').collect::<Vec<_>>(), &environment).await;
+
+    let id = run("job enqueue mail").await.good().stdout.trim().to_owned();
+    assert!(run(&format!("job get {id}")).await.good().stdout.contains("checkout"));
+    run("queue pause default").await.good();
+    assert!(run("queue list").await.good().stdout.contains("checkout"));
+    for line in ["stats --by kind", "usage", "alert list"] {
+        assert!(!run(line).await.good().stdout.contains("theirs"), "{line}");
+        assert!(
+            cluster
+                .muster(&format!("{line} --all-tenants"))
+                .await
+                .good()
+                .stdout
+                .contains("theirs"),
+            "{line}"
+        );
+        run(&format!("{line} --all-tenants")).await.bad(&["right"]);
+    }
+    run("rollout promote --kind mail --all-tenants").await.bad(&["right"]);
+    run("usage set-prices --slot-hour 1").await.bad(&["right"]);
+}
