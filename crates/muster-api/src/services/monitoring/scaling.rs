@@ -76,7 +76,9 @@ fn wanted(lane: &LaneLoad, arrivals: f64, target: Millis, headroom: f64) -> f64 
         Some(run) => {
             // The backlog gets half of the target, which leaves the other half for new workers to start.
             let share = (seconds(run) / seconds(target / 2)).min(1.0);
-            (arrivals * seconds(run) * headroom).max(running * share) + available * share
+            let steady = (arrivals * seconds(run) * headroom).max(running * share) + available * share;
+            // A burst of long jobs says nothing about the arrivals of the next hour, so only the jobs that will exist soon count.
+            steady.min(running + available + arrivals * seconds(run.min(target / 2)) * headroom)
         }
     }
 }
@@ -326,6 +328,11 @@ mod tests {
         );
         assert_eq!(needed(&[lane(1, 0, Some(1))], 0.0), (1, 1, false));
         assert_eq!(needed(&[], 50.0), (0, 0, false));
+    }
+
+    #[test]
+    fn a_burst_of_long_jobs_is_not_extrapolated_over_their_run_time() {
+        assert_eq!(needed(&[lane(100, 0, Some(3_600_000))], 10.0), (201, 51, false));
     }
 
     #[test]
