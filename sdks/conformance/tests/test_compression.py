@@ -7,18 +7,13 @@ import pytest
 
 from harness.waiting import eventually
 
-# Programs whose client cannot compress or decompress payloads.
-WITHOUT_COMPRESSION = {"rust"}
 # Both are larger than a Zstandard block, and than the tenant's payload limit unless they are compressed.
 DOCUMENT = [f"Zoë's order {number % 5000}" for number in range(80_000)]
 BINARY = bytes(range(256)) * 6000
 
 
 @pytest.mark.parametrize("encrypted", [False, True], ids=["plain", "encrypted"])
-def test_worker_reads_compressed_payloads_of_every_producer(cluster, launch, programs, command, keyring, encrypted):
-    producers = [program for name, program in programs.items() if name not in WITHOUT_COMPRESSION]
-    if command not in producers:
-        pytest.skip("the client does not support compression")
+def test_worker_reads_compressed_payloads_of_every_producer(cluster, launch, programs, keyring, encrypted):
     address = ",".join(cluster.addresses.values())
     settings = {"tenant": "default", "keyring": keyring if encrypted else None}
     worker = launch("work", address, **settings)
@@ -30,7 +25,7 @@ def test_worker_reads_compressed_payloads_of_every_producer(cluster, launch, pro
         eventually("the job starts", lambda: len(worker.printed("started")) > count)
         return b64decode(worker.printed("started")[count]["payload"])
 
-    for program in producers:
+    for program in programs.values():
         producer = launch("produce", address, command=program, **settings)
         assert json.loads(deliver(producer, json=DOCUMENT)) == DOCUMENT
         assert deliver(producer, bytes=b64encode(BINARY).decode()) == BINARY
