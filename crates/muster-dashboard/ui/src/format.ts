@@ -84,9 +84,10 @@ export const perTime = (limit: Rate): string => {
   return `${count(limit.count)} per ${unit ?? span(ms)}${burst}`;
 };
 
-export const backoff = ({ fixed, linear, exponential }: Backoff): string => {
+export const backoff = ({ fixed, linear, exponential, list }: Backoff): string => {
   const time = (value: string | undefined) => span(millis(value));
   if (fixed) return `Fixed, ${time(fixed.delay)}`;
+  if (list) return `List: ${(list.delays ?? []).map(time).join(', ')}`;
   if (linear) return `Linear, in steps of ${time(linear.base)} up to ${time(linear.cap)}`;
   return exponential ? `Exponential, ${time(exponential.base)} to ${time(exponential.cap)}` : '';
 };

@@ -1119,6 +1119,7 @@ export type Backoff = {
   fixed?: FixedBackoff;
   linear?: LinearBackoff;
   exponential?: ExponentialBackoff;
+  list?: ListBackoff;
 };
 
 export type FixedBackoff = {
@@ -1134,6 +1135,10 @@ export type ExponentialBackoff = {
   base?: Duration;
   cap?: Duration;
   jitterPercent?: number;
+};
+
+export type ListBackoff = {
+  delays?: Duration[];
 };
 
 export type Unique = {
