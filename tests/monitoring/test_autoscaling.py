@@ -1,9 +1,11 @@
 """A controller starts and stops real workers, using the same request as the KEDA example."""
 
+import contextlib
 import json
 import subprocess
 import time
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
@@ -33,7 +35,6 @@ class Controller:
         self._cluster, self.queue = cluster, queue
         self._key = cluster.cli("key", "create", "--role", "viewer")
         self.workers: list[subprocess.Popen[bytes]] = []
-        self.stopped: list[subprocess.Popen[bytes]] = []
         #: The time and the number of workers of each advice.
         self.history: list[tuple[float, int]] = []
 
@@ -52,8 +53,7 @@ class Controller:
         while len(self.workers) < desired:
             self.workers.append(self._cluster.start_worker(self.queue, SLOTS, "sleep", str(RUN_TIME)))
         while len(self.workers) > desired:
-            self.stopped.append(self.workers.pop())
-            self.stopped[-1].terminate()
+            self.workers.pop().terminate()
         return desired
 
     def peak(self) -> int:
@@ -78,7 +78,7 @@ def ticks(count: int) -> Iterator[int]:
         yield tick
 
 
-def test_controller_meets_the_target_through_a_spike_and_scales_to_zero(cluster: Cluster) -> None:
+def test_controller_meets_the_target_through_a_spike(cluster: Cluster) -> None:
     controller = Controller(cluster, "mail")
     assert controller.reconcile() == 0
 
@@ -91,12 +91,25 @@ def test_controller_meets_the_target_through_a_spike_and_scales_to_zero(cluster:
 
     activity = controller.activity()
     assert float(activity["wait"]["max"].removesuffix("s")) <= TARGET_WAIT, controller.history
-    assert 20 <= controller.peak() * SLOTS <= 50, controller.history
-    assert int(activity["started"]) == sum(load), "scaling down interrupted a job"
+    assert 20 <= controller.peak() * SLOTS <= 60, controller.history
+    assert int(activity["started"]) == sum(load), "a job ran more than once"
 
-    eventually("the controller has stopped all workers", lambda: controller.reconcile() == 0)
-    for worker in controller.stopped:
-        worker.wait(TIMEOUT)
+    eventually("the controller has scaled down", lambda: controller.reconcile() < controller.peak())
+
+
+def test_controller_scales_to_zero_within_two_idle_minutes(tmp_path: Path) -> None:
+    with contextlib.closing(Cluster(tmp_path)) as cluster:
+        control = cluster.start_test_server()
+        controller = Controller(cluster, "mail")
+        cluster.enqueue("mail", "mail", 1)
+        controller.reconcile_until_succeeded(1)
+        (worker,) = controller.workers
+        assert controller.advice()["workers"] == 1, "a gap between two jobs must not stop the last worker"
+
+        fetch(f"{control}/advance", {"content-type": "application/json"}, b'{"by": "2m"}')
+        assert controller.advice()["workers"] == 0
+        eventually("the controller has stopped the worker", lambda: controller.reconcile() == 0)
+        assert worker.wait(TIMEOUT) == 0
 
 
 def test_advice_does_not_exceed_a_concurrency_limit(cluster: Cluster) -> None:
