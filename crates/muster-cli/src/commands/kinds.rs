@@ -60,7 +60,7 @@ pub enum Verb {
 pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     match verb {
         Verb::Debug { kind, duration, off } => {
-            debug::kind(run, &kind, if off { Duration::ZERO } else { duration }).await?
+            debug::kind(run, &kind, if off { Duration::ZERO } else { duration }).await?;
         }
         Verb::List => {
             let failed = |error| Failure::new(format!("list the kinds of tenant {:?}", run.client.tenant()), error);
