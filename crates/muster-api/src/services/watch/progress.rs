@@ -38,6 +38,8 @@ impl Progress {
             _ => State::Waiting,
         };
         let reported = row.progress.as_deref().cloned().unwrap_or_default();
+        // A browser has no key for an encrypted message.
+        let message = Some(&*reported.message).filter(|text| !text.starts_with("encrypted;key="));
         let end = crate::convert::TimeOfDay(row.clock_offset).estimate(row.expected_end);
         Self {
             state,
@@ -45,7 +47,7 @@ impl Progress {
             done: reported.done,
             total: reported.total,
             unit: reported.unit.to_string(),
-            message: reported.message.to_string(),
+            message: message.unwrap_or_default().to_owned(),
             expected_end: end.map(|end| instant_text(end.seconds as u64 * 1_000)),
             can_cancel: false,
         }
