@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use clap::Args;
 use muster_client::proto::{ReplayJobsRequest, Replayed};
-use muster_client::{JobId, JobSearch, JobState, RateLimit};
+use muster_client::{JobId, JobSearch, JobState, Origin, RateLimit};
 use serde_json::{Value, json};
 
 use crate::commands::{Run, dead};
@@ -44,7 +44,7 @@ pub struct ReplayArgs {
 #[group(required = true, multiple = true)]
 struct Selection {
     /// Ids of up to 100 finished jobs
-    #[arg(conflicts_with_all = ["queue", "kind", "state", "tag", "correlation_id", "group", "batch", "ended_after", "ended_before"])]
+    #[arg(conflicts_with_all = ["queue", "kind", "state", "tag", "correlation_id", "group", "batch", "origin", "ended_after", "ended_before"])]
     ids: Vec<JobId>,
     /// Select jobs in this queue
     #[arg(long)]
@@ -67,6 +67,9 @@ struct Selection {
     /// Select jobs in this batch or its nested batches
     #[arg(long, value_name = "ID")]
     batch: Option<JobId>,
+    /// Select jobs with this origin; `api` leaves out earlier replays
+    #[arg(long)]
+    origin: Option<Origin>,
     /// Select jobs that finished at or after this time: a timestamp such as 2026-01-31T08:00:00Z, or an age such as 2h
     #[arg(long, value_parser = parse::past)]
     ended_after: Option<SystemTime>,
@@ -80,7 +83,7 @@ impl Selection {
         let mut search = JobSearch::default();
         (search.queue, search.kind, search.states) = (self.queue, self.kind, self.state);
         (search.tag, search.correlation_id) = (self.tag, self.correlation_id);
-        (search.group, search.batch) = (self.group, self.batch);
+        (search.group, search.batch, search.origin) = (self.group, self.batch, self.origin);
         (search.ended_from, search.ended_before) = (self.ended_after, self.ended_before);
         if search.group.is_some() && search.states.is_empty() {
             search.states.push(JobState::Dead);
