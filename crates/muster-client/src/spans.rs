@@ -83,8 +83,11 @@ pub(crate) async fn process<T>(
         KeyValue::new("muster.job.kind", job.kind().to_owned()),
         KeyValue::new("muster.job.attempt", i64::from(job.attempt())),
     ];
-    let parent =
-        extract(job.metadata()).map_or_else(Context::new, |remote| Context::new().with_remote_span_context(remote));
+    let remote = match extract(job.metadata()) {
+        remote if job.is_debug() => Some(sampled(remote, job.job_id())),
+        remote => remote,
+    };
+    let parent = remote.map_or_else(Context::new, |remote| Context::new().with_remote_span_context(remote));
     let context = start("process", job.queue(), SpanKind::Consumer, attributes, &parent);
     let result = opentelemetry::trace::FutureExt::with_context(attempt, context.clone()).await;
     if let Some(error) = result.as_ref().err().filter(|error| !error.is_postponement()) {
@@ -149,6 +152,19 @@ fn inject(span: &SpanContext, metadata: &mut HashMap<String, String>) {
         }
         metadata.entry(key.to_owned()).or_insert(value);
     }
+}
+
+/// The parent of a debug job's span. Without a trace context, its ids derive from the job's id, as those of the leader's spans do.
+#[cfg(feature = "worker")]
+fn sampled(remote: Option<SpanContext>, job: crate::JobId) -> SpanContext {
+    use opentelemetry::trace::{TraceFlags, TraceState};
+
+    let id = job.as_uuid();
+    let (trace, span, state) = match remote {
+        Some(remote) => (remote.trace_id(), remote.span_id(), remote.trace_state().clone()),
+        None => (id.as_u128().into(), id.as_u64_pair().1.into(), TraceState::NONE),
+    };
+    SpanContext::new(trace, span, TraceFlags::SAMPLED, true, state)
 }
 
 /// Reads the W3C trace context. The OpenTelemetry API crate has no propagator; only the SDK does.
