@@ -66,7 +66,7 @@ pub struct RuleArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     #[arg(conflicts_with_all = ["dead_jobs", "latency", "backlog", "no_workers", "schedule"])]
     min_attempts: Option<u32>,
-    /// The period for --failure-rate and --dead-jobs, from 1m to 6h [default: 5m]
+    /// The period for --failure-rate, --dead-jobs and missed ticks, from 1m to 6h [default: 5m]
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     window: Option<Duration>,
     /// Only jobs in this queue
@@ -107,7 +107,7 @@ struct ConditionArgs {
     /// Fire while a job has been available for longer than this and no connected worker accepts it
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     no_workers: Option<Duration>,
-    /// Fire while the latest tick of this schedule, or of any schedule, was missed or its latest run did not succeed
+    /// Fire while this schedule, or any schedule, has missed a tick in the window, or its latest run is dead or expired
     #[arg(long, value_name = "NAME")]
     #[allow(clippy::option_option, reason = "clap's type for an option with an optional value")]
     schedule: Option<Option<String>>,
