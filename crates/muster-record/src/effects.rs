@@ -198,6 +198,8 @@ struct Cause {
     why: How,
     /// Leases from later log entries were never delivered.
     received: LogIndex,
+    /// Whether the command takes back leases that a fetch did not deliver.
+    undelivered: bool,
     /// The priority that it gives, if it does.
     priority: Option<Priority>,
 }
@@ -218,6 +220,7 @@ impl Cause {
             Command::LoseSession { .. } => How::Crashed,
             _ => How::TimedOut,
         };
+        let undelivered = why == How::Preempted && !matches!(command, Command::CloseSession { .. });
         let priority = match command {
             Command::SetPriority { priority, .. } => Some(*priority),
             Command::Once { command, .. } => Self::of(command).priority,
@@ -226,6 +229,7 @@ impl Cause {
         Self {
             why,
             received,
+            undelivered,
             priority,
         }
     }
@@ -574,6 +578,7 @@ fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &Event, caus
                 }
                 (why, _) => why,
             };
+            effects.extend(cause.undelivered.then_some(Effect::Undelivered { job }));
             effects.push(Effect::Revoked { job, fence, why });
         }
         Event::JobChanged { job, state, .. } => {

@@ -310,6 +310,11 @@ pub enum Effect {
         /// Its session.
         session: Id,
     },
+    /// A fetch did not deliver this job, so its attempt used no slot time. Precedes its `Revoked`.
+    Undelivered {
+        /// The job.
+        job: Id,
+    },
     /// A rollout changed.
     Rollout(Box<RolloutTarget>, RolloutChange),
     /// A job that is about to finish is in debug mode. Precedes its `Ended`.

@@ -48,6 +48,10 @@ fn totals(facts: &Facts, last: u64) -> Totals<'_> {
                     usage.payload_bytes += job.payload_bytes;
                     continue;
                 }
+                Effect::Undelivered { job } => {
+                    jobs.entry(*job).and_modify(|(_, started)| *started = None);
+                    continue;
+                }
                 Effect::Granted { job, .. } => (job, true),
                 Effect::Revoked { job, .. }
                 | Effect::Reported {
