@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
+use muster_api::ApiOptions;
 use muster_raft::{BadToken, JoinToken};
 
 use crate::Error;
@@ -86,9 +87,20 @@ pub struct DevArgs {
     /// ports has full access
     #[arg(long)]
     pub insecure_public: bool,
+    /// Origin of web pages that may use watch tokens, such as http://localhost:3000. Can be repeated
+    #[arg(long = "watch-origin", value_name = "ORIGIN", value_parser = parse_origin)]
+    pub watch_origins: Vec<String>,
     /// Format of the log on standard error. RUST_LOG sets the log level (default: warn)
     #[arg(long, value_enum, default_value = "text")]
     pub log_format: LogFormat,
+}
+
+pub(crate) fn parse_origin(origin: &str) -> Result<String, String> {
+    let options = ApiOptions {
+        watch_origins: vec![origin.to_owned()],
+        ..ApiOptions::default()
+    };
+    options.validate().map(|()| origin.to_owned())
 }
 
 /// A help text for each value would spread all options over several lines.

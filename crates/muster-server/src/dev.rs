@@ -51,6 +51,7 @@ async fn serve(args: DevArgs) -> Result<(), Error> {
     })?;
     let mut config = ServerConfig::load(&file)?;
     config.open_files = Some(muster_net::files::raise_limit() / config.nodes.len() as u64);
+    config.api.watch_origins.clone_from(&args.watch_origins);
     if args.insecure_public {
         expose(&mut config);
     }

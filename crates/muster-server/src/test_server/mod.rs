@@ -46,6 +46,9 @@ pub struct TestServerArgs {
     /// Seed of the jitter in retry backoff
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub seed: u64,
+    /// Origin of web pages that may use watch tokens, such as http://localhost:3000. Can be repeated
+    #[arg(long = "watch-origin", value_name = "ORIGIN", value_parser = crate::args::parse_origin)]
+    pub watch_origins: Vec<String>,
     /// Format of the log on standard error. RUST_LOG sets the log level (default: error)
     #[arg(long, value_enum, default_value = "text")]
     pub log_format: LogFormat,
@@ -88,7 +91,7 @@ async fn serve(args: &TestServerArgs, dir: &Path, stop: impl Future<Output = ()>
     };
     let listener = free_port(0, "control")?;
     let control = format!("http://{}", listener.local_addr().map_err(failed)?);
-    let started = tokio::time::timeout(START_TIMEOUT, start_nodes(dir, hooks)).await;
+    let started = tokio::time::timeout(START_TIMEOUT, start_nodes(args, dir, hooks)).await;
     let (config, nodes) =
         started.map_err(|_| failed(format!("the cluster did not start within {START_TIMEOUT:?}")))??;
     // Dropping a node would write a final checkpoint into the removed directory.
@@ -115,7 +118,11 @@ async fn serve(args: &TestServerArgs, dir: &Path, stop: impl Future<Output = ()>
     }
 }
 
-async fn start_nodes(dir: &Path, hooks: TestHooks) -> Result<(ServerConfig, Vec<RunningNode>), Error> {
+async fn start_nodes(
+    args: &TestServerArgs,
+    dir: &Path,
+    hooks: TestHooks,
+) -> Result<(ServerConfig, Vec<RunningNode>), Error> {
     // A test machine is often overloaded or short of disk space, and neither should reject a job.
     let mut text = "cluster = \"test\"\n[raft]\nlag_max = \"1m\"\n[store]\ndisk_reserve = \"0B\"\n".to_owned();
     let mut listeners = Vec::new();
@@ -134,6 +141,7 @@ async fn start_nodes(dir: &Path, hooks: TestHooks) -> Result<(ServerConfig, Vec<
         node.data = dir.join(&node.data);
     }
     config.open_files = Some(muster_net::files::raise_limit() / NODES);
+    config.api.watch_origins.clone_from(&args.watch_origins);
     config.test_hooks = Some(hooks);
     let starting = config.nodes.iter().zip(listeners).map(|(node, (api, peer))| {
         let (config, node) = (config.clone(), node.clone());
