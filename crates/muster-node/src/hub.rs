@@ -16,6 +16,7 @@ use crate::scheduler::SchedulerMsg;
 use crate::scheduler_signals::SchedulerSignals;
 use crate::session::{Delivery, PayloadSource, SharedSession, Stop, StopReason};
 use crate::sessions::SessionsMsg;
+use crate::traces::TraceQueue;
 use crate::watch::{JobChange, JobWatch, JobWatches};
 
 /// Hears every applied entry on the raft thread and passes on, per session and entry once, what concerns this node.
@@ -31,6 +32,7 @@ pub struct NodeHub {
     watches: Arc<JobWatches>,
     feeds: Arc<JobFeeds>,
     payloads: OnceLock<PayloadSource>,
+    traces: OnceLock<TraceQueue>,
     pub(crate) desk: SchedulerSignals,
     pub(crate) scheduler: Mailbox<SchedulerMsg>,
     pub(crate) sessions: Mailbox<SessionsMsg>,
@@ -45,6 +47,10 @@ impl NodeHub {
     /// Payloads that are too large for the log come from there. Call it before the node starts.
     pub fn fetch_payloads_from(&self, source: PayloadSource) {
         let _already = self.payloads.set(source);
+    }
+
+    pub(crate) fn export_traces_to(&self, queue: TraceQueue) {
+        let _already = self.traces.set(queue);
     }
 
     pub(crate) fn payloads(&self) -> Option<PayloadSource> {
@@ -262,6 +268,9 @@ impl ApplySink for NodeHub {
         }
         if self.desk.leads() {
             count(&applied.events);
+            if let Some(traces) = self.traces.get() {
+                traces.offer(&applied.events);
+            }
         }
     }
 

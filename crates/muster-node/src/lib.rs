@@ -47,16 +47,21 @@ mod task;
 mod testing;
 #[cfg(test)]
 mod tests;
+mod traces;
 mod watch;
 
 pub use error::Error;
 pub use feed::{FollowedJob, JobChanges, JobFeed};
 pub use hub::NodeHub;
-pub use local::{EmbeddedWorker, HandlerError, HandlerRegistry, HttpWorkerOptions, JobContext, Secret, signature};
+pub use local::{
+    EmbeddedWorker, HandlerError, HandlerRegistry, HttpWorkerOptions, JobContext, Secret, WebhookBody, WebhookOptions,
+    signature,
+};
 pub use node::Node;
 pub use options::{CheckpointOptions, NodeOptions, RestartOptions};
 pub use session::{
     PayloadFault, PayloadSource, ReportAck, SessionEnd, SessionHandle, SessionHello, SessionInput, SessionOutput,
     SessionOver, SessionReceiver, SessionSender, Stop, StopReason, message_bytes,
 };
+pub use traces::TracingOptions;
 pub use watch::{JobChange, JobWatch};

@@ -27,6 +27,7 @@ use crate::scheduler::SchedulerMsg;
 use crate::session::{SessionEnd, SessionHandle, SessionHello, SharedSession};
 use crate::sessions::SessionsMsg;
 use crate::supervisor::{NodeSupervisor, SupervisorMsg};
+use crate::traces::TraceQueue;
 use crate::watch::JobWatch;
 
 /// Time for a session to be opened; a caller that gave up earlier finds it closed again by its drop.
@@ -80,6 +81,11 @@ impl Node {
         handlers: HandlerRegistry,
     ) -> Result<Self, Error> {
         options.validate()?;
+        if let Some(tracing) = &options.tracing {
+            let actor = "the span exporter";
+            let queue = TraceQueue::start(tracing, options.node).map_err(|reason| Error::Spawn { actor, reason })?;
+            hub.export_traces_to(queue);
+        }
         let context = Arc::new(Context {
             options,
             consensus,

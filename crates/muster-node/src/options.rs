@@ -5,8 +5,8 @@ use std::time::Duration;
 use muster_text::duration;
 use serde::Deserialize;
 
-use crate::Error;
-use crate::local::HttpWorkerOptions;
+use crate::local::{HttpWorkerOptions, WebhookOptions};
+use crate::{Error, TracingOptions};
 
 /// Options of a node.
 #[derive(Clone, Debug, Deserialize)]
@@ -38,6 +38,12 @@ pub struct NodeOptions {
     /// Workers that call a URL for each job.
     #[serde(rename = "http_worker")]
     pub http_workers: Vec<HttpWorkerOptions>,
+    /// The destinations of alert notifications. The server adds an HTTP worker for each.
+    #[serde(rename = "webhook")]
+    pub webhooks: Vec<WebhookOptions>,
+    /// Where spans are exported. The server sets it from the `[tracing]` table.
+    #[serde(skip)]
+    pub tracing: Option<TracingOptions>,
 }
 
 impl Default for NodeOptions {
@@ -53,6 +59,8 @@ impl Default for NodeOptions {
             restart: RestartOptions::default(),
             checkpoint: CheckpointOptions::default(),
             http_workers: Vec::new(),
+            webhooks: Vec::new(),
+            tracing: None,
         }
     }
 }
@@ -134,6 +142,16 @@ impl NodeOptions {
         )?;
         for worker in &self.http_workers {
             worker.validate()?;
+        }
+        for (position, webhook) in self.webhooks.iter().enumerate() {
+            webhook.validate()?;
+            if self.webhooks[..position].iter().any(|other| other.name == webhook.name) {
+                return Err(Error::Option {
+                    field: "webhook.name",
+                    value: format!("{:?}", webhook.name),
+                    reason: "must be unique".to_owned(),
+                });
+            }
         }
         Ok(())
     }

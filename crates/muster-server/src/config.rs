@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use muster_api::{ApiOptions, IdentityOptions};
-use muster_node::NodeOptions;
+use muster_api::{ALERTS_QUEUE, ApiOptions, IdentityOptions, WEBHOOK_LABEL, Webhook, WebhookFormat};
+use muster_node::{NodeOptions, TracingOptions, WebhookBody};
 use muster_object_storage::{BackupOptions, PayloadOptions};
 use muster_raft::{MemberConfig, RaftOptions, TestHooks};
 use muster_store::StoreOptions;
@@ -52,6 +52,8 @@ pub struct ServerConfig {
     /// Who may scrape.
     #[serde(default)]
     pub metrics: MetricsTable,
+    /// Where spans are exported. Default: they are not.
+    pub tracing: Option<TracingOptions>,
     /// Backups and the archive of the log.
     #[serde(default)]
     pub backup: BackupOptions,
@@ -207,6 +209,12 @@ impl ServerConfig {
         for worker in &mut config.server.http_workers {
             worker.ca = worker.ca.take().map(|file| base.join(file));
         }
+        for webhook in &mut config.server.webhooks {
+            webhook.ca = webhook.ca.take().map(|file| base.join(file));
+        }
+        if let Some(tracing) = &mut config.tracing {
+            tracing.ca = tracing.ca.take().map(|file| base.join(file));
+        }
         Ok(config)
     }
 
@@ -221,12 +229,18 @@ impl ServerConfig {
         for worker in &self.server.http_workers {
             worker.check_files().map_err(|error| format!("[server] {error}"))?;
         }
+        for webhook in &self.server.webhooks {
+            webhook.check_files().map_err(|error| format!("[server] {error}"))?;
+        }
+        if let Some(tracing) = &self.tracing {
+            tracing.check_files().map_err(|error| format!("[tracing] {error}"))?;
+        }
         Ok(())
     }
 
     /// Reads and checks a text. Paths stay as they are.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let config: Self = toml::from_str(text).map_err(|error| error.to_string().trim_end().to_owned())?;
+        let config: Self = toml::from_str(text).map_err(|error| syntax_error(text, &error))?;
         config.validate()?;
         Ok(config)
     }
@@ -259,6 +273,9 @@ impl ServerConfig {
             .validate()
             .map_err(|error| error.to_string())?;
         self.server.validate().map_err(|error| format!("[server] {error}"))?;
+        if let Some(tracing) = &self.tracing {
+            tracing.validate().map_err(|error| format!("[tracing] {error}"))?;
+        }
         self.backup.validate().map_err(|error| format!("[backup] {error}"))?;
         self.payloads
             .validate()
@@ -333,16 +350,38 @@ impl ServerConfig {
     pub(crate) fn files(&self) -> FilePlan {
         let limit = self.open_files.unwrap_or(files::USUAL);
         let calls = self
-            .server
+            .node_options(0)
             .http_workers
-            .iter()
+            .into_iter()
             .map(|worker| u64::from(worker.concurrency));
         FilePlan::new(limit, calls.sum(), self.api.connections_max)
     }
 
+    /// Options of one node's runtime, which has an HTTP worker for each webhook.
+    pub(crate) fn node_options(&self, node: u64) -> NodeOptions {
+        let mut options = NodeOptions {
+            node,
+            tracing: self.tracing.clone(),
+            ..self.server.clone()
+        };
+        let webhooks = self.server.webhooks.iter();
+        let workers = webhooks.map(|webhook| webhook.worker(ALERTS_QUEUE, WEBHOOK_LABEL));
+        options.http_workers.extend(workers);
+        options
+    }
+
     /// Options of the public interface.
     pub(crate) fn api_options(&self) -> ApiOptions {
+        let webhooks = self.server.webhooks.iter().map(|webhook| Webhook {
+            name: webhook.name.clone(),
+            format: match webhook.format {
+                WebhookBody::Json => WebhookFormat::Json,
+                WebhookBody::Slack => WebhookFormat::Slack,
+            },
+            tenants: webhook.tenants.clone(),
+        });
         ApiOptions {
+            webhooks: webhooks.collect(),
             job_bytes_max: self.memory().arriving as usize,
             connections_max: self.files().clients,
             key_required: self
@@ -368,6 +407,17 @@ impl ServerConfig {
             level_max: self.level_max.unwrap_or(muster_core::LEVEL_MAX),
             ..StoreOptions::new(&node.data)
         }
+    }
+}
+
+/// Describes a TOML error. It quotes the line only if the file has no table that can contain a secret URL or header.
+fn syntax_error(text: &str, error: &toml::de::Error) -> String {
+    match error.span() {
+        Some(span) if text.contains("webhook") || text.contains("tracing") => {
+            let line = text.bytes().take(span.start).filter(|byte| *byte == b'\n').count() + 1;
+            format!("TOML parse error at line {line}: {}", error.message())
+        }
+        _ => error.to_string().trim_end().to_owned(),
     }
 }
 
@@ -585,6 +635,42 @@ mod tests {
         check("[tls]\napi_key = \"a.key\"", "requires api_certificate");
         check("[tls]\nkeys = 1", "unknown field `keys`");
         check("[dial]\ntwo = \"127.0.0.1:7102\"", "two");
+    }
+
+    #[test]
+    fn errors_in_webhooks_and_tracing_name_the_key_and_hide_secrets() {
+        let slack = "[[server.webhook]]\nname = \"ops\"\nformat = \"slack\"\nurl = \"https://chat.example/TOKEN\"\n";
+        let tracing = "[tracing]\nendpoint = \"http://localhost:4318\"\nheaders = { key = \"TOKEN\" }\n";
+        for (tables, expected) in [
+            (
+                slack.replace("slack", "json"),
+                "webhook.secret is missing in webhook \"ops\"",
+            ),
+            (slack.replace("slack", "xml"), "expected `json` or `slack`"),
+            (slack.replace("ops", "o p"), "webhook.name is \"o p\""),
+            (
+                slack.replace("https", "ftp"),
+                "webhook.url is invalid in webhook \"ops\"",
+            ),
+            (slack.replace("chat.example", "127.0.0.1"), "private address"),
+            (slack.replace("url", "uri"), "line 18: unknown field `uri`"),
+            (format!("{slack}tenants = [\"*\"]"), "webhook.tenants is \"*\""),
+            (slack.repeat(2), "must be unique"),
+            (
+                tracing.replace("http://", ""),
+                "[tracing] endpoint is \"localhost:4318\"",
+            ),
+            (tracing.replace("TOKEN", "TOKEN\\n"), "the entry \"key\" in headers"),
+            (format!("{tracing}timeout = \"0s\""), "[tracing] timeout is 0s"),
+        ] {
+            let error = load(&format!("{GOOD}\n{tables}")).unwrap_err();
+            assert!(
+                error.contains(expected) && !error.contains("TOKEN"),
+                "{tables}: {error}"
+            );
+        }
+        let config = load(&format!("{GOOD}\n{slack}{tracing}")).unwrap();
+        assert!(!format!("{config:?}").contains("TOKEN"));
     }
 
     #[test]

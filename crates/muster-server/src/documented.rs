@@ -60,6 +60,8 @@ fn context(table: &str) -> &'static str {
         "[[server.http_worker]]" => {
             "name = \"hook\"\nkinds = [\"call\"]\nurl = \"https://example.com/\"\nsecret = \"s\"\n"
         }
+        "[[server.webhook]]" => "name = \"ops\"\nurl = \"https://example.com/\"\nsecret = \"s\"\n",
+        "[tracing]" => "endpoint = \"http://localhost:4318\"\n",
         "[identity.provider]" => "issuer = \"https://login.example.com\"\naudience = \"muster\"\nroles = []\n",
         "[backup]" => "url = \"/backups\"\nunsigned = true\n",
         _ => "",

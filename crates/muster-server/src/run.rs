@@ -213,8 +213,7 @@ pub(crate) async fn start_on(
     let raft = Raft::start(raft_options, store, sink(&hub, node.id)?, peer)
         .await
         .map_err(|source| Error::Raft { node: node.id, source })?;
-    let mut options = config.server.clone();
-    options.node = node.id;
+    let options = config.node_options(node.id);
     let failed = |reason: String| Error::Node { node: node.id, reason };
     let backups = Backups::start(config.backup.clone(), raft.clone())
         .map_err(|source| Error::Backup { node: node.id, source })?;

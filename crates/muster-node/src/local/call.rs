@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use bytes::{Bytes, BytesMut};
 use muster_core::AttemptOutcome;
 use muster_text::duration;
-use reqwest::{RequestBuilder, Response};
+use reqwest::{RequestBuilder, Response, Url};
 use tokio::time::Instant;
 
 use super::address::PrivateAddress;
@@ -60,19 +60,23 @@ pub(super) async fn call(
     job: &JobContext,
     connections: &Connections,
     limit: &Limit,
+    url_is_secret: bool,
 ) -> AttemptOutcome {
+    let redact = |error: reqwest::Error| if url_is_secret { error.without_url() } else { error };
     let mut response = match send(request, connections).await {
         Ok(response) => response,
-        Err(error) => return failed(&error, job, limit),
+        Err(error) => return failed(&redact(error), job, limit),
     };
     let (status, headers) = (response.status(), response.headers().clone());
     let body = match read(&mut response).await {
         Ok(body) => body,
         // The answer was no success already; its text is not worth more.
         Err(_) if !status.is_success() => None,
-        Err(error) => return failed(&error, job, limit),
+        Err(error) => return failed(&redact(error), job, limit),
     };
-    if body.is_none() && status.is_success() {
+    // Error pages often repeat the URL's path.
+    let body = body.filter(|body| !url_is_secret || is_error_code(body, response.url()));
+    if body.is_none() && status.is_success() && !url_is_secret {
         tracing::warn!(
             url = %response.url(),
             "the response exceeds {RESULT_MAX} bytes and was not stored as the result"
@@ -80,6 +84,12 @@ pub(super) async fn call(
     }
     let answer = Answer { status, headers, body };
     judge(answer, &job.job, job.attempt, SystemTime::now())
+}
+
+/// Whether a response body is only a code such as Slack's `channel_not_found`, which reveals nothing about the URL.
+fn is_error_code(body: &[u8], url: &Url) -> bool {
+    let is_word = body.iter().all(|byte| matches!(byte, b'a'..=b'z' | b'_'));
+    is_word && !url.as_str().contains(&*String::from_utf8_lossy(body))
 }
 
 /// Sends the request, again if the application closed the connection just then because it was idle.
@@ -115,7 +125,7 @@ async fn read(response: &mut Response) -> Result<Option<Bytes>, reqwest::Error> 
 
 fn failed(error: &reqwest::Error, job: &JobContext, limit: &Limit) -> AttemptOutcome {
     if error.is_timeout() {
-        let url = error.url().map_or("the url", reqwest::Url::as_str);
+        let url = error.url().map_or("the endpoint", Url::as_str);
         let text = if error.is_connect() && limit.time > CONNECT_TIMEOUT {
             format!("could not connect to {url} within {}", duration::show(CONNECT_TIMEOUT))
         } else {

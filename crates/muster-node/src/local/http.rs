@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures::future::BoxFuture;
-use muster_core::{ANY_KIND, AttemptOutcome, Name, is_name};
+use muster_core::{ANY_KIND, AttemptOutcome, BUILD_LABEL, Name, WorkerClass, is_name};
 use muster_text::duration;
 use reqwest::{Client, StatusCode, Url, redirect};
 use serde::Deserialize;
@@ -65,6 +65,15 @@ pub struct HttpWorkerOptions {
     /// Whether redirects that keep method and body (307, 308) are followed, at most 5. Default false.
     #[serde(default)]
     pub allow_redirects: bool,
+    /// The build id of the application behind the URL, for rollouts. Default: none.
+    #[serde(default)]
+    pub build: Option<Name>,
+    /// Further labels of the worker. Only the workers of webhooks have them.
+    #[serde(skip)]
+    pub labels: Vec<(Name, Name)>,
+    /// Whether the URL must be omitted from errors, results and logs.
+    #[serde(skip)]
+    pub url_is_secret: bool,
 }
 
 fn default_concurrency() -> u32 {
@@ -116,6 +125,10 @@ impl HttpWorkerOptions {
                 return refuse(field, name, reason.to_owned());
             }
         }
+        if let Some(build) = self.build.as_ref().filter(|build| !is_name(build)) {
+            let reason = "must be 1 to 128 characters from A-Z a-z 0-9 . _ -";
+            return refuse("http_worker.build", &format!("{build:?}"), reason.to_owned());
+        }
         if !(1..=10_000).contains(&self.concurrency) {
             let value = self.concurrency.to_string();
             return refuse("http_worker.concurrency", &value, "must be 1 to 10,000".to_owned());
@@ -155,14 +168,16 @@ impl HttpWorkerOptions {
             value: self.name.to_string(),
             reason,
         })?;
+        let mut labels = self.labels.clone();
+        labels.extend(self.build.clone().map(|build| (BUILD_LABEL.into(), build)));
+        labels.sort();
+        let kinds = self.kinds.iter().map(|kind| &**kind);
         Ok(WorkerDefinition {
             name: self.name.clone(),
-            class: worker_class(
-                &self.tenants,
-                &self.queues,
-                self.kinds.iter().map(|kind| &**kind),
-                self.concurrency,
-            ),
+            class: WorkerClass {
+                labels,
+                ..worker_class(&self.tenants, &self.queues, kinds, self.concurrency)
+            },
             concurrency: self.concurrency,
             handler: Arc::new(handler),
         })
@@ -172,6 +187,7 @@ impl HttpWorkerOptions {
 struct HttpHandler {
     client: Client,
     url: String,
+    url_is_secret: bool,
     secret: Secret,
     webhook_key: Vec<u8>,
     timeout: Duration,
@@ -194,6 +210,7 @@ impl HttpHandler {
         Ok(Self {
             client: client.build().map_err(|error| error.to_string())?,
             url: options.url.clone(),
+            url_is_secret: options.url_is_secret,
             webhook_key: webhook_key(&options.secret.0),
             secret: options.secret.clone(),
             timeout: options.timeout,
@@ -247,10 +264,10 @@ impl Handler for HttpHandler {
             .header("webhook-id", id)
             .header("webhook-timestamp", seconds)
             .body(body);
-        let connections = Arc::clone(&self.connections);
+        let (connections, url_is_secret) = (Arc::clone(&self.connections), self.url_is_secret);
         Box::pin(async move {
             tokio::select! {
-                outcome = call(request, &job, &connections, &limit) => outcome,
+                outcome = call(request, &job, &connections, &limit, url_is_secret) => outcome,
                 () = job.cancelled.cancelled() => AttemptOutcome::Cancelled,
             }
         })

@@ -9,11 +9,13 @@ mod http;
 mod outcome;
 mod signature;
 mod supervisor;
+mod webhook;
 mod worker;
 
 pub use handler::{EmbeddedWorker, HandlerError, HandlerRegistry, JobContext};
 pub use http::{HttpWorkerOptions, Secret};
 pub use signature::signature;
+pub use webhook::{WebhookBody, WebhookOptions};
 
 pub(crate) use supervisor::LocalWorkers;
 #[cfg(test)]

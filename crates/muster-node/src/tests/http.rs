@@ -127,6 +127,9 @@ pub(super) fn worker(url: String) -> HttpWorkerOptions {
         timeout: Duration::from_secs(10),
         allow_private: true,
         allow_redirects: false,
+        build: None,
+        labels: Vec::new(),
+        url_is_secret: false,
     }
 }
 

@@ -1,0 +1,132 @@
+//! Exports the spans of sampled and debug jobs over OTLP/HTTP.
+//!
+//! When such a job finishes, the leader derives its spans from the job's row and puts them in a bounded queue. A task sends them in batches.
+//! If the queue is full, the spans are dropped, so a slow receiver never delays `apply`.
+
+mod options;
+mod otlp;
+mod timeline;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use metrics::counter;
+use muster_core::{Event, NodeId};
+use reqwest::{Client, Url};
+use tokio::sync::mpsc;
+
+pub use self::options::TracingOptions;
+use self::otlp::{JobTrace, TraceContext};
+
+/// The most finished jobs that wait to be exported.
+const QUEUE_MAX: usize = 4_096;
+/// The most jobs in one request.
+const BATCH_MAX: usize = 128;
+/// The pause after a batch that was not full.
+const BATCH_PAUSE: Duration = Duration::from_millis(100);
+/// The delay before each retry of a request.
+const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(2)];
+
+/// The queue of the export task, which exits when this is dropped.
+#[derive(Debug)]
+pub(crate) struct TraceQueue(mpsc::Sender<JobTrace>);
+
+impl TraceQueue {
+    pub(crate) fn start(options: &TracingOptions, node: NodeId) -> Result<Self, String> {
+        let (sender, receiver) = mpsc::channel(QUEUE_MAX);
+        let exporter = Exporter {
+            client: options.client()?,
+            url: options.url()?,
+            service: options.service_name.clone(),
+            node,
+        };
+        tokio::spawn(exporter.run(receiver));
+        Ok(Self(sender))
+    }
+
+    /// Queues the sampled and debug jobs that finished in a log entry. Never blocks.
+    pub(crate) fn offer(&self, events: &[Event]) {
+        for event in events {
+            if let Event::JobEnded(row) = event
+                && row.merged_into.is_none()
+                && let Some(context) = TraceContext::of(&row.spec)
+            {
+                match self.0.try_reserve() {
+                    Ok(permit) => permit.send(JobTrace::new(context, row)),
+                    Err(_) => count("dropped", 1),
+                }
+            }
+        }
+    }
+}
+
+fn count(outcome: &'static str, jobs: usize) {
+    counter!("muster_traced_jobs_total", "outcome" => outcome).increment(jobs as u64);
+}
+
+struct Exporter {
+    client: Client,
+    url: Url,
+    service: String,
+    node: NodeId,
+}
+
+struct Failure {
+    reason: String,
+    is_retryable: bool,
+}
+
+impl Exporter {
+    async fn run(self, mut queue: mpsc::Receiver<JobTrace>) {
+        let (mut batch, mut is_failing) = (Vec::new(), false);
+        while queue.recv_many(&mut batch, BATCH_MAX).await > 0 {
+            let body = otlp::request(&self.service, self.node, &batch).to_string();
+            let sent = self.send(body.into()).await;
+            count(if sent.is_ok() { "exported" } else { "failed" }, batch.len());
+            match (&sent, is_failing) {
+                (Err(Failure { reason, .. }), false) => {
+                    tracing::warn!(%reason, "could not export spans; they are discarded until the OTLP receiver accepts them");
+                }
+                (Ok(()), true) => tracing::info!("the OTLP receiver accepts spans again"),
+                _ => {}
+            }
+            is_failing = sent.is_err();
+            if batch.len() < BATCH_MAX {
+                tokio::time::sleep(BATCH_PAUSE).await;
+            }
+            batch.clear();
+        }
+    }
+
+    async fn send(&self, body: Bytes) -> Result<(), Failure> {
+        for delay in RETRY_DELAYS {
+            match self.send_once(body.clone()).await {
+                Err(failure) if failure.is_retryable => tokio::time::sleep(delay).await,
+                outcome => return outcome,
+            }
+        }
+        self.send_once(body).await
+    }
+
+    async fn send_once(&self, body: Bytes) -> Result<(), Failure> {
+        let response = self.client.post(self.url.clone()).body(body).send().await;
+        let status = response.map_err(unreachable_receiver)?.status();
+        if status.is_success() {
+            return Ok(());
+        }
+        Err(Failure {
+            reason: format!("the receiver returned {status}"),
+            // The OTLP specification allows retries only for these statuses.
+            is_retryable: matches!(status.as_u16(), 429 | 502..=504),
+        })
+    }
+}
+
+fn unreachable_receiver(error: reqwest::Error) -> Failure {
+    let error = error.without_url();
+    let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |error| error.source());
+    Failure {
+        reason: causes.map(ToString::to_string).collect::<Vec<_>>().join(": "),
+        is_retryable: true,
+    }
+}

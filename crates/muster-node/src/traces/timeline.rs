@@ -1,0 +1,130 @@
+//! Divides the lifetime of a finished job into waits, attempts and backoffs.
+
+use muster_core::{AttemptEnd, JobRow, JobState, Name, Timestamp};
+
+/// A part of a job's lifetime, in replicated time.
+#[derive(Debug)]
+pub(super) struct Period {
+    pub from: Timestamp,
+    pub until: Timestamp,
+    pub activity: Activity,
+}
+
+#[derive(Debug)]
+pub(super) enum Activity {
+    /// The job waited for this reason.
+    Wait(&'static str),
+    /// The job was delayed after an attempt with this outcome.
+    Backoff(AttemptEnd),
+    Attempt {
+        number: u32,
+        worker: Name,
+        build: Option<Name>,
+        end: AttemptEnd,
+        error_class: Name,
+    },
+    /// This many attempts ran, but the job's history does not retain them.
+    Omitted(u32),
+}
+
+/// The periods from the job's acceptance to its end, in order.
+pub(super) fn periods(row: &JobRow) -> Vec<Period> {
+    let attempts = attempts(row);
+    let count = attempts.len();
+    let mut timeline = Timeline {
+        row,
+        now: row.enqueued_at,
+        previous: None,
+        periods: Vec::with_capacity(2 * count + 2),
+    };
+    for (position, attempt) in attempts.into_iter().enumerate() {
+        if position == 1 && row.past.left_out > 0 {
+            timeline.extend_to(attempt.from, Activity::Omitted(row.past.left_out));
+        } else {
+            // The row records only the last time at which the job became available.
+            let is_known = position + 1 == count && row.available_at <= attempt.from;
+            timeline.wait_until(attempt.from, is_known.then_some(row.available_at));
+        }
+        if let Activity::Attempt { end, .. } = attempt.activity {
+            timeline.previous = Some(end);
+        }
+        timeline.now = attempt.until;
+        timeline.periods.push(attempt);
+    }
+    if timeline.now < row.ended_at {
+        timeline.wait_until(row.ended_at, Some(row.available_at));
+    }
+    timeline.periods
+}
+
+fn attempts(row: &JobRow) -> Vec<Period> {
+    if row.past.is_empty() && row.state == JobState::Succeeded {
+        let activity = Activity::Attempt {
+            number: row.attempts,
+            worker: row.sole_worker.clone().unwrap_or_default().0,
+            build: row.sole_build.clone(),
+            end: AttemptEnd::Succeeded,
+            error_class: Name::default(),
+        };
+        return vec![Period {
+            from: row.started_at,
+            until: row.ended_at,
+            activity,
+        }];
+    }
+    let recorded = row.past.iter().map(|(attempt, error)| Period {
+        from: attempt.started_at,
+        until: attempt.ended_at,
+        activity: Activity::Attempt {
+            number: attempt.number,
+            worker: attempt.worker.clone(),
+            build: attempt.build.clone(),
+            end: attempt.end,
+            error_class: error.class.clone(),
+        },
+    });
+    recorded.collect()
+}
+
+/// Why a job could not start at first, and until when. An event or the last dependency sets `available_at` when it releases the job.
+fn initial_hold(row: &JobRow) -> (&'static str, Timestamp) {
+    let spec = &row.spec;
+    match spec.wait() {
+        Some(wait) if wait.event.is_none() && row.started_at == 0 => ("event", row.ended_at),
+        Some(_) => ("event", spec.available_at),
+        None if spec.member().is_some() => ("dependencies", spec.available_at),
+        None => ("scheduled", spec.available_at),
+    }
+}
+
+struct Timeline<'a> {
+    row: &'a JobRow,
+    now: Timestamp,
+    previous: Option<AttemptEnd>,
+    periods: Vec<Period>,
+}
+
+impl Timeline<'_> {
+    /// Adds the periods without an attempt that end at `until`. `available` is the time at which the job became available, if it is known.
+    fn wait_until(&mut self, until: Timestamp, available: Option<Timestamp>) {
+        if let Some(end) = self.previous {
+            self.extend_to(available.unwrap_or(until).min(until), Activity::Backoff(end));
+        } else {
+            let (reason, released) = initial_hold(self.row);
+            self.extend_to(released.min(until), Activity::Wait(reason));
+            // The time at which a job becomes the first of its key is not recorded.
+            if self.row.spec.ordering.is_some() {
+                self.extend_to(until, Activity::Wait("ordered"));
+            }
+        }
+        self.extend_to(until, Activity::Wait("queued"));
+    }
+
+    /// Adds a period unless it would be empty.
+    fn extend_to(&mut self, until: Timestamp, activity: Activity) {
+        if until > self.now {
+            let from = std::mem::replace(&mut self.now, until);
+            self.periods.push(Period { from, until, activity });
+        }
+    }
+}
