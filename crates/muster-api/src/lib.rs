@@ -30,3 +30,4 @@ pub use crate::server::health::is_serving;
 pub use crate::server::rpc_table::CALLS;
 pub use crate::server::serve;
 pub use crate::services::alerts::{ALERTS_QUEUE, WEBHOOK_LABEL, Webhook, WebhookFormat};
+pub use crate::services::monitoring::exporter::{Exporter, Exposition};

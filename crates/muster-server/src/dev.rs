@@ -9,6 +9,7 @@ use bytes::Bytes;
 use muster_node::{EmbeddedWorker, HandlerError, HandlerRegistry, JobContext};
 use tokio::task::JoinSet;
 
+use crate::metrics::Exporters;
 use crate::probes::Readiness;
 use crate::run::{Entry, Running, start_node, stop_signal};
 use crate::{DevArgs, Error, ServerConfig, logs};
@@ -56,10 +57,17 @@ async fn serve(args: DevArgs) -> Result<(), Error> {
         expose(&mut config);
     }
 
-    let readiness = Readiness::default();
+    let (readiness, exporters) = (Readiness::default(), Exporters::default());
     // First, or figures of the nodes go nowhere.
     if let Some(address) = config.nodes[0].metrics {
-        crate::metrics::serve(config.nodes[0].id, address, None, None, readiness.clone())?;
+        crate::metrics::serve(
+            config.nodes[0].id,
+            address,
+            None,
+            None,
+            readiness.clone(),
+            exporters.clone(),
+        )?;
     }
     // Started at the same time: a new cluster waits for all of its nodes.
     let mut starting = JoinSet::new();
@@ -83,6 +91,9 @@ async fn serve(args: DevArgs) -> Result<(), Error> {
             },
             _ = &mut stop => return Ok(()),
         }
+    }
+    for node in &nodes {
+        exporters.add(node);
     }
     if let Some(first) = nodes.first() {
         readiness.started(first.node().raft());

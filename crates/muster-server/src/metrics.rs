@@ -4,18 +4,22 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
+use metrics_exporter_prometheus::PrometheusHandle;
+use muster_api::Exporter;
 use muster_net::{Port, ServerTls, files, incoming};
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use crate::Error;
 use crate::addresses::Binding;
 use crate::probes::Readiness;
-use crate::run::listen;
+use crate::recorder::NodeRecorder;
+use crate::run::{RunningNode, listen};
 use crate::series::begin_at_zero;
+use crate::{Error, process_metrics};
 
 /// Between two looks at what is kept here and at the process.
 const LOOK: Duration = Duration::from_secs(5);
@@ -24,6 +28,29 @@ const REQUEST_BYTES_MAX: usize = 16 << 10;
 /// Wrong tries are not slowed down, so a key must be too long to guess.
 const KEY_BYTES_MIN: usize = 16;
 
+/// The sources of scrape-time metrics, one for each node that has started in this process.
+#[derive(Clone, Default)]
+pub(crate) struct Exporters(Arc<Mutex<Vec<Exporter>>>);
+
+impl Exporters {
+    pub(crate) fn add(&self, node: &RunningNode) {
+        self.0.lock().push(node.exporter.clone());
+    }
+
+    /// The metrics of the process, the first node's databases and, if one of the nodes is the leader, the cluster.
+    async fn render(&self) -> io::Result<String> {
+        let exporters = self.0.lock().clone();
+        let first = exporters.first().cloned();
+        let text = tokio::task::spawn_blocking(move || process_metrics::render(first.as_ref())).await?;
+        for exporter in exporters {
+            if let Some(cluster) = exporter.cluster().await {
+                return Ok(text + &cluster);
+            }
+        }
+        Ok(text)
+    }
+}
+
 /// Serves `/metrics` and the probes on `address`. Call it once per process, on the runtime that should serve them.
 pub(crate) fn serve(
     node: u64,
@@ -31,6 +58,7 @@ pub(crate) fn serve(
     tls: Option<ServerTls>,
     key_file: Option<PathBuf>,
     readiness: Readiness,
+    exporters: Exporters,
 ) -> Result<(), Error> {
     let failed = |reason: String| Error::Node { node, reason };
     let listener = listen(
@@ -41,8 +69,9 @@ pub(crate) fn serve(
         },
     )?;
     let listener = tokio::net::TcpListener::from_std(listener).map_err(|error| failed(error.to_string()))?;
-    let recorder = PrometheusBuilder::new().install_recorder();
-    let figures = recorder.map_err(|error| failed(error.to_string()))?;
+    let recorder = NodeRecorder::new().map_err(|error| failed(error.to_string()))?;
+    let figures = recorder.handle();
+    metrics::set_global_recorder(recorder).map_err(|error| failed(error.to_string()))?;
     begin_at_zero();
     if !address.ip().is_loopback() {
         if tls.is_none() {
@@ -70,9 +99,10 @@ pub(crate) fn serve(
         let mut scrapes = pin!(incoming(listener, port));
         while let Some(Ok(scrape)) = scrapes.next().await {
             let (figures, key_file, readiness) = (figures.clone(), key_file.clone(), readiness.clone());
+            let exporters = exporters.clone();
             tokio::spawn(async move {
                 // Whoever goes away before the answer asks again.
-                let _gone = answer(scrape, &figures, key_file, &readiness).await;
+                let _gone = answer(scrape, &figures, key_file, &readiness, &exporters).await;
             });
         }
     });
@@ -85,6 +115,7 @@ async fn answer(
     figures: &PrometheusHandle,
     key_file: Option<PathBuf>,
     readiness: &Readiness,
+    exporters: &Exporters,
 ) -> io::Result<()> {
     let mut request = Vec::new();
     while !request.ends_with(b"\r\n\r\n") {
@@ -105,7 +136,8 @@ async fn answer(
         let help = "authentication required: send the key from [metrics] key_file as Authorization: Bearer KEY\n";
         ("401 Unauthorized\r\nwww-authenticate: Bearer", help.to_owned())
     } else {
-        ("200 OK", figures.render())
+        let computed = exporters.render().await?;
+        ("200 OK", figures.render() + &computed)
     };
     let head = format!(
         "HTTP/1.1 {status}\r\ncontent-type: text/plain; version=0.0.4; charset=utf-8\r\ncontent-length: {}\r\nconnection: close\r\n\r\n",
@@ -168,10 +200,16 @@ mod tests {
         let (mut scraper, port) = tokio::io::duplex(4_096);
         let request = format!("GET {path} HTTP/1.1\r\n{header}\r\n\r\n");
         scraper.write_all(request.as_bytes()).await.unwrap();
-        let figures = PrometheusBuilder::new().build_recorder().handle();
-        answer(port, &figures, key_file.map(Path::to_owned), &Readiness::default())
-            .await
-            .unwrap();
+        let figures = NodeRecorder::new().unwrap().handle();
+        answer(
+            port,
+            &figures,
+            key_file.map(Path::to_owned),
+            &Readiness::default(),
+            &Exporters::default(),
+        )
+        .await
+        .unwrap();
         let mut response = String::new();
         scraper.read_to_string(&mut response).await.unwrap();
         response.split(' ').nth(1).unwrap().to_owned()

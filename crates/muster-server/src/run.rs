@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_api::ApiOptions;
+use muster_api::{ApiOptions, Exporter};
 use muster_net::ServerTls;
 use muster_node::{HandlerRegistry, Node, NodeHub};
 use muster_object_storage::{Backups, Payloads};
@@ -92,7 +92,7 @@ async fn serve(args: ServerArgs) -> Result<(), Error> {
         }
         config.certificates = config.read_certificates(&node)?;
     }
-    let readiness = Readiness::default();
+    let (readiness, exporters) = (Readiness::default(), metrics::Exporters::default());
     if let Some(address) = node.metrics {
         let encrypted = config.tls.as_ref().is_some_and(|tls| tls.metrics);
         let tls = client_tls(&config).filter(|_| encrypted);
@@ -102,6 +102,7 @@ async fn serve(args: ServerArgs) -> Result<(), Error> {
             tls,
             config.metrics.key_file.clone(),
             readiness.clone(),
+            exporters.clone(),
         )?;
     }
     if let Some(tls) = config.certificates.clone() {
@@ -115,6 +116,7 @@ async fn serve(args: ServerArgs) -> Result<(), Error> {
             return Ok(());
         }
     };
+    exporters.add(&running);
     readiness.started(running.node().raft());
     tokio::select! {
         signal = &mut stop => {
@@ -153,6 +155,7 @@ pub struct RunningNode {
     node: Node,
     stop_api: watch::Sender<bool>,
     api: JoinHandle<Result<(), tonic::transport::Error>>,
+    pub(crate) exporter: Exporter,
 }
 
 /// Starts a node: listeners first, so that a port in use is known before anything is touched, then store, log, actors,
@@ -232,7 +235,7 @@ pub(crate) async fn start_on(
         payloads,
         ..config.api_options()
     };
-    let api = muster_api::serve(running.clone(), backups, options, api, client_tls(config), stopped)
+    let (api, exporter) = muster_api::serve(running.clone(), backups, options, api, client_tls(config), stopped)
         .map_err(|error| failed(error.to_string()))?;
     info!(node = node.id, api = %node.api, "serving");
     Ok(RunningNode {
@@ -240,6 +243,7 @@ pub(crate) async fn start_on(
         node: running,
         stop_api,
         api,
+        exporter,
     })
 }
 

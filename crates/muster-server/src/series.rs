@@ -1,72 +1,141 @@
 //! The metric series that are registered at startup.
 
-use ::metrics::{counter, gauge, histogram};
+use ::metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 use muster_api::{CALLS, Reason};
 use muster_core::{LimitLevel, QuotaBound};
 
-/// Metrics without labels.
-const COUNTERS: [&str; 14] = [
-    "muster_backup_archive_bytes_total",
-    "muster_backup_archive_gaps_total",
-    "muster_backup_archive_segments_total",
-    "muster_backup_failures_total",
-    "muster_callers_slowed_total",
-    "muster_certificate_refused_total",
-    "muster_jobs_enqueued_total",
-    "muster_lease_lost_total",
-    "muster_order_held_total",
-    "muster_proposals_overloaded_total",
-    "muster_raft_elections_won_total",
-    "muster_raft_term_changes_total",
-    "muster_raft_vote_requests_total",
-    "muster_stale_reports_total",
+/// The name and help text of each metric without labels.
+const COUNTERS: &[(&str, &str)] = &[
+    (
+        "muster_backup_archive_bytes_total",
+        "Size of the uploaded log segments.",
+    ),
+    (
+        "muster_backup_archive_gaps_total",
+        "Times that log entries were purged before they were archived.",
+    ),
+    ("muster_backup_archive_segments_total", "Uploaded log segments."),
+    ("muster_backup_failures_total", "Failed backups."),
+    (
+        "muster_callers_slowed_total",
+        "Addresses throttled after repeated authentication failures.",
+    ),
+    ("muster_certificate_refused_total", "Failed certificate reloads."),
+    ("muster_jobs_enqueued_total", "Accepted jobs, excluding duplicates."),
+    ("muster_lease_lost_total", "Revoked leases."),
+    (
+        "muster_order_held_total",
+        "Times that a dead job blocked an ordering key.",
+    ),
+    (
+        "muster_proposals_overloaded_total",
+        "Commands rejected because too many were waiting.",
+    ),
+    ("muster_raft_elections_won_total", "Elections that this node won."),
+    ("muster_raft_term_changes_total", "Changes of the Raft term."),
+    ("muster_raft_vote_requests_total", "Raft vote requests."),
+    (
+        "muster_stale_reports_total",
+        "Reports rejected because the lease had ended.",
+    ),
 ];
-const GAUGES: [&str; 34] = [
-    "muster_backup_archive_lag_entries",
-    "muster_backup_archive_lag_seconds",
-    "muster_backup_archived_index",
-    "muster_backup_last_bytes",
-    "muster_backup_last_new_bytes",
-    "muster_backup_last_success_seconds",
-    "muster_backup_running",
-    "muster_clock_ahead_seconds",
-    "muster_cluster_time_ahead_seconds",
-    "muster_disk_free_bytes",
-    "muster_disk_refusing",
-    "muster_disk_reserve_bytes",
-    "muster_history_bytes",
-    "muster_jobs_memory_bytes",
-    "muster_jobs_memory_limit_bytes",
-    "muster_log_bytes",
-    "muster_memory_limit_bytes",
-    "muster_node_drained",
-    "muster_open_files",
-    "muster_open_files_limit",
-    "muster_raft_applied_index",
-    "muster_raft_commit_index",
-    "muster_raft_is_leader",
-    "muster_raft_last_log_index",
-    "muster_raft_learners",
-    "muster_raft_membership_joint",
-    "muster_raft_term",
-    "muster_raft_voters",
-    "muster_refilling",
-    "muster_resident_bytes",
-    "muster_state_age_seconds",
-    "muster_state_differs",
-    "muster_unroutable",
-    "muster_worker_sessions",
+const GAUGES: &[(&str, &str)] = &[
+    (
+        "muster_backup_archive_lag_entries",
+        "Applied log entries that are not archived yet.",
+    ),
+    (
+        "muster_backup_archive_lag_seconds",
+        "Age of the oldest log entry that is not archived yet.",
+    ),
+    (
+        "muster_backup_archived_index",
+        "The last log entry known to be archived.",
+    ),
+    ("muster_backup_last_bytes", "Size of the last backup."),
+    ("muster_backup_last_new_bytes", "Bytes uploaded for the last backup."),
+    (
+        "muster_backup_last_success_seconds",
+        "Completion time of the latest backup as a Unix timestamp.",
+    ),
+    ("muster_backup_running", "1 while a backup is in progress."),
+    (
+        "muster_clock_ahead_seconds",
+        "Offset of this node's clock from the majority of voters.",
+    ),
+    (
+        "muster_cluster_time_ahead_seconds",
+        "Offset of cluster time from the majority of voters.",
+    ),
+    (
+        "muster_disk_free_bytes",
+        "Free space on the data directory's file system.",
+    ),
+    (
+        "muster_disk_refusing",
+        "1 if full disks block new jobs, or 2 if they block all commands.",
+    ),
+    ("muster_disk_reserve_bytes", "Disk space that is kept free."),
+    ("muster_history_bytes", "Approximate disk space used by finished jobs."),
+    ("muster_jobs_memory_bytes", "Accounted memory of live jobs."),
+    (
+        "muster_jobs_memory_limit_bytes",
+        "Limit on the memory of live jobs; 0 means unlimited.",
+    ),
+    ("muster_log_bytes", "Size of the Raft log."),
+    (
+        "muster_memory_limit_bytes",
+        "Limit on resident memory; 0 means unlimited.",
+    ),
+    ("muster_node_drained", "1 while this node is drained."),
+    ("muster_open_files", "Open files and connections."),
+    ("muster_open_files_limit", "Limit on open files and connections."),
+    ("muster_raft_applied_index", "Index of the last applied log entry."),
+    ("muster_raft_commit_index", "Index of the last committed log entry."),
+    ("muster_raft_is_leader", "1 if this node is the leader."),
+    ("muster_raft_last_log_index", "Index of the last log entry."),
+    ("muster_raft_learners", "Non-voting members."),
+    (
+        "muster_raft_membership_joint",
+        "1 while a change of voters is in the joint consensus phase.",
+    ),
+    ("muster_raft_term", "The current Raft term."),
+    ("muster_raft_voters", "Voting members."),
+    (
+        "muster_refilling",
+        "1 while this node is restoring its data from other nodes.",
+    ),
+    ("muster_resident_bytes", "Resident memory of the process."),
+    (
+        "muster_state_age_seconds",
+        "Maximum age of this node's state, or -1 if unknown.",
+    ),
+    (
+        "muster_state_differs",
+        "1 while this node's state differs from another node's.",
+    ),
+    ("muster_unroutable", "Available jobs that no connected worker accepts."),
+    ("muster_worker_sessions", "Open worker sessions on this node."),
 ];
-const HISTOGRAMS: [&str; 9] = [
-    "muster_apply_seconds",
-    "muster_apply_wait_seconds",
-    "muster_backup_seconds",
-    "muster_checkpoint_seconds",
-    "muster_proposal_seconds",
-    "muster_raft_fsync_seconds",
-    "muster_raft_proposal_batch_commands",
-    "muster_run_seconds",
-    "muster_wait_seconds",
+const SUMMARIES: &[(&str, &str)] = &[
+    (
+        "muster_apply_seconds",
+        "Time to apply a log entry, including the wait for the state.",
+    ),
+    (
+        "muster_apply_wait_seconds",
+        "Time that a log entry waited for access to the state.",
+    ),
+    ("muster_backup_seconds", "Duration of backups."),
+    ("muster_checkpoint_seconds", "Duration of checkpoints."),
+    (
+        "muster_proposal_seconds",
+        "Time from proposing a log entry to applying it.",
+    ),
+    ("muster_raft_fsync_seconds", "Duration of log syncs."),
+    ("muster_raft_proposal_batch_commands", "Commands per log entry."),
+    ("muster_run_seconds", "Time from started to reported."),
+    ("muster_wait_seconds", "Time from available to started."),
 ];
 
 const PORTS: [&str; 3] = ["api", "peer", "metrics"];
@@ -74,46 +143,63 @@ const PORTS: [&str; 3] = ["api", "peer", "metrics"];
 /// Makes all series that are known beforehand. Prometheus sees no growth in the first value of a series: an alert on the first backup that
 /// fails, or the first actor that crashes, needs a 0 before it.
 pub(crate) fn begin_at_zero() {
-    for name in COUNTERS {
+    for &(name, help) in COUNTERS {
+        describe_counter!(name, help);
         counter!(name).increment(0);
     }
-    for name in GAUGES {
+    for &(name, help) in GAUGES {
+        describe_gauge!(name, help);
         gauge!(name).set(0.0);
     }
     // Not known yet.
     gauge!("muster_state_age_seconds").set(-1.0);
-    for name in HISTOGRAMS {
+    for &(name, help) in SUMMARIES {
+        describe_histogram!(name, help);
         drop(histogram!(name));
     }
-    for (name, label, values) in labelled_counters() {
+    for (name, help, label, values) in labelled_counters() {
+        describe_counter!(name, help);
         for value in values {
             counter!(name, label => value).increment(0);
         }
     }
+    describe_counter!("muster_limit_closed_total", "Times that a limiter closed temporarily.");
     for level in LimitLevel::ALL {
         counter!("muster_limit_closed_total", "level" => level.as_str(), "cause" => "rate").increment(0);
     }
     counter!("muster_limit_closed_total", "level" => "key", "cause" => "throttled").increment(0);
+    describe_gauge!("muster_queue_depth", "Live jobs.");
     for state in ["scheduled", "blocked", "available", "running", "retrying"] {
         gauge!("muster_queue_depth", "state" => state).set(0.0);
     }
+    describe_gauge!("muster_connections", "Open incoming connections.");
+    describe_gauge!("muster_connections_max", "Limit on incoming connections.");
     for port in PORTS {
         gauge!("muster_connections", "port" => port).set(0.0);
         gauge!("muster_connections_max", "port" => port).set(0.0);
     }
+    describe_gauge!(
+        "muster_certificate_expires_seconds",
+        "Expiry time of the certificate as a Unix timestamp, or 0 if there is none."
+    );
     for certificate in ["node", "authority", "api"] {
         gauge!("muster_certificate_expires_seconds", "certificate" => certificate).set(0.0);
     }
+    describe_histogram!("muster_api_call_seconds", "Call latency.");
     for call in CALLS {
         drop(histogram!("muster_api_call_seconds", "call" => *call));
     }
+    describe_histogram!(
+        "muster_state_held_seconds",
+        "Time for which an activity blocked log entries from being applied."
+    );
     for by in ["checkpoint", "paging", "reader"] {
         drop(histogram!("muster_state_held_seconds", "by" => by));
     }
 }
 
-/// Counters with one label, and its values.
-fn labelled_counters() -> [(&'static str, &'static str, Vec<&'static str>); 8] {
+/// The name, help text, label and label values of each counter with one label.
+fn labelled_counters() -> [(&'static str, &'static str, &'static str, Vec<&'static str>); 9] {
     let bounds = [QuotaBound::Jobs, QuotaBound::Bytes, QuotaBound::EnqueueRate];
     let actors = [
         "scheduler",
@@ -126,32 +212,58 @@ fn labelled_counters() -> [(&'static str, &'static str, Vec<&'static str>); 8] {
     [
         (
             "muster_jobs_completed_total",
+            "Finished jobs.",
             "outcome",
             vec!["succeeded", "dead", "cancelled", "expired"],
         ),
-        ("muster_connections_refused_total", "port", PORTS.to_vec()),
-        ("muster_jobs_retried_total", "cause", vec!["failed", "lost"]),
+        (
+            "muster_connections_refused_total",
+            "Connections rejected because of the connection limit.",
+            "port",
+            PORTS.to_vec(),
+        ),
+        (
+            "muster_jobs_retried_total",
+            "Attempts that were followed by a retry.",
+            "cause",
+            vec!["failed", "lost"],
+        ),
         (
             "muster_quota_refused_total",
+            "Jobs rejected by a tenant's quota.",
             "bound",
             bounds.map(QuotaBound::as_str).to_vec(),
         ),
         (
             "muster_overload_refused_total",
+            "Rejections caused by overload.",
             "cause",
             vec!["share", "arriving", "memory", "late"],
         ),
         (
             "muster_api_errors_total",
+            "Failed calls.",
             "reason",
             Reason::ALL.iter().map(|reason| reason.as_str()).collect(),
         ),
         (
             "muster_schedule_ticks_total",
+            "Schedule ticks.",
             "outcome",
             vec!["fired", "missed", "overlapped", "replaced", "paused", "refused"],
         ),
-        ("muster_actor_restarts_total", "actor", actors.to_vec()),
+        (
+            "muster_actor_restarts_total",
+            "Internal components restarted after a crash.",
+            "actor",
+            actors.to_vec(),
+        ),
+        (
+            "muster_traced_jobs_total",
+            "Sampled or debug jobs, by the outcome of exporting their spans.",
+            "outcome",
+            vec!["exported", "failed", "dropped"],
+        ),
     ]
 }
 
@@ -160,16 +272,16 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
     use std::path::Path;
 
-    use metrics_exporter_prometheus::PrometheusBuilder;
-
     use super::*;
+    use crate::recorder::{HISTOGRAMS, NodeRecorder};
 
     /// Labels of a metric, with their values.
     type Labels = Vec<(&'static str, Vec<&'static str>)>;
 
-    /// Name and type of each metric in the manual, with its labels.
+    /// The name, type and labels of each recorded metric in the manual. A process test checks those that are computed at scrape time.
     fn documented() -> BTreeMap<&'static str, (&'static str, Labels)> {
         let page = include_str!("../../../docs/reference/metrics.md");
+        let (page, _) = page.split_once("## By tenant, queue and kind").unwrap();
         let mut metrics = BTreeMap::new();
         for row in page.lines().filter(|line| line.starts_with("| `muster_")) {
             let mut cells = row.split('|').skip(1).map(str::trim);
@@ -197,7 +309,7 @@ mod tests {
 
     #[test]
     fn a_fresh_node_shows_all_that_the_manual_names_at_0() {
-        let recorder = PrometheusBuilder::new().build_recorder();
+        let recorder = NodeRecorder::new().unwrap();
         ::metrics::with_local_recorder(&recorder, begin_at_zero);
         let text = recorder.handle().render();
         let types = text
@@ -205,10 +317,7 @@ mod tests {
             .filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
         let shown: BTreeMap<&str, &str> = types.collect();
         let documented = documented();
-        let named = documented.iter().map(|(name, (kind, _))| match *kind {
-            "histogram" => (*name, "summary"),
-            other => (*name, other),
-        });
+        let named = documented.iter().map(|(name, (kind, _))| (*name, *kind));
         assert_eq!(shown, named.collect::<BTreeMap<_, _>>());
         for (name, (_, labels)) in &documented {
             for (label, values) in labels {
@@ -248,7 +357,7 @@ mod tests {
 
     #[test]
     fn the_manual_names_all_that_is_counted() {
-        let mut names = BTreeSet::new();
+        let mut names = BTreeSet::from(HISTOGRAMS.map(|(_, name)| name.to_owned()));
         let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         for entry in std::fs::read_dir(crates).expect("the crates") {
             counted(&entry.expect("an entry").path().join("src"), &mut names);

@@ -32,6 +32,7 @@ mod members;
 pub mod offline;
 mod options;
 mod probe;
+mod properties;
 mod refill;
 mod space;
 mod state;
@@ -67,6 +68,7 @@ pub use crate::log::inspect::LogSummary;
 pub use crate::log::{AppendDone, EntryKind, LogBounds, LogEntry, LogPosition, LogStore};
 pub use crate::options::StoreOptions;
 pub use crate::probe::disk_sync_rate;
+pub use crate::properties::DatabaseProperties;
 pub use crate::refill::DamagedStore;
 pub use crate::space::{Space, SpaceLevel};
 pub use crate::state::{

@@ -62,6 +62,7 @@ use crate::server::inbound::Metered;
 use crate::server::json::JsonLayer;
 use crate::server::transport_errors::Reasoned;
 use crate::services::dead;
+use crate::services::monitoring::exporter::Exporter;
 
 /// Flow-control window of one stream: a frame of jobs fits in.
 const STREAM_WINDOW: u32 = 4 << 20;
@@ -77,6 +78,7 @@ const AGE_MAX: Duration = Duration::from_hours(1);
 
 /// Serves `muster.v1`, health and reflection on a listener until `stopped` holds true, in a task of the current runtime. Open
 /// streams end by themselves when the node shuts down. `backups`: unless the cluster makes none. `tls`: unless connections are plain.
+/// Returns the task and the source of the node's scrape-time metrics.
 ///
 /// # Errors
 /// When the descriptors built into the program cannot be read, which a test rules out.
@@ -87,7 +89,7 @@ pub fn serve(
     listener: TcpListener,
     tls: Option<ServerTls>,
     stopped: watch::Receiver<bool>,
-) -> Result<JoinHandle<Result<(), transport::Error>>, tonic_reflection::server::Error> {
+) -> Result<(JoinHandle<Result<(), transport::Error>>, Exporter), tonic_reflection::server::Error> {
     let port = Port {
         key: "api",
         connections_max: options.connections_max,
@@ -125,11 +127,12 @@ pub fn serve(
         .router(false, age_max)
         .serve_with_incoming_shutdown(incoming, until(stopped));
     let notes = services.writer;
-    Ok(tokio::spawn(async move {
+    let task = tokio::spawn(async move {
         let (served, _) = tokio::join!(serving, OptionFuture::from(local));
         notes.finish().await;
         served
-    }))
+    });
+    Ok((task, services.exporter))
 }
 
 /// What all doors of a node lead to.
@@ -140,6 +143,7 @@ struct Services {
     json: JsonLayer,
     guard: Arc<Guard>,
     writer: Writer,
+    exporter: Exporter,
 }
 
 impl Services {
@@ -172,7 +176,7 @@ impl Services {
         let sweeps = large_payloads::sweep(api.downgrade());
         let alerts = crate::services::alerts::evaluate(api.downgrade());
         let quotas = crate::services::history::quota::enforce(api.downgrade());
-        let all = async { tokio::join!(redrives, sweeps, alerts, quotas) };
+        let all = Box::pin(async { tokio::join!(redrives, sweeps, alerts, quotas) });
         tokio::spawn(async move { stopping.run_until_cancelled(all).await });
         // `limit!` since the generated servers share no trait.
         macro_rules! limit {
@@ -215,6 +219,7 @@ impl Services {
             json,
             guard,
             writer,
+            exporter: Exporter::new(api.downgrade()),
         })
     }
 

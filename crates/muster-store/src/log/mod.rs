@@ -189,6 +189,12 @@ impl LogStore {
         self.handle.shared.index.lock().extent.bytes()
     }
 
+    /// The database's current RocksDB properties. May block briefly.
+    pub fn properties(&self) -> crate::DatabaseProperties {
+        let db = &self.handle.shared.db;
+        crate::DatabaseProperties::read(|name| db.property_int_value(name).ok().flatten().into_iter().collect())
+    }
+
     /// How far the log can be purged so that at least `keep_bytes` stay, or, if it is further, everything that is younger
     /// than `keep_for`. `None`: nothing need go. In steps of about 1 MiB or 10 s; what an earlier process left goes
     /// all at once.

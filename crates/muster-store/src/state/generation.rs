@@ -182,6 +182,13 @@ impl Generation {
         counts.sum()
     }
 
+    /// The value of a RocksDB property in each column family.
+    pub fn property(&self, name: &str) -> Vec<u64> {
+        let families = FAMILIES.into_iter().filter_map(|family| self.family(family).ok());
+        let values = families.filter_map(|family| self.db.property_int_value_cf(family, name).ok()?);
+        values.collect()
+    }
+
     /// The directory goes when the last user is done.
     pub fn retire(&self) {
         self.cleanup.replaced.store(true, Ordering::Relaxed);

@@ -235,6 +235,12 @@ impl StateStore {
         self.shared.state.read().clone()
     }
 
+    /// The database's current RocksDB properties. May block briefly.
+    pub fn properties(&self) -> crate::DatabaseProperties {
+        let state = self.state();
+        crate::DatabaseProperties::read(|name| state.property(name))
+    }
+
     /// All saved rows in one list, which takes several times the memory of [`StateStore::restore`].
     pub fn load(&self) -> Result<Loaded> {
         self.shared.read(load::all(&self.state()))

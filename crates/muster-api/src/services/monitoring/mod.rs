@@ -1,6 +1,7 @@
 //! `MonitoringService`: statistics, scaling advice, pauses and debug mode.
 
 mod debug;
+pub(crate) mod exporter;
 mod pauses;
 mod query;
 mod scaling;
@@ -14,7 +15,7 @@ use crate::errors::Error;
 use crate::validate::filter::optional_name;
 
 /// The jobs that a request selects.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Selection {
     /// `None` selects all tenants.
     tenant: Option<TenantId>,

@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use muster_core::{ALL_TENANTS, Counts, LaneLimit, LaneLoad, LimitLevel, Millis, Name, Resolution, StatsRow, TenantId};
 use muster_proto::v1;
+use tokio::time::Instant;
 
+use super::Selection;
 use crate::api::Api;
 use crate::caller::Caller;
 use crate::errors::Error;
@@ -20,11 +22,11 @@ const SLOTS_MAX: u32 = 100_000;
 /// The shortest time over which a rate is measured.
 const MEASURED_MIN: Millis = 10_000;
 
-type SeriesKey = (TenantId, Name, Name);
+pub(super) type SeriesKey = (TenantId, Name, Name);
 
 /// The attempts per second of a series.
 #[derive(Clone, Copy, Debug, Default)]
-struct Rates {
+pub(super) struct Rates {
     arriving: f64,
     starting: f64,
 }
@@ -201,8 +203,19 @@ impl Api {
             }
         };
         self.visit_lanes(selection.tenant, caller.deadline, keep).await?;
+        let (rates, idle) = self.recent_rates(&selection, &lanes, caller.deadline).await?;
+        lanes.extend(idle);
+        Ok(response(&lanes, &advise(&lanes, &rates, target), given_slots))
+    }
 
-        // The higher of the current minute's rate and the rate since the previous minute began, so that the advice rises quickly.
+    /// The higher of the current minute's rate and the rate since the previous minute began, so that the advice rises quickly.
+    /// Also returns an empty lane for each recently active series that has no available or running job in `lanes`.
+    pub(super) async fn recent_rates(
+        &self,
+        selection: &Selection,
+        lanes: &[LaneLoad],
+        deadline: Instant,
+    ) -> Result<(BTreeMap<SeriesKey, Rates>, Vec<LaneLoad>), Error> {
         let now = self.now();
         let (minute, current) = (Resolution::Minute.step(), Resolution::Minute.floor(now));
         let source = (selection.scope(), Resolution::Minute, current - minute..now + 1);
@@ -214,20 +227,29 @@ impl Api {
                     .for_each(|sum| sum.add(&series.counts));
             }
         };
-        let sums = self.fold_stats(source, caller.deadline, BTreeMap::new(), add).await?;
-        let live: BTreeSet<SeriesKey> = lanes.iter().map(series_of).collect();
+        let sums = self.fold_stats(source, deadline, BTreeMap::new(), add).await?;
+        let busy = lanes.iter().filter(|lane| lane.available + lane.running > 0);
+        let busy: BTreeSet<SeriesKey> = busy.map(series_of).collect();
         let idle = sums
             .iter()
-            .filter(|(key, _)| selection.covers(&key.1, &key.2) && !live.contains(key));
-        lanes.extend(idle.filter_map(|(key, [both, _])| idle_lane(key.clone(), both)));
+            .filter(|(key, _)| selection.covers(&key.1, &key.2) && !busy.contains(key));
+        let idle = idle
+            .filter_map(|(key, [both, _])| idle_lane(key.clone(), both))
+            .collect();
         let rates = sums.into_iter().map(|(key, [both, latest])| {
             (
                 key,
                 Rates::of(&both, now - current + minute).max(Rates::of(&latest, now - current)),
             )
         });
-        Ok(response(&lanes, &advise(&lanes, &rates.collect(), target), given_slots))
+        Ok((rates.collect(), idle))
     }
+}
+
+/// The workers and slots that `lanes` need for the default target.
+pub(super) fn default_advice(lanes: &[LaneLoad], rates: &BTreeMap<SeriesKey, Rates>) -> (u32, u32) {
+    let response = response(lanes, &advise(lanes, rates, TARGET_DEFAULT), 0);
+    (response.workers(), response.slots())
 }
 
 fn response(lanes: &[LaneLoad], advice: &Advice, given_slots: u32) -> v1::GetScalingAdviceResponse {
