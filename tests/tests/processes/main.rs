@@ -40,6 +40,7 @@ mod scheduling;
 mod stale;
 mod stats;
 mod story;
+mod telemetry;
 mod tenants;
 mod test_server;
 mod unique;

@@ -1,0 +1,160 @@
+//! Tests the export of spans over OTLP.
+
+use std::time::Duration;
+
+use muster_client::{Backoff, Client, Enqueue, JobId, RawJob};
+use muster_tests::{Cluster, eventually};
+use serde_json::Value;
+
+use super::receiver::{Behavior, Receiver};
+use super::{LONG, mail_worker, value};
+
+const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
+const PARENT: &str = "00f067aa0ba902b7";
+
+fn traced(flags: &str) -> Enqueue {
+    Enqueue::new().metadata("traceparent", format!("00-{TRACE}-{PARENT}-{flags}"))
+}
+
+async fn enqueue(client: &Client, payload: &'static str, options: Enqueue) -> JobId {
+    client
+        .enqueue_raw(RawJob::new("mail", payload), options)
+        .await
+        .unwrap()
+        .id
+}
+
+async fn run(client: &Client, payload: &'static str, options: Enqueue) -> JobId {
+    let job = enqueue(client, payload, options).await;
+    client.wait(job, LONG).await.unwrap();
+    job
+}
+
+fn attribute<'a>(owner: &'a Value, key: &str) -> &'a str {
+    let mut attributes = owner["attributes"].as_array().unwrap().iter();
+    let found = attributes.find(|attribute| attribute["key"] == key);
+    found
+        .and_then(|found| found["value"]["stringValue"].as_str())
+        .unwrap_or_default()
+}
+
+fn received(receiver: &Receiver, job: JobId) -> Vec<Value> {
+    let requests = receiver.requests().into_iter().map(|request| request.json());
+    let spans = requests.flat_map(|body| {
+        body["resourceSpans"][0]["scopeSpans"][0]["spans"]
+            .as_array()
+            .unwrap()
+            .clone()
+    });
+    spans
+        .filter(|span| attribute(span, "messaging.message.id") == job.to_string())
+        .collect()
+}
+
+async fn spans(receiver: &Receiver, job: JobId) -> Vec<Value> {
+    let arrived = || async { Some(received(receiver, job)).filter(|spans| !spans.is_empty()) };
+    eventually("the job's spans arrive", LONG, arrived).await
+}
+
+/// The names of the spans. A wait for a worker is omitted, because it can be too short to have a span.
+fn names(spans: &[Value]) -> Vec<&str> {
+    let names = spans.iter().map(|span| span["name"].as_str().unwrap());
+    names.filter(|name| *name != "wait queued").collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_leader_exports_the_waits_and_attempts_of_sampled_and_debug_jobs() {
+    let receiver = Receiver::start(Behavior::Respond(200)).await;
+    let options = "service_name = \"jobs\"\nheaders = { x-api-key = \"key\" }";
+    let cluster = Cluster::start_with(&format!("[tracing]\nendpoint = \"{}\"\n{options}", receiver.url)).await;
+    let client = cluster.client().await;
+    let delay = Duration::from_millis(200);
+    let early = enqueue(&client, "", traced("01")).await;
+    let worker = mail_worker(&client);
+    let sampled = run(
+        &client,
+        "flaky",
+        traced("01").delay(delay).backoff(Backoff::Fixed(delay)),
+    )
+    .await;
+    let unsampled = run(&client, "", traced("00")).await;
+    let plain = run(&client, "", Enqueue::new()).await;
+    let debug = run(&client, "", Enqueue::new().metadata("muster-debug", "true")).await;
+    let never_started = enqueue(&client, "", traced("01").delay(LONG)).await;
+    run(&client, "", Enqueue::new().delay(delay)).await;
+    client.cancel(never_started).await.unwrap();
+
+    assert_eq!(
+        names(&spans(&receiver, never_started).await),
+        ["job mail", "wait scheduled"]
+    );
+    assert_eq!(spans(&receiver, early).await[1]["name"], "wait queued");
+    let own = spans(&receiver, debug).await;
+    let id = debug.to_string().replace('-', "");
+    assert_eq!(names(&own), ["job mail", "attempt"]);
+    assert_eq!(
+        ["traceId", "spanId", "parentSpanId"].map(|key| &own[0][key]),
+        [&id, &id[16..], ""]
+    );
+    assert!(received(&receiver, unsampled).is_empty() && received(&receiver, plain).is_empty());
+
+    let all = spans(&receiver, sampled).await;
+    assert_eq!(
+        names(&all),
+        ["job mail", "wait scheduled", "attempt", "backoff", "attempt"]
+    );
+    let (job, children) = all.split_first().unwrap();
+    assert_eq!([&job["traceId"], &job["parentSpanId"]], [TRACE, PARENT]);
+    let mut time = &job["startTimeUnixNano"];
+    for span in children {
+        assert_eq!(
+            [&span["traceId"], &span["parentSpanId"]],
+            [&job["traceId"], &job["spanId"]]
+        );
+        assert_eq!(
+            &span["startTimeUnixNano"], time,
+            "the children cover the job without gaps"
+        );
+        time = &span["endTimeUnixNano"];
+    }
+    assert_eq!(time, &job["endTimeUnixNano"]);
+    let failed: Vec<_> = all.iter().filter(|span| span["status"]["code"] == 2).collect();
+    assert_eq!((failed.len(), attribute(failed[0], "error.type")), (1, "SmtpError"));
+    for request in receiver.requests() {
+        assert_eq!([&request.path, &request.headers["x-api-key"]], ["/v1/traces", "key"]);
+        assert_eq!(
+            attribute(&request.json()["resourceSpans"][0]["resource"], "service.name"),
+            "jobs"
+        );
+        assert!(!request.body.contains("private details"));
+    }
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn jobs_run_while_the_receiver_hangs_or_is_down() {
+    let receiver = Receiver::start(Behavior::Hang).await;
+    let cluster = Cluster::start_with(&format!("[tracing]\nendpoint = \"{}\"\ntimeout = \"1s\"", receiver.url)).await;
+    let client = cluster.client().await;
+    let worker = mail_worker(&client);
+    let until_failed = async |count: f64| {
+        eventually("the export fails", LONG, || async {
+            let scrape = cluster.figures(cluster.leader().await).await?;
+            (value(&scrape, r#"muster_traced_jobs_total{outcome="failed"}"#)? >= count).then_some(())
+        })
+        .await;
+    };
+    run(&client, "", traced("01")).await;
+    receiver.wait_for(1).await;
+    let queued = run(&client, "", traced("01")).await;
+    until_failed(1.0).await;
+    let requests = receiver.requests();
+    assert_eq!(requests[0].body, requests[1].body, "a retry has the same span ids");
+
+    receiver.reset(Behavior::Respond(200));
+    spans(&receiver, queued).await;
+    drop(receiver);
+    run(&client, "", traced("01")).await;
+    until_failed(2.0).await;
+    worker.stop().await;
+}

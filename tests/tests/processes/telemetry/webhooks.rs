@@ -1,0 +1,147 @@
+//! Tests that alerts reach webhooks.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use muster_client::{Client, Enqueue, JobId, RawJob};
+use muster_tests::{Cluster, call_json};
+use ring::hmac;
+use serde_json::json;
+
+use super::receiver::{Behavior, Receiver, Request};
+use super::{LONG, set_rule};
+
+const SECRET: &str = "signing-secret";
+const PATH: &str = "/services/PRIVATE-TOKEN";
+
+fn table(name: &str, receiver: &Receiver, more: &str) -> String {
+    let url = &receiver.url;
+    format!("[[server.webhook]]\nname = \"{name}\"\nurl = \"{url}{PATH}\"\nallow_private = true\n{more}\n")
+}
+
+fn job_of(request: &Request) -> JobId {
+    request.headers["muster-job-id"].parse().unwrap()
+}
+
+fn verify_signature(request: &Request) {
+    let headers = &request.headers;
+    let signed = format!(
+        "{}.{}.{}",
+        headers["webhook-id"], headers["webhook-timestamp"], request.body
+    );
+    let signature = headers["webhook-signature"].strip_prefix("v1,").unwrap();
+    let key = hmac::Key::new(hmac::HMAC_SHA256, SECRET.as_bytes());
+    hmac::verify(&key, signed.as_bytes(), &BASE64_STANDARD.decode(signature).unwrap()).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_alert_fires_once_and_resolves_once_across_a_failover() {
+    let pager = Receiver::start(Behavior::Respond(200)).await;
+    let chat = Receiver::start(Behavior::Respond(200)).await;
+    let rejecting = Receiver::start(Behavior::Respond(404)).await;
+    let closing = Receiver::start(Behavior::Close).await;
+    let slack = "format = \"slack\"";
+    let tables = [
+        table("pager", &pager, &format!("secret = \"{SECRET}\"")),
+        table("chat", &chat, slack),
+        table("rejecting", &rejecting, slack),
+        table("closing", &closing, slack),
+        table("foreign", &pager, &format!("{slack}\ntenants = [\"shop\"]")),
+    ];
+    let mut cluster = Cluster::start_with(&tables.concat()).await;
+    let client = cluster.client().await;
+    let system = Client::builder().addresses(cluster.addresses()).tenant("_system");
+    let system = system.connect().await.unwrap();
+    let listed = call_json(&cluster.address(1), "AlertService/ListAlerts", json!({})).await;
+    let names = listed["webhooks"].as_array().unwrap();
+    assert!(names.len() == 4 && !names.contains(&json!("foreign")), "{listed}");
+
+    let notify = ["pager", "chat", "rejecting", "closing"].map(|name| json!({ "webhook": name }));
+    set_rule(&cluster, json!({ "name": "deep", "backlog": 1, "notify": notify })).await;
+    // These rules would fire if failed notifications counted.
+    set_rule(&cluster, json!({ "name": "dead", "deadJobs": 1, "notify": notify })).await;
+    let rate = json!({ "percent": 1, "minAttempts": 1 });
+    set_rule(
+        &cluster,
+        json!({ "name": "failing", "failureRate": rate, "notify": notify }),
+    )
+    .await;
+    let mut jobs = Vec::new();
+    for _ in 0..2 {
+        jobs.push(
+            client
+                .enqueue_raw(RawJob::new("mail", ""), Enqueue::new())
+                .await
+                .unwrap()
+                .id,
+        );
+    }
+
+    // Delivery is at least once, so the leader is killed only after the deliveries have been recorded.
+    for receiver in [&pager, &chat, &rejecting] {
+        system.wait(job_of(&receiver.wait_for(1).await[0]), LONG).await.unwrap();
+    }
+    closing.wait_for(2).await;
+    let leader = cluster.leader().await;
+    cluster.kill(leader);
+    // The new leader evaluates the rule while its condition still holds.
+    let witness = json!({ "name": "witness", "backlog": 1, "notify": [{ "webhook": "chat" }] });
+    set_rule(&cluster, witness).await;
+    chat.wait_for(2).await;
+    for job in jobs {
+        client.cancel(job).await.unwrap();
+    }
+    system.wait(job_of(&pager.wait_for(2).await[1]), LONG).await.unwrap();
+
+    let messages = chat.wait_for(4).await;
+    let text = |request: &Request| request.json()["text"].as_str().unwrap().to_owned();
+    let mut texts: Vec<_> = messages.iter().map(text).collect();
+    texts.sort();
+    let starts: Vec<_> = texts.iter().map(|text| text.split(" (").next().unwrap()).collect();
+    assert_eq!(
+        starts,
+        [
+            "[FIRING] deep",
+            "[FIRING] witness",
+            "[RESOLVED] deep",
+            "[RESOLVED] witness"
+        ]
+    );
+    let requests = pager.requests();
+    requests.iter().for_each(verify_signature);
+    let summary = |request: &Request| ["status", "rule", "kind"].map(|key| request.json()[key].clone());
+    assert_eq!(
+        json!(requests.iter().map(summary).collect::<Vec<_>>()),
+        json!([["firing", "deep", "mail"], ["resolved", "deep", "mail"]])
+    );
+    assert_eq!(requests[0].path, PATH);
+
+    for (receiver, error) in [(&rejecting, "404"), (&closing, "error sending request")] {
+        let command = format!("job get {} --tenant _system -o json", job_of(&receiver.requests()[0]));
+        let shown = cluster.muster(&command).await.good().stdout;
+        assert!(shown.contains(error) && !shown.contains(PATH), "{shown}");
+    }
+    for id in cluster.ids() {
+        assert!(!cluster.log(id).contains(PATH));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_attempts_of_an_http_worker_record_its_build() {
+    let receiver = Receiver::start(Behavior::Respond(200)).await;
+    let worker = "name = \"web\"\nkinds = [\"call\"]\nsecret = \"s\"\nallow_private = true\nbuild = \"v42\"";
+    let cluster = Cluster::start_with(&format!("[[server.http_worker]]\n{worker}\nurl = \"{}\"", receiver.url)).await;
+    let client = cluster.client().await;
+    let job = client
+        .enqueue_raw(RawJob::new("call", ""), Enqueue::new())
+        .await
+        .unwrap()
+        .id;
+    client.wait(job, LONG).await.unwrap();
+    let shown = call_json(
+        &cluster.address(1),
+        "JobService/GetJob",
+        json!({ "id": job.to_string() }),
+    )
+    .await;
+    assert!(shown.to_string().contains(r#""build":"v42""#), "{shown}");
+}
