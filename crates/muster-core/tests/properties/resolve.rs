@@ -723,6 +723,7 @@ impl Resolver {
                     rate: None,
                     limit: 0,
                     payload: None,
+                    replay: false,
                 };
                 self.request(DeadCommand::Redrive(Box::new(redrive)).into())
             }
