@@ -75,7 +75,7 @@ pub async fn verify(
     let name = format!("muster-verify-{:08x}", rand::random::<u32>());
     let dir = scratch.join(name);
     std::fs::create_dir(&dir).map_err(Error::io(format!("creating {}", dir.display())))?;
-    let verified = in_dir(repository, &catalog, plan, trust, payloads, &dir, progress).await;
+    let verified = Box::pin(in_dir(repository, &catalog, plan, trust, payloads, &dir, progress)).await;
     if let Err(error) = std::fs::remove_dir_all(&dir) {
         tracing::warn!(%error, dir = %dir.display(), "could not remove a temporary directory");
     }

@@ -240,7 +240,7 @@ async fn with_timeout<T>(
 
 /// Returns true if the call was never sent, because no connection could be established.
 fn is_connect_error(status: &Status) -> bool {
-    std::iter::successors(status.source(), |&error| error.source()).any(|error| error.is::<ConnectError>())
+    std::iter::successors(status.source(), |&error| error.source()).any(<dyn Error>::is::<ConnectError>)
 }
 
 fn describe(status: &Status) -> String {

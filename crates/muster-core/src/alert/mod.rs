@@ -169,9 +169,9 @@ impl Core {
                 return Ok(Reply::Done);
             }
             (AlertAction::Transition { changes, .. }, Some(mut row)) => {
-                changes
-                    .into_iter()
-                    .for_each(|change| self.change_alert(&mut row, change));
+                for change in changes {
+                    self.change_alert(&mut row, change);
+                }
                 row
             }
         };

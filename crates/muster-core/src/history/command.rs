@@ -9,6 +9,7 @@ use crate::query::JobFilter;
 
 /// What is done to the history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(clippy::large_enum_variant, reason = "`Command` boxes it")]
 pub enum HistoryCommand {
     /// Says how long ended jobs are kept. By the API for an operator; by the first leader of a new cluster. It counts for jobs that end from
     /// then on. Refused when a rule cannot be followed.

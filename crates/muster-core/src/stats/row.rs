@@ -227,7 +227,9 @@ impl StatsRow {
         let mut series: Vec<Series> = named.into_iter().cloned().collect();
         if !rest.is_empty() {
             let mut unnamed = Series::unnamed(tenant);
-            rest.iter().for_each(|series| unnamed.counts.add(&series.counts));
+            for series in rest {
+                unnamed.counts.add(&series.counts);
+            }
             series.push(unnamed);
         }
         Self {

@@ -95,7 +95,7 @@ mod tests {
                         history,
                         60,
                         vec![entered(id(9), JobState::Running), ended(id(9), JobState::Succeeded)],
-                    )
+                    );
                 },
                 &|history| after(history, 60, vec![ended(id(9), JobState::Expired)]),
                 &|history| after(history, 60, Vec::new()),
@@ -106,7 +106,7 @@ mod tests {
     #[test]
     fn accepts() {
         accept(super::check, &|history| {
-            after(history, 1, vec![ended(id(9), JobState::Expired)])
+            after(history, 1, vec![ended(id(9), JobState::Expired)]);
         });
     }
 }

@@ -114,7 +114,7 @@ mod tests {
     #[test]
     fn accepts() {
         accept(super::check, &|history| {
-            after_outage(history, 5_000, revoked(How::TimedOut))
+            after_outage(history, 5_000, revoked(How::TimedOut));
         });
     }
 }

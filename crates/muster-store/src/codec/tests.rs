@@ -201,7 +201,7 @@ fn row() -> impl Strategy<Value = Row> {
             Row::Workflow(row) => (row.id, row.created_at, row.name) = (JobId(c), a, name),
             Row::WorkflowParent(row) => (row.workflow, row.end.name) = (JobId(c), name),
             Row::Stats(row) => {
-                (row.tenant, row.series[0].counts.stored_byte_seconds, row.series[0].kind) = (TenantId(a), c, name)
+                (row.tenant, row.series[0].counts.stored_byte_seconds, row.series[0].kind) = (TenantId(a), c, name);
             }
             Row::Alert(row) => (row.tenant, row.revision, row.rule.name) = (TenantId(a), b, name),
             Row::Rollout(row) => (row.tenant, row.hold_until, row.automatic, row.name) = (TenantId(a), b, flag, name),
