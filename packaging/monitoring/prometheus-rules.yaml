@@ -80,6 +80,14 @@ groups:
           summary: Prometheus cannot scrape any Muster node
           description: Either all nodes are down or the scrape configuration is wrong.
 
+      - alert: MusterJobMetricsAbsent
+        expr: muster_raft_is_leader == 1 unless on (job, instance) muster_workers
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The leader {{ $labels.instance }} exports no job metrics
+          description: Alerts about jobs cannot fire. The leader may be overloaded; check its log.
+
       - alert: MusterNodeDown
         expr: up == 0 and on (job) last_over_time(muster_raft_term[1d])
         for: 2m

@@ -89,7 +89,9 @@ impl Exporter {
             let snapshot = api.metrics_snapshot(leadership).await;
             let snapshot =
                 snapshot.inspect_err(|error| tracing::warn!(%error, "could not compute the cluster's metrics"));
-            leadership.cached = Some((Instant::now(), snapshot.ok()?.render()));
+            // A failure is cached too, so that waiting scrapes do not each repeat the work.
+            let text = snapshot.map(|snapshot| snapshot.render()).unwrap_or_default();
+            leadership.cached = Some((Instant::now(), text));
         }
         leadership.cached.as_ref().map(|(_, text)| text.clone())
     }
