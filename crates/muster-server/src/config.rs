@@ -658,7 +658,7 @@ mod tests {
             (slack.repeat(2), "must be unique"),
             (
                 tracing.replace("http://", ""),
-                "[tracing] endpoint is \"localhost:4318\"",
+                "[tracing] endpoint must be an http or https URL",
             ),
             (tracing.replace("TOKEN", "TOKEN\\n"), "the entry \"key\" in headers"),
             (format!("{tracing}timeout = \"0s\""), "[tracing] timeout is 0s"),

@@ -63,12 +63,8 @@ impl TracingOptions {
     pub(super) fn url(&self) -> Result<Url, String> {
         let url = self.endpoint.parse::<Url>().ok();
         let url = url.filter(|url| matches!(url.scheme(), "http" | "https"));
-        let mut url = url.ok_or_else(|| {
-            format!(
-                "endpoint is {:?}; expected an http or https URL such as \"http://localhost:4318\"",
-                self.endpoint
-            )
-        })?;
+        // The value is not shown, because it can contain credentials.
+        let mut url = url.ok_or("endpoint must be an http or https URL, such as \"http://localhost:4318\"")?;
         if url.path() == "/" {
             url.set_path("/v1/traces");
         }
