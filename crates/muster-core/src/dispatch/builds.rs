@@ -91,6 +91,8 @@ impl Core {
         // Classes leave last, so that a tenant's share does not depend on the order of the lanes, which differs after a restore.
         for (class, number) in leaving {
             self.leave_lane(class, number);
+            // The lane may have represented the lanes that wait at its limits for this class.
+            self.refill_rooms_of(number);
             self.entry.may_stick = true;
         }
     }

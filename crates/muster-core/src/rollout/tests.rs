@@ -234,3 +234,38 @@ fn an_active_rollout_overrides_a_finished_one_but_keeps_its_exclusion() {
     enqueue(&mut bed, (1..=20).map(job));
     assert_eq!(assigned(&bed, STABLE).len(), 20);
 }
+
+#[test]
+fn a_promotion_does_not_strand_other_jobs_that_wait_for_the_same_limit() {
+    let mut bed = Harness::new();
+    connect(&mut bed, STABLE, "v1", 9);
+    connect(&mut bed, CANARY, "v2", 0);
+    let of_queue = |action| {
+        Command::from(RolloutCommand {
+            tenant: None,
+            level: LimitLevel::Queue,
+            name: job(1).queue,
+            action,
+        })
+    };
+    bed.one(of_queue(RolloutAction::Set(settings("v2", 0))));
+    bed.limit(LimitLevel::Kind, "mail", None, 1);
+    bed.enqueue(job(1));
+    bed.enqueue(job(2));
+    bed.enqueue(JobSpec {
+        queue: "other".into(),
+        ..job(3)
+    });
+    let result = AttemptReport {
+        job: JobId(1),
+        lease: bed.row(1).lease.unwrap().id,
+        outcome: succeeded(),
+    };
+    let report = Command::Report {
+        session: SessionId(STABLE),
+        results: vec![result],
+        credit_total: 0,
+    };
+    bed.all(vec![report, of_queue(RolloutAction::Promote)]);
+    assert_eq!(assigned(&bed, STABLE), [3].into());
+}
