@@ -68,7 +68,7 @@ async fn usage_is_priced_by_day_and_outlives_its_jobs() {
     node.rejects(
         "UsageService/SetPrices",
         json!({ "prices": { "slotHour": -1 } }),
-        "prices.slot_hour is -1",
+        "0 to 1,000,000,000",
     )
     .await;
     node.call(
