@@ -64,9 +64,14 @@ pub struct Published {
     pub jobs: Option<Vec<(Name, Id)>>,
 }
 
-/// Of a command that was done.
-pub(crate) fn batch_asked(command: &BatchCommand) -> Option<Effect> {
+/// The effect of a command that succeeded. Repeating an earlier open has none.
+pub(crate) fn batch_asked(core: &muster_core::Core, command: &BatchCommand) -> Option<Effect> {
+    let existed = |tenant, id| {
+        let row = core.tenant_id(tenant).and_then(|tenant| core.batch(tenant, id));
+        row.is_some_and(|row| row.created_at < core.meta().now)
+    };
     let (batch, what) = match command {
+        BatchCommand::Open(new) if existed(&new.tenant, new.id) => return None,
         BatchCommand::Open(new) => (
             new.id,
             BatchEffect::Opened {

@@ -265,6 +265,12 @@ fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, command: &Command
             }
             if let Some(job) = accepted(effects, now, &spec, reply) {
                 job.extras.retry = *by;
+                // If its batch has expired, the job joins an enclosing batch or none.
+                if let (Some(place), Some(row)) = (spec.batch(), rows.of(reply.job))
+                    && core.batch(row.tenant, place.batch).is_none()
+                {
+                    job.batch = row.spec.batch().map(|place| place.batch.into());
+                }
                 match spec.origin {
                     Origin::Replay => job.extras.replays = Some((*from).into()),
                     _ => job.redrives = Some((*from).into()),
@@ -360,7 +366,7 @@ fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, command: &Command
             effects.push(Effect::LeasesExtended);
         }
         (Command::Rollout(command), Reply::Done) => effects.push(rollouts_and_alerts::rollout(command)),
-        (Command::Batch(command), Reply::Done) => effects.extend(batches_and_events::batch_asked(command)),
+        (Command::Batch(command), Reply::Done) => effects.extend(batches_and_events::batch_asked(core, command)),
         (Command::Event(command), _) => effects.extend(batches_and_events::event_asked(command, reply)),
         (Command::SetDefaults(command), Reply::DefaultsSet(defaults)) => {
             effects.push(Effect::Defaults(Box::new(Defaults {
@@ -638,7 +644,8 @@ fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &Event, caus
             started,
             ..
         } => {
-            let deadline = rows.of(job).and_then(|row| deadline(&row.spec));
+            let row = rows.of(job);
+            let deadline = row.as_ref().and_then(|row| deadline(&row.spec));
             let job = job.into();
             effects.push(Effect::Replaced {
                 job,
@@ -646,6 +653,7 @@ fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &Event, caus
                 due: available_at,
                 expires_at,
                 started,
+                bytes: row.map_or(0, |row| row.spec.bytes()),
             });
             effects.extend(deadline);
             if state != previous {

@@ -68,6 +68,9 @@ pub enum Effect {
         expires_at: u64,
         /// Whether an earlier payload was started.
         started: bool,
+        /// The job's size for quotas from now on.
+        #[serde(default)]
+        bytes: u64,
     },
     /// A job waits for its backoff until an instant of replicated time.
     Waits {

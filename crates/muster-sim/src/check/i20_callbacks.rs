@@ -73,7 +73,10 @@ impl Batches {
 
     fn follow(&mut self, id: Id, what: &BatchEffect) {
         match what {
-            BatchEffect::Opened { parent, occasions } if !self.all.contains_key(&id) => {
+            // The id of a finished batch can be used again after the batch has expired.
+            BatchEffect::Opened { parent, occasions }
+                if self.all.get(&id).is_none_or(|old| old.is_due(Occasion::Complete)) =>
+            {
                 let mut chain = parent.map(|parent| self.of(parent).chain.clone()).unwrap_or_default();
                 chain.push(id);
                 self.all.insert(

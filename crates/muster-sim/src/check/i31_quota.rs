@@ -92,6 +92,13 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                         });
                     }
                 }
+                Effect::Replaced { job, bytes, .. } => {
+                    if let Some((tenant, before)) = jobs.get_mut(job)
+                        && let Some(tenant) = tenants.get_mut(tenant)
+                    {
+                        tenant.bytes = tenant.bytes + bytes - std::mem::replace(before, *bytes);
+                    }
+                }
                 Effect::Ended { job, .. } => {
                     if let Some((tenant, bytes)) = jobs.remove(job)
                         && let Some(tenant) = tenants.get_mut(&tenant)

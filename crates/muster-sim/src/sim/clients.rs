@@ -58,6 +58,11 @@ impl Client {
     }
 }
 
+/// The history records a replay without its job.
+fn is_replay(command: &Command) -> bool {
+    matches!(command, Command::Redrive { spec, .. } if spec.origin == JobOrigin::Replay)
+}
+
 impl World<'_> {
     /// The client begins its next call or repeats the last one.
     pub(crate) fn client_turn(&mut self, number: u32) {
@@ -289,7 +294,9 @@ impl World<'_> {
         let Some((job, state, same)) = found else {
             return Some((command, origin));
         };
-        let outcome = if same && !many {
+        let outcome = if same && is_replay(&command) {
+            Outcome::Ok(Answer::Done)
+        } else if same && !many {
             Outcome::Ok(Answer::Enqueued(crate::history::Enqueued {
                 job: job.into(),
                 existed: true,
@@ -340,10 +347,7 @@ impl World<'_> {
             Reply::EnqueuedMany(_) if !matches!(command, Command::EnqueueMany { .. }) => {
                 Outcome::Fail("a step was rejected".to_owned())
             }
-            // The history records a replay without its job.
-            Reply::Enqueued(_) if matches!(command, Command::Redrive { spec, .. } if spec.origin == JobOrigin::Replay) => {
-                Outcome::Ok(Answer::Done)
-            }
+            Reply::Enqueued(_) if is_replay(command) => Outcome::Ok(Answer::Done),
             Reply::Enqueued(one) => Outcome::Ok(Answer::Enqueued(enqueued(&one))),
             Reply::EnqueuedMany(items) => {
                 let items = items.iter().map(|item| item.as_ref().ok().map(enqueued)).collect();
