@@ -60,10 +60,7 @@ async fn all_nodes_have_the_same_counts_also_after_a_restart() {
     assert!(other.stdout.contains("enqueued              0"), "{other:?}");
     let all = cluster.muster("stats --all-tenants --stale").await.good();
     assert!(all.stdout.contains("cancelled             1"), "{all:?}");
-    cluster
-        .muster("stats --since 25h")
-        .await
-        .bad(&["since", "1 min to 24 h"]);
+    cluster.muster("stats --since 31d").await.bad(&["since", "to 30 days"]);
     cluster.muster("stats --tenant nobody").await.bad(&["nobody"]);
 }
 
