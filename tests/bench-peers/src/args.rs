@@ -7,7 +7,7 @@ use clap::Parser;
 use crate::load::Load;
 use crate::system::Kind;
 
-/// Muster beside other systems.
+/// Compares Muster with other systems.
 #[derive(Debug, Parser)]
 pub struct Args {
     /// The muster program
@@ -16,7 +16,13 @@ pub struct Args {
     /// Folder into which the packages of the other systems were unpacked
     #[arg(long)]
     pub packages: PathBuf,
-    /// Folder for the report: report.md, report.json
+    /// Directory that contains the PostgreSQL server programs
+    #[arg(long, env = "MUSTER_POSTGRES_BIN")]
+    pub postgres: PathBuf,
+    /// Directory that contains graphile.mjs and its installed npm packages
+    #[arg(long)]
+    pub sdks: PathBuf,
+    /// Directory for report.md, report.json and throughput.svg
     #[arg(long)]
     pub report: PathBuf,
     /// Folder for the data of all systems; the sync rate of its disk is measured

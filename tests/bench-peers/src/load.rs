@@ -37,8 +37,8 @@ impl Load {
     pub fn name(self) -> String {
         match self {
             Self::Drain => "drain".into(),
-            Self::Life => format!("life, {PRODUCERS} producers"),
-            Self::Paced(rate) => format!("life at {rate}/s"),
+            Self::Life => format!("end to end, {PRODUCERS} producers"),
+            Self::Paced(rate) => format!("end to end at {rate}/s"),
             Self::Enqueue(1) => "enqueue, 1 caller".into(),
             Self::Enqueue(callers) => format!("enqueue, {callers} callers"),
             Self::Batch => format!("batches of {BATCH}, {LANES} callers"),
@@ -60,7 +60,7 @@ pub struct Measured {
     pub started_ms: Option<Quantiles>,
     /// CPU time of all servers per 100,000 jobs, in seconds.
     pub server_cpu_seconds_per_100k: Option<f64>,
-    /// CPU time of this program per 100,000 jobs, in seconds.
+    /// CPU time of the producers and workers per 100,000 jobs, in seconds.
     pub client_cpu_seconds_per_100k: Option<f64>,
     /// Bytes that the servers wrote to the disk, per job.
     pub written_bytes_per_job: Option<f64>,
@@ -127,10 +127,11 @@ impl Run<'_> {
         let (jobs, _) = self.call(LANES, BATCH, budget).await.context("filling the queue")?;
         let filled = Filled {
             jobs,
-            memory_mib: process::memory_mib(&self.system.pids()),
+            memory_mib: self.system.memory_mib(),
             disk_bytes: disk_bytes(self.system.path()),
         };
         self.check_replicas(jobs, &before).await?;
+        self.queue.prepare_drain().await?;
         let meter = self.meter();
         let mut crew = self.queue.work(Arc::new(|_| {})).await?;
         crew.until_done(jobs).await?;
@@ -226,19 +227,22 @@ impl Run<'_> {
 
     fn meter(&self) -> Meter {
         let pids = self.system.pids();
+        let mut client_pids = self.system.client_pids();
+        client_pids.push(std::process::id());
         Meter {
             load: self.load,
             begin: Instant::now(),
             server_cpu: process::cpu_seconds(&pids),
-            client_cpu: process::own_cpu_seconds(),
+            client_cpu: process::cpu_seconds(&client_pids),
             written: process::written_bytes(&pids),
             pids,
+            client_pids,
         }
     }
 
     fn written_by_each(&self) -> Vec<Option<u64>> {
-        let pids = self.system.pids();
-        pids.into_iter().map(|pid| process::written_bytes(&[pid])).collect()
+        let nodes = self.system.pids_by_node();
+        nodes.iter().map(|pids| process::written_bytes(pids)).collect()
     }
 
     /// A server that wrote less than the payloads holds no replica of them: the figures would compare unequal things. One that is only behind
@@ -252,7 +256,7 @@ impl Run<'_> {
                 let (Some(before), Some(after)) = (before, after) else {
                     break;
                 };
-                let written = after - before;
+                let written = after.saturating_sub(*before);
                 if written >= payloads {
                     break;
                 }
@@ -294,6 +298,7 @@ struct Meter {
     client_cpu: Option<f64>,
     written: Option<u64>,
     pids: Vec<u32>,
+    client_pids: Vec<u32>,
 }
 
 impl Meter {
@@ -309,7 +314,7 @@ impl Meter {
             acknowledged_ms,
             started_ms,
             server_cpu_seconds_per_100k: per_100k(self.server_cpu, process::cpu_seconds(&self.pids)),
-            client_cpu_seconds_per_100k: per_100k(self.client_cpu, process::own_cpu_seconds()),
+            client_cpu_seconds_per_100k: per_100k(self.client_cpu, process::cpu_seconds(&self.client_pids)),
             written_bytes_per_job: written
                 .zip(self.written)
                 .map(|(after, before)| (after - before) as f64 / jobs as f64),

@@ -4,8 +4,10 @@
 //! `scripts/bench-peers` unpacked. One thread generates the load.
 
 mod args;
+mod chart;
 mod crew;
 mod load;
+mod postgres;
 mod report;
 mod servers;
 mod system;
@@ -95,14 +97,14 @@ async fn take_turn(args: &Args, loads: &[Load], turn: &mut Turn, bar: &ProgressB
         .await
         .with_context(|| format!("starting {}", turn.kind.name()))?;
     turn.version = system.version();
-    turn.idle_memory_mib = process::memory_mib(&system.pids());
+    turn.idle_memory_mib = system.memory_mib();
     for load in loads {
         bar.set_message(format!("{}: {}", turn.kind.name(), load.name()));
         let measured = load::measure(&*system, *load, args)
             .await
             .with_context(|| load.name())?;
         bar.println(format!(
-            "round {}  {:<24} {:<26} {:>9.0} jobs/s",
+            "round {}  {:<26} {:<26} {:>9.0} jobs/s",
             turn.round,
             turn.kind.name(),
             load.name(),
@@ -119,5 +121,6 @@ fn save(dir: &Path, report: &Report, text: &str) -> Result<()> {
     let json = serde_json::to_string_pretty(report)?;
     std::fs::write(dir.join("report.md"), text)
         .and_then(|()| std::fs::write(dir.join("report.json"), json))
+        .and_then(|()| std::fs::write(dir.join("throughput.svg"), report.chart()))
         .with_context(|| format!("writing to {}", dir.display()))
 }

@@ -6,6 +6,7 @@ use muster_bench::process;
 use serde::Serialize;
 
 use crate::args::{Args, PAYLOAD_BYTES, PREFETCH, WORKERS};
+use crate::chart::{self, Panel};
 use crate::load::{IN_HAND, Load, Measured};
 use crate::system::Kind;
 use crate::table::{Row, Spread, markdown, median, number, spread};
@@ -89,9 +90,9 @@ impl Report {
     pub fn markdown(&self) -> String {
         let syncs = Spread::of(self.turns.iter().map(|turn| turn.disk_syncs_per_second));
         let mut text = format!(
-            "{} rounds of {} s per load, systems in turns; {} processors for servers and load together; payload {} bytes\n\
-             disk: {} syncs of 4 KiB/s; load average: {:.1} at the beginning, {:.1} at the end\n\
-             median (least to most) of the rounds; `Muster :` is the ratio of the rates in the same round\n\n",
+            "Rounds: {}, with {} s per load. Processors, shared by servers and clients: {}. Payload: {} bytes.\n\
+             Disk: {} syncs of 4 KiB per second. Load average: {:.1} at the start, {:.1} at the end.\n\
+             Figures are the median (minimum to maximum) of the rounds. `Muster :` is the throughput ratio within a round.\n\n",
             self.rounds,
             self.seconds,
             self.processors,
@@ -101,6 +102,10 @@ impl Report {
             self.load_average[1],
         );
         text.push_str(&self.systems());
+        text.push_str(
+            "\nWritten bytes are those that the kernel charges to the servers. \
+             On file systems with large folios, they can far exceed the bytes that reach the disk.\n",
+        );
         for load in &self.loads {
             // Writing to a string cannot fail.
             let _ = write!(text, "\n{}:\n\n{}", caption(*load), self.load_table(*load));
@@ -115,6 +120,28 @@ impl Report {
             );
         }
         text
+    }
+
+    /// Draws the median throughput of each load that does not have a fixed rate.
+    pub fn chart(&self) -> String {
+        let panel = |load: &Load| {
+            let title = load.name();
+            let median = |kind: Kind| {
+                let rounds = (1..=self.rounds).filter_map(|round| self.find(kind, round, &title));
+                Spread::of(rounds.map(|measured| measured.rate)).map(|rates| rates.median)
+            };
+            let rates = self.kinds.iter().map(|kind| (*kind, median(*kind))).collect();
+            Panel { title, rates }
+        };
+        let unpaced = self.loads.iter().filter(|load| !matches!(load, Load::Paced(_)));
+        let subtitle = format!(
+            "Median of {} {}; {}-byte payloads; servers and clients share {} processors. Each panel has its own scale.",
+            self.rounds,
+            if self.rounds == 1 { "round" } else { "rounds" },
+            self.payload_bytes,
+            self.processors
+        );
+        chart::svg(&subtitle, &unpaced.map(panel).collect::<Vec<_>>())
     }
 
     /// What the systems are, and what they take.
@@ -150,10 +177,17 @@ impl Report {
             "disk, MiB",
         ];
         let mut text = markdown(&head, &rows);
-        text.push_str("\nMemory and disk are those of all servers, files that are allocated ahead included. An acknowledged job is on:\n\n");
+        text.push_str("\nMemory and disk are totals for all servers, including preallocated files. Durability of an acknowledged job:\n\n");
         for kind in &self.kinds {
             // Writing to a string cannot fail.
             let _ = writeln!(text, "- {}: {}", kind.name(), kind.durability());
+        }
+        if self.kinds.contains(&Kind::Graphile) {
+            text.push_str(
+                "\nGraphile Worker has the same total concurrency in one Node.js process, \
+                 but prefetches up to 500 jobs, as in its own benchmark. \
+                 The load generator combines concurrent enqueue calls into one `add_jobs` statement.\n",
+            );
         }
         text
     }
@@ -161,7 +195,7 @@ impl Report {
     fn load_table(&self, load: Load) -> String {
         let rows: Vec<Row> = self.kinds.iter().map(|kind| self.row(*kind, &load.name())).collect();
         let head = [
-            "",
+            "system",
             "jobs/s",
             "Muster :",
             "ack p50 ms",
@@ -169,7 +203,7 @@ impl Report {
             "start p50 ms",
             "p99",
             "CPU s/100k, servers",
-            "load",
+            "clients",
             "written B/job",
         ];
         markdown(&head, &rows)
@@ -212,11 +246,11 @@ impl Report {
 fn caption(load: Load) -> String {
     let name = load.name();
     match load {
-        Load::Drain => format!("{name}: {WORKERS} workers with {PREFETCH} jobs in hand each"),
+        Load::Drain => format!("{name}: {WORKERS} workers with a concurrency of {PREFETCH} each"),
         Load::Life => {
-            format!("{name}, {WORKERS} workers with {IN_HAND} jobs in hand together: enqueue, fetch, acknowledge")
+            format!("{name}, {WORKERS} workers with a total concurrency of {IN_HAND}: enqueue, fetch, acknowledge")
         }
-        Load::Paced(_) => format!("{name}: times count from when a job was due"),
+        Load::Paced(_) => format!("{name}: latency is measured from the scheduled enqueue time"),
         Load::Enqueue(_) | Load::Batch => name,
     }
 }

@@ -7,6 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
@@ -18,6 +19,7 @@ const LOG_LINES: usize = 20;
 /// Running processes. Dropping it ends them, by their ids, and removes their data.
 pub struct Servers {
     children: Vec<(String, Child)>,
+    stop_signal: Signal,
     // Dropped after the processes are ended.
     dir: TempDir,
 }
@@ -26,8 +28,9 @@ impl Drop for Servers {
     fn drop(&mut self) {
         // The last ones first: what they stand on is ended after them. Their data goes away, so there is nothing to save.
         for (_, child) in self.children.iter_mut().rev() {
-            let _ = child.kill();
-            let _ = child.wait();
+            if matches!(child.try_wait(), Ok(None)) && kill_process(Pid::from_child(child), self.stop_signal).is_ok() {
+                let _ = child.wait();
+            }
         }
     }
 }
@@ -40,8 +43,15 @@ impl Servers {
             .with_context(|| format!("creating a directory in {}", parent.display()))?;
         Ok(Self {
             children: Vec::new(),
+            stop_signal: Signal::KILL,
             dir,
         })
+    }
+
+    /// Sets the signal that stops the processes. The default is `SIGKILL`.
+    pub fn stopped_by(mut self, signal: Signal) -> Self {
+        self.stop_signal = signal;
+        self
     }
 
     pub fn path(&self) -> &Path {

@@ -1,5 +1,6 @@
 //! The interface between the workload and a system under test.
 
+mod graphile;
 mod muster;
 mod nats;
 mod rabbitmq;
@@ -11,6 +12,7 @@ use std::sync::Arc;
 use anyhow::Result;
 use async_trait::async_trait;
 use clap::ValueEnum;
+use muster_bench::process;
 use serde::Serialize;
 
 use crate::args::Args;
@@ -24,24 +26,34 @@ pub enum Kind {
     Muster,
     /// RabbitMQ: a quorum queue on three nodes
     Rabbitmq,
-    /// NATS JetStream: a stream of three replicas whose files are written through to the disk
+    /// Graphile Worker: a PostgreSQL primary with two standbys
+    Graphile,
+    /// NATS JetStream: a stream with three replicas and `sync_interval: always`
     NatsSynced,
-    /// NATS JetStream: a stream of three replicas, as it comes
+    /// NATS JetStream: a stream with three replicas and the default sync interval
     Nats,
     /// Redis: a stream with a consumer group on one node, synced
     Redis,
 }
 
 impl Kind {
-    pub const ALL: [Self; 5] = [Self::Muster, Self::Rabbitmq, Self::NatsSynced, Self::Nats, Self::Redis];
+    pub const ALL: [Self; 6] = [
+        Self::Muster,
+        Self::Rabbitmq,
+        Self::Graphile,
+        Self::NatsSynced,
+        Self::Nats,
+        Self::Redis,
+    ];
 
     pub fn name(self) -> &'static str {
         match self {
             Self::Muster => "Muster",
             Self::Rabbitmq => "RabbitMQ quorum queue",
+            Self::Graphile => "Graphile Worker (Postgres)",
             Self::NatsSynced => "NATS JetStream, synced",
-            Self::Nats => "NATS JetStream",
-            Self::Redis => "Redis stream",
+            Self::Nats => "NATS JetStream, not synced",
+            Self::Redis => "Redis stream, one node",
         }
     }
 
@@ -50,11 +62,11 @@ impl Kind {
         match self {
             Self::Muster => "3 nodes; synced on a majority and applied",
             Self::Rabbitmq => "3 nodes; synced on a majority",
-            Self::NatsSynced => {
-                "3 nodes; written through on a majority (files with the attribute S: every write is a sync of its own; \
-                 newer versions than the distribution's have a setting under which messages share syncs); \
-                 a worker's acknowledgement is confirmed"
+            Self::Graphile => {
+                "3 nodes; synced on the primary and one of two standbys (`synchronous_standby_names = 'ANY 1 (*)'`); \
+                 no automatic failover"
             }
+            Self::NatsSynced => "3 nodes; synced on a majority (`sync_interval: always`)",
             Self::Nats => "3 nodes; written on a majority, **not synced** (every two minutes)",
             Self::Redis => "1 node, **no replica**; synced (appendfsync always)",
         }
@@ -75,7 +87,19 @@ pub trait System: Send + Sync {
     fn version(&self) -> String;
     /// Of the processes that hold its data.
     fn pids(&self) -> Vec<u32>;
-    /// Where that data lies.
+    /// Returns the same process IDs, grouped by node.
+    fn pids_by_node(&self) -> Vec<Vec<u32>> {
+        self.pids().into_iter().map(|pid| vec![pid]).collect()
+    }
+    /// Returns the IDs of worker processes that run outside the load generator.
+    fn client_pids(&self) -> Vec<u32> {
+        Vec::new()
+    }
+    /// Returns the memory use of all servers.
+    fn memory_mib(&self) -> Option<f64> {
+        process::memory_mib(&self.pids())
+    }
+    /// Returns the data directory.
     fn path(&self) -> &Path;
     /// Makes a queue and connects to where it is served best.
     async fn queue(&self, name: &str) -> Result<Arc<dyn Queue>>;
@@ -88,6 +112,10 @@ pub trait Queue: Send + Sync {
     async fn enqueue(&self, payload: Vec<u8>) -> Result<()>;
     /// Returns once all jobs are acknowledged.
     async fn enqueue_batch(&self, payloads: Vec<Vec<u8>>) -> Result<()>;
+    /// Performs maintenance between filling the queue and draining it. This time is not measured.
+    async fn prepare_drain(&self) -> Result<()> {
+        Ok(())
+    }
     /// Starts the workers, each with a connection of its own.
     async fn work(&self, seen: Seen) -> Result<Crew>;
     /// Waits until the system itself counts every job as done; for systems that do not answer acknowledgements of workers.
@@ -105,6 +133,7 @@ pub async fn start(kind: Kind, args: &Args) -> Result<Box<dyn System>> {
     Ok(match kind {
         Kind::Muster => Box::new(muster::Muster::start(args).await?),
         Kind::Rabbitmq => Box::new(rabbitmq::RabbitMq::start(args).await?),
+        Kind::Graphile => Box::new(graphile::Graphile::start(args).await?),
         Kind::NatsSynced => Box::new(nats::Nats::start(args, true).await?),
         Kind::Nats => Box::new(nats::Nats::start(args, false).await?),
         Kind::Redis => Box::new(redis::Redis::start(args).await?),

@@ -1,7 +1,6 @@
 //! NATS JetStream: a work-queue stream of three replicas, awaited publishes, one durable pull consumer.
 
 use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -49,11 +48,8 @@ impl Nats {
         let version = version.trim().rsplit('v').next().unwrap_or("?").to_owned();
         for node in 0..NODES {
             let data = servers.make_dir(&format!("node-{node}"))?;
-            if synced {
-                write_through(&data)?;
-            }
             let config = servers.path().join(format!("node-{node}.conf"));
-            std::fs::write(&config, config_of(node, ports, routes, &data)).context("writing nats.conf")?;
+            std::fs::write(&config, config_of(node, ports, routes, &data, synced)).context("writing nats.conf")?;
             let mut server = command(&program, &args.packages, servers.path());
             server.arg("--config").arg(&config);
             servers.start(&format!("node-{node}"), &mut server)?;
@@ -70,36 +66,20 @@ impl Nats {
     }
 }
 
-fn config_of(node: usize, ports: &[u16], routes: &[u16], data: &Path) -> String {
+fn config_of(node: usize, ports: &[u16], routes: &[u16], data: &Path, synced: bool) -> String {
+    let sync = if synced { ", sync_interval: always" } else { "" };
     let all: Vec<_> = routes
         .iter()
         .map(|port| format!("\"nats://127.0.0.1:{port}\""))
         .collect();
     format!(
-        "server_name: node-{node}\nlisten: 127.0.0.1:{}\njetstream {{ store_dir: \"{}\" }}\n\
+        "server_name: node-{node}\nlisten: 127.0.0.1:{}\njetstream {{ store_dir: \"{}\"{sync} }}\n\
          cluster {{ name: bench, listen: 127.0.0.1:{}, routes: [{}] }}\n",
         ports[node],
         data.display(),
         routes[node],
         all.join(", ")
     )
-}
-
-/// Every write to files below becomes a sync, as if they were opened with `O_SYNC`. The server of the distribution is older than its
-/// setting for that (`sync_interval`).
-fn write_through(dir: &Path) -> Result<()> {
-    let status = Command::new("chattr")
-        .arg("+S")
-        .arg(dir)
-        .status()
-        .context("running chattr")?;
-    if !status.success() {
-        bail!(
-            "the file system of {} has no attribute S for files that are written through",
-            dir.display()
-        );
-    }
-    Ok(())
 }
 
 #[async_trait]
