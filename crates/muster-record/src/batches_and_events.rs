@@ -9,7 +9,7 @@ use crate::{Effect, Id};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BatchEffect {
-    /// It is there, or was before.
+    /// The batch was created. A duplicate open is not recorded.
     Opened {
         /// The one that it lies within.
         parent: Option<Id>,
@@ -64,29 +64,21 @@ pub struct Published {
     pub jobs: Option<Vec<(Name, Id)>>,
 }
 
-/// The effect of a command that succeeded. Repeating an earlier open has none.
-pub(crate) fn batch_asked(core: &muster_core::Core, command: &BatchCommand) -> Option<Effect> {
-    let existed = |tenant, id| {
-        let row = core.tenant_id(tenant).and_then(|tenant| core.batch(tenant, id));
-        row.is_some_and(|row| row.created_at < core.meta().now)
-    };
-    let (batch, what) = match command {
-        BatchCommand::Open(new) if existed(&new.tenant, new.id) => return None,
-        BatchCommand::Open(new) => (
-            new.id,
-            BatchEffect::Opened {
-                parent: new.parent.map(Id::from),
-                occasions: new.occasions.clone(),
-            },
-        ),
-        BatchCommand::Seal { id, .. } => (*id, BatchEffect::Sealed),
-        BatchCommand::Cancel { .. } => return None,
-    };
-    Some(Effect::Batch(batch.into(), Box::new(what)))
+/// The effect of a command that succeeded. An open is recorded from its event, because the reply does not identify a
+/// duplicate.
+pub(crate) fn batch_asked(command: &BatchCommand) -> Option<Effect> {
+    match command {
+        BatchCommand::Seal { id, .. } => Some(Effect::Batch((*id).into(), Box::new(BatchEffect::Sealed))),
+        BatchCommand::Open(_) | BatchCommand::Cancel { .. } => None,
+    }
 }
 
 pub(crate) fn batch_changed(changed: &BatchChanged) -> Option<Effect> {
     let what = match changed.change {
+        BatchChange::Opened { parent, ref occasions } => BatchEffect::Opened {
+            parent: parent.map(Id::from),
+            occasions: occasions.clone(),
+        },
         BatchChange::Cancelled => BatchEffect::Cancelled,
         BatchChange::Ended(counts) => BatchEffect::Ended {
             jobs: counts.jobs(),
@@ -94,7 +86,7 @@ pub(crate) fn batch_changed(changed: &BatchChanged) -> Option<Effect> {
         },
         BatchChange::CalledBack(on, job) => BatchEffect::CalledBack(on, job.into()),
         // Checkers work these out from what was asked.
-        BatchChange::Opened { .. } | BatchChange::Sealed | BatchChange::Resumed => return None,
+        BatchChange::Sealed | BatchChange::Resumed => return None,
     };
     Some(Effect::Batch(changed.batch.into(), Box::new(what)))
 }

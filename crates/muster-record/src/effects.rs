@@ -366,7 +366,7 @@ fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, command: &Command
             effects.push(Effect::LeasesExtended);
         }
         (Command::Rollout(command), Reply::Done) => effects.push(rollouts_and_alerts::rollout(command)),
-        (Command::Batch(command), Reply::Done) => effects.extend(batches_and_events::batch_asked(core, command)),
+        (Command::Batch(command), Reply::Done) => effects.extend(batches_and_events::batch_asked(command)),
         (Command::Event(command), _) => effects.extend(batches_and_events::event_asked(command, reply)),
         (Command::SetDefaults(command), Reply::DefaultsSet(defaults)) => {
             effects.push(Effect::Defaults(Box::new(Defaults {
