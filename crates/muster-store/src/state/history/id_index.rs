@@ -1,6 +1,9 @@
 //! The index of finished jobs by id. Its records can outlive the jobs' rows, so that a retried enqueue is still
 //! recognised.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use muster_core::{HELD, JobId, JobRow, JobState, KEPT_IDS, LogIndex, TenantId, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -101,7 +104,28 @@ pub(super) fn has_left(leaves_at: Timestamp, time: Timestamp) -> bool {
 
 /// Looks for an id in all buckets. One that became free and was used again may still have an earlier job: the last one counts.
 pub(super) fn find(state: &Generation, id: JobId, time: Timestamp) -> Result<Option<KnownJob>> {
-    let keys: Vec<_> = state.buckets().iter().map(|bucket| known_key(*bucket, id)).collect();
+    find_starting_with(state, state.buckets(), id, time)
+}
+
+/// Searches again if the set of buckets has changed, because a checkpoint may have moved the record to a new bucket.
+pub(super) fn find_starting_with(
+    state: &Generation,
+    mut buckets: Arc<BTreeSet<Bucket>>,
+    id: JobId,
+    time: Timestamp,
+) -> Result<Option<KnownJob>> {
+    loop {
+        let found = find_in(state, &buckets, id, time)?;
+        let current = state.buckets();
+        if Arc::ptr_eq(&buckets, &current) {
+            return Ok(found);
+        }
+        buckets = current;
+    }
+}
+
+fn find_in(state: &Generation, buckets: &BTreeSet<Bucket>, id: JobId, time: Timestamp) -> Result<Option<KnownJob>> {
+    let keys: Vec<_> = buckets.iter().map(|bucket| known_key(*bucket, id)).collect();
     let found = state.db.batched_multi_get_cf(state.history()?, &keys, true);
     let mut last: Option<KnownJob> = None;
     for found in found {

@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 
 use muster_core::{BatchJob, GroupId, JobId, JobRow, Origin, TenantId, Timestamp};
-use rocksdb::{DBRawIterator, ReadOptions, WriteBatch};
+use rocksdb::{DBRawIterator, ReadOptions, Snapshot, WriteBatch};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::super::generation::Generation;
 use super::bucket::Bucket;
-use super::position::{HistoryPosition, posting_key};
-use crate::codec::{decode_posting, encode_posting};
+use super::position::{HistoryPosition, posting_key, row_key};
+use crate::codec::{decode_job, decode_posting, encode_posting};
 use crate::{Error, Result};
 
 /// Jobs in one list.
@@ -178,6 +178,8 @@ pub(super) fn remove(state: &Generation, batch: &mut WriteBatch, bucket: Bucket,
 /// The jobs with a term, those that ended last first, over all buckets.
 pub(super) struct Found<'a> {
     buckets: Vec<InBucket<'a>>,
+    /// Lists and rows are read from one snapshot, because a checkpoint can move a job to another bucket during a search.
+    snapshot: Snapshot<'a>,
 }
 
 /// Those in one bucket.
@@ -195,8 +197,11 @@ struct InBucket<'a> {
 
 impl<'a> Found<'a> {
     pub fn open(state: &'a Generation, term: u64) -> Result<Self> {
+        // A bucket is registered before it is written, so the set that is read afterwards covers the snapshot.
+        let snapshot = state.db.snapshot();
         let open = |bucket: &Bucket| {
             let mut options = ReadOptions::default();
+            options.set_snapshot(&snapshot);
             options.set_iterate_lower_bound(posting_key(*bucket, term, HistoryPosition::FIRST));
             let mut end = posting_key(*bucket, term, HistoryPosition::at(0, 0));
             end.push(0);
@@ -212,7 +217,7 @@ impl<'a> Found<'a> {
             })
         };
         let buckets = state.buckets().iter().map(open).collect::<Result<_>>()?;
-        Ok(Self { buckets })
+        Ok(Self { buckets, snapshot })
     }
 
     /// Advances to this place or to the first job after it, and returns that job's place.
@@ -225,9 +230,13 @@ impl<'a> Found<'a> {
 
     /// The row at the current place. A job whose retention changed may also be listed in the bucket that it was moved from.
     pub fn row(&self, state: &Generation, place: HistoryPosition) -> Result<Option<JobRow>> {
-        let listing = self.buckets.iter().filter(|part| part.place() == Some(place));
-        let mut rows = listing.filter_map(|part| super::row(state, part.bucket, place).transpose());
-        rows.next().transpose()
+        for part in self.buckets.iter().filter(|part| part.place() == Some(place)) {
+            let bytes = self.snapshot.get_cf(state.history()?, row_key(part.bucket, place));
+            if let Some(bytes) = bytes.map_err(Error::database("reading history"))? {
+                return decode_job(&bytes).map(Some);
+            }
+        }
+        Ok(None)
     }
 
     /// The first place at which a job that ended before `time` may stand.

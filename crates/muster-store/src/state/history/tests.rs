@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use muster_core::{
-    BatchJob, Entrance, GroupId, JobFilter, JobId, JobRow, JobState, KEPT_IDS, Keep, MetaRow, Millis, Origin, Purge,
-    Release, Removal, Removed, Revived, Row, TenantId, Timestamp,
+    BatchJob, Entrance, GroupId, HELD, JobFilter, JobId, JobRow, JobState, KEPT_IDS, Keep, MetaRow, Millis, Origin,
+    Purge, Release, Removal, Removed, Retained, Revived, Row, TenantId, Timestamp,
 };
 
 use super::super::StateStore;
 use super::super::tests::{checkpoint, open, with_ended};
-use super::{HistoryPosition, legacy};
+use super::postings::{By, Found};
+use super::{HistoryPosition, id_index, legacy};
 use crate::codec::encode_job;
 use crate::samples;
 
@@ -96,7 +97,7 @@ fn jobs_leave_at_their_time_and_their_ids_after_a_day() {
 
 #[test]
 fn terms_stay_as_they_are_stored() {
-    assert_eq!(super::postings::By::Queue("mail").term(TENANT), 0x40e6_a1d3_f3b2_4e81);
+    assert_eq!(By::Queue("mail").term(TENANT), 0x40e6_a1d3_f3b2_4e81);
 }
 
 #[test]
@@ -106,7 +107,7 @@ fn an_index_has_each_job_once() {
     store.note_time(BEGIN);
     store.write(with_ended(1, vec![Arc::new(ended(1, 0))])).unwrap();
     let (state, place) = (store.state(), HistoryPosition::of(&ended(1, 0)));
-    let key = super::position::posting_key(super::Bucket::NEVER, super::postings::By::Tenant.term(TENANT), place);
+    let key = super::position::posting_key(super::Bucket::NEVER, By::Tenant.term(TENANT), place);
     let list = state.db.get_cf(state.history().unwrap(), key).unwrap().unwrap();
     let list = crate::codec::decode_posting(&list).unwrap();
     assert_eq!(list.places().collect::<Vec<_>>(), [place]);
@@ -315,6 +316,46 @@ fn a_dead_job_leaves_once_nobody_waits_for_it() {
     // Dead jobs leave together, up to a 64th of their time later.
     store.note_time(BEGIN + 401 * HOUR + HOUR / 64);
     assert_eq!(listed(&store), [5, 1]);
+}
+
+/// Stores a step of a running workflow.
+fn store_held_step(store: &StateStore) -> Arc<JobRow> {
+    let step = Arc::new(ended(1, HELD + HOUR));
+    store.write(with_ended(1, vec![step.clone()])).unwrap();
+    step
+}
+
+/// Writes the checkpoint in which the step's workflow finishes, which moves the step to a new bucket.
+fn finish_workflow(store: &StateStore, step: &JobRow) {
+    let retained = Retained {
+        jobs: vec![step.spec.id],
+        at: BEGIN + HOUR,
+        until: BEGIN + 2 * HOUR,
+    };
+    remove(store, 2, Removed::Retained(Box::new(retained)));
+}
+
+#[test]
+fn search_finds_a_job_that_a_concurrent_checkpoint_moves() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let (state, step) = (store.state(), store_held_step(&store));
+    let mut search = Found::open(&state, By::Tenant.term(TENANT)).unwrap();
+    finish_workflow(&store, &step);
+    let place = search.go_to(HistoryPosition::FIRST).unwrap().unwrap();
+    let found = search.row(&state, place).unwrap();
+    assert_eq!(found.map(|row| row.spec.id), Some(step.spec.id));
+}
+
+#[test]
+fn lookup_by_id_finds_a_job_that_a_concurrent_checkpoint_moves() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let (state, step) = (store.state(), store_held_step(&store));
+    let buckets = state.buckets();
+    finish_workflow(&store, &step);
+    let found = id_index::find_starting_with(&state, buckets, step.spec.id, BEGIN).unwrap();
+    assert_eq!(found.map(|known| known.leaves_at), Some(BEGIN + 2 * HOUR));
 }
 
 #[test]
