@@ -54,6 +54,8 @@ impl Batch {
 struct Batches {
     all: BTreeMap<Id, Batch>,
     of_job: HashMap<Id, Id, Fast>,
+    /// The last log index at which the id of a finished, and therefore sealed, batch was reused.
+    reused_at: HashMap<Id, u64, Fast>,
     /// By this entry.
     touched: BTreeSet<Id>,
 }
@@ -71,7 +73,7 @@ impl Batches {
         }
     }
 
-    fn follow(&mut self, id: Id, what: &BatchEffect) {
+    fn follow(&mut self, index: u64, id: Id, what: &BatchEffect) {
         match what {
             // The id of a finished batch can be used again after the batch has expired.
             BatchEffect::Opened { parent, occasions }
@@ -79,6 +81,9 @@ impl Batches {
             {
                 let mut chain = parent.map(|parent| self.of(parent).chain.clone()).unwrap_or_default();
                 chain.push(id);
+                if self.all.get(&id).is_some_and(|old| old.sealed) {
+                    self.reused_at.insert(id, index);
+                }
                 self.all.insert(
                     id,
                     Batch {
@@ -100,6 +105,12 @@ impl Batches {
             }
             _ => {}
         }
+    }
+
+    /// Whether the log has a seal that was acknowledged at this log index, which is `None` if the client did not record it.
+    fn has_seal(&self, id: Id, index: Option<u64>) -> bool {
+        let preceded = |reuse: &u64| index.is_none_or(|index| index <= *reuse);
+        self.all.get(&id).is_some_and(|batch| batch.sealed) || self.reused_at.get(&id).is_some_and(preceded)
     }
 
     /// False: it should not have come in.
@@ -137,7 +148,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
         let mut accepted: HashSet<Id, Fast> = HashSet::default();
         for effect in &entry.effects {
             match effect {
-                Effect::Batch(id, what) => batches.follow(*id, what),
+                Effect::Batch(id, what) => batches.follow(*index, *id, what),
                 Effect::Accepted(job) => {
                     accepted.insert(job.job);
                     if let Some(id) = job.batch
@@ -174,10 +185,10 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
             }
         }
     }
-    for (id, line) in facts.acknowledged(OperationKind::SealBatch) {
+    for (id, call) in facts.acknowledged_calls(OperationKind::SealBatch) {
         findings.judge(1);
-        if !id.parse().is_ok_and(|id| batches.of(id).sealed) {
-            findings.refuse([line], || {
+        if !id.parse().is_ok_and(|id| batches.has_seal(id, call.index)) {
+            findings.refuse([call.invoked.line], || {
                 format!("the seal of batch {id} was acknowledged and is not in the log")
             });
         }
@@ -216,6 +227,17 @@ mod tests {
         history.push(applied(20, effects));
     }
 
+    /// A batch finishes at index 20, and its id is reused at index 21. A seal is acknowledged at `sealed_at`.
+    fn reuses_id(history: &mut Vec<Record>, sealed_at: u64) {
+        ends(history, &[OUTER, INNER], Succeeded, &[Success]);
+        history.extend([applied(21, vec![batch(OUTER, None, &[])]), applied(22, vec![])]);
+        let mut seal = other(OperationKind::SealBatch, &OUTER.to_string());
+        if let Record::Complete(complete) = &mut seal[1] {
+            complete.index = Some(sealed_at);
+        }
+        history.extend(seal);
+    }
+
     #[test]
     fn refuses() {
         let then = |history: &mut Vec<Record>, effect| {
@@ -237,6 +259,7 @@ mod tests {
                     );
                 },
                 &|history| history.extend(other(OperationKind::SealBatch, &OUTER.to_string())),
+                &|history| reuses_id(history, 22),
             ],
         );
     }
@@ -250,5 +273,6 @@ mod tests {
             ends(history, &[OUTER, INNER], Dead, &[Failure]);
         });
         accept(super::check, &|history| ends(history, &[OUTER], Succeeded, &[]));
+        accept(super::check, &|history| reuses_id(history, 20));
     }
 }

@@ -163,10 +163,14 @@ impl Facts {
 
     /// What the calls of this kind name that went well, and where they stand.
     pub fn acknowledged(&self, kind: OperationKind) -> impl Iterator<Item = (&Name, Line)> {
-        let calls = self.others.iter().map(|(call, what)| (self.call(*call), what));
-        calls
-            .filter(move |(call, _)| (call.kind, call.end) == (kind, End::Ok))
-            .map(|(call, what)| (what, call.invoked.line))
+        let calls = self.acknowledged_calls(kind);
+        calls.map(|(what, call)| (what, call.invoked.line))
+    }
+
+    /// The acknowledged calls of this kind, each with the name of its target.
+    pub fn acknowledged_calls(&self, kind: OperationKind) -> impl Iterator<Item = (&Name, &Call)> {
+        let calls = self.others.iter().map(|(call, what)| (what, self.call(*call)));
+        calls.filter(move |(_, call)| (call.kind, call.end) == (kind, End::Ok))
     }
 
     /// Jobs whose payload a later enqueue replaced. That restarts their attempts and time limits, which only the log shows.

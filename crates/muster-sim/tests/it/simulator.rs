@@ -62,7 +62,7 @@ fn fixed_seeds_pass_and_use_every_feature() {
 /// one that was restored in between. The others: the judge took a leader's clock that had jumped for lateness.
 #[test]
 fn seeds_that_found_bugs_pass() {
-    for seed in [5450, 5956, 6206, 6491, 718_518_773_936] {
+    for seed in [5450, 5956, 6206, 6491, 718_518_773_936, 931_000_000_417] {
         let options = Options {
             calls: 1_000,
             mode: Mode::Safety,
