@@ -1,4 +1,4 @@
-//! Debug mode. A job is in debug mode if its metadata says so, which lets workers and trace exporters see it without a lookup.
+//! Debug mode. The flag is stored in a job's metadata, so workers and trace exporters see it without a lookup.
 
 use std::sync::Arc;
 

@@ -6,7 +6,7 @@ use crate::core::Core;
 use crate::ids::{Name, TenantId, Timestamp};
 use crate::level::THIRD_RELEASE;
 
-/// What was paused. The numbers are stored in row keys.
+/// The kind of object that was paused. The numbers are stored in row keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum PauseTarget {
@@ -25,7 +25,7 @@ pub enum PauseTarget {
 pub struct PauseRow {
     /// The tenant.
     pub tenant: TenantId,
-    /// What was paused.
+    /// The kind of object that was paused.
     pub target: PauseTarget,
     /// The name of the queue, kind or schedule; empty for the tenant.
     pub name: Name,

@@ -1,4 +1,4 @@
-//! The endpoints for watch tokens. They are the only ones that pages of other origins may call, and they accept no other credential.
+//! The endpoints for watch tokens. Pages of other origins may call only these endpoints, which accept no other credential.
 
 use std::sync::Arc;
 

@@ -112,7 +112,7 @@ struct OpenRow {
     written: bool,
 }
 
-/// The open minute, and the closed ones that are on their way to the store.
+/// The open minute, and the closed minutes that have not been stored yet.
 #[derive(Debug, Default)]
 pub(crate) struct Stats {
     open: Vec<OpenRow>,

@@ -195,6 +195,7 @@ async fn a_paused_node_counts_no_crashes() {
     let returned = output(&mut leaving).await.jobs.remove(0).spec.id;
     // The fake consensus does not detect outages, so the leader's scheduler must not run.
     stand.set_role(Role::Follower { term: 2, leader: None });
+    // Blocking the runtime for longer than the TTL is the process pause under test.
     std::thread::sleep(Duration::from_millis(2_200));
     node.context().hub.sessions.cast(SessionsMsg::Round);
     drop(leaving);

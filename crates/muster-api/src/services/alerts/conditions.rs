@@ -38,7 +38,7 @@ impl Waiting {
     }
 }
 
-/// What the rules of one tenant are evaluated against.
+/// The state against which one tenant's rules are evaluated.
 #[derive(Default)]
 pub(super) struct Observations {
     /// The time of day.

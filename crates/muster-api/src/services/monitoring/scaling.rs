@@ -79,7 +79,7 @@ fn wanted(lane: &LaneLoad, arrivals: f64, target: Millis, headroom: f64) -> f64 
             // The backlog gets half of the target, which leaves the other half for new workers to start.
             let share = (seconds(run) / seconds(target / 2)).min(1.0);
             let steady = (arrivals * seconds(run) * headroom).max(running * share) + available * share;
-            // A burst of long jobs says nothing about the arrivals of the next hour, so only the jobs that will exist soon count.
+            // A burst of long jobs does not predict the arrivals of the next hour, so only the jobs that will exist soon count.
             steady.min(running + available + arrivals * seconds(run.min(target / 2)) * headroom)
         }
     }

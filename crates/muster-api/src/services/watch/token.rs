@@ -17,7 +17,7 @@ pub(crate) enum Target {
     Workflow = 2,
 }
 
-/// What a token permits.
+/// The permissions of a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Claims {
     pub(super) target: Target,
