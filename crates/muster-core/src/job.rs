@@ -142,6 +142,7 @@ pub struct Payload {
     /// The bytes; never looked into.
     pub data: Bytes,
     /// Media type, e.g. `application/json`; empty when not said.
+    #[serde(deserialize_with = "crate::recent_names::deserialize")]
     pub content_type: Name,
     /// Packing of `data`.
     pub encoding: Encoding,
@@ -255,10 +256,13 @@ pub struct JobSpec {
     /// Identity; a second enqueue with it returns the first job.
     pub id: JobId,
     /// Name of the owner.
+    #[serde(deserialize_with = "crate::recent_names::deserialize")]
     pub tenant: Name,
     /// Line within the tenant; made by its first job.
+    #[serde(deserialize_with = "crate::recent_names::deserialize")]
     pub queue: Name,
     /// Name of the handler.
+    #[serde(deserialize_with = "crate::recent_names::deserialize")]
     pub kind: Name,
     /// Version of the payload's schema; a worker says which it accepts. Default 1.
     pub schema_version: u32,

@@ -54,6 +54,7 @@ mod prefetch;
 mod query;
 mod quota;
 pub mod ranges;
+mod recent_names;
 mod reply;
 mod requests;
 mod restore;

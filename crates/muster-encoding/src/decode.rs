@@ -5,7 +5,7 @@ use bincode::error::DecodeError;
 use serde::de::value::U32Deserializer;
 use serde::de::{self, DeserializeOwned, DeserializeSeed, IntoDeserializer, Visitor};
 
-use crate::Error;
+use crate::{Error, SINGLE_BYTE_MAX};
 
 /// Values within values. A type that holds itself could else be nested until the stack ends.
 const DEPTH_MAX: u32 = 64;
@@ -73,14 +73,33 @@ impl<'a> Decoder<'a> {
         Ok(value)
     }
 
+    /// Takes the next byte if it is a complete integer, which saves a call into bincode for most fields.
+    #[inline]
+    fn small(&mut self) -> Option<u8> {
+        if self.absent {
+            return Some(0);
+        }
+        let (value, rest) = self
+            .rest
+            .split_first()
+            .filter(|(value, _)| **value <= SINGLE_BYTE_MAX)?;
+        self.rest = rest;
+        Some(*value)
+    }
+
     #[inline]
     fn byte(&mut self) -> Result<u8, Error> {
-        self.primitive()
+        self.small().map_or_else(|| self.primitive(), Ok)
+    }
+
+    #[inline]
+    fn unsigned(&mut self) -> Result<u64, Error> {
+        self.small().map_or_else(|| self.primitive(), |value| Ok(value.into()))
     }
 
     #[inline]
     fn narrow<T: TryFrom<u64>>(&mut self) -> Result<T, Error> {
-        let value: u64 = self.primitive()?;
+        let value = self.unsigned()?;
         T::try_from(value).map_err(|_| Error::other(format!("{value} is too large for its field")))
     }
 
@@ -184,7 +203,7 @@ impl<'de> de::Deserializer<'de> for &mut Decoder<'_> {
         deserialize_u8 visit_u8 byte,
         deserialize_u16 visit_u16 narrow,
         deserialize_u32 visit_u32 narrow,
-        deserialize_u64 visit_u64 primitive,
+        deserialize_u64 visit_u64 unsigned,
         deserialize_u128 visit_u128 primitive,
         deserialize_str visit_str primitive,
         deserialize_bytes visit_bytes primitive,

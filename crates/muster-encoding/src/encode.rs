@@ -8,7 +8,7 @@ use bincode::enc::write::Writer;
 use bincode::error::EncodeError;
 use serde::ser::{self, Serialize};
 
-use crate::Error;
+use crate::{Error, SINGLE_BYTE_MAX};
 
 /// Most fields of a struct.
 const FIELDS_MAX: u8 = 250;
@@ -38,9 +38,20 @@ impl Encoder<'_> {
             .map_err(|error| Error::other(error.to_string()))
     }
 
+    /// Writes an unsigned integer. Most are small enough to be their own encoding, which saves a call into bincode.
+    #[expect(clippy::inline_always, reason = "see `Fields::field`")]
+    #[inline(always)]
+    fn unsigned(&mut self, value: u64) -> Result<(), Error> {
+        if value > u64::from(SINGLE_BYTE_MAX) {
+            return self.primitive(value);
+        }
+        self.out.push(value as u8);
+        Ok(())
+    }
+
     #[inline]
     fn length(&mut self, length: Option<usize>) -> Result<(), Error> {
-        self.primitive(length.ok_or_else(|| Error::other("cannot encode a sequence of unknown length"))?)
+        self.unsigned(length.ok_or_else(|| Error::other("cannot encode a sequence of unknown length"))? as u64)
     }
 }
 
@@ -77,13 +88,19 @@ impl<'b, 'a> ser::Serializer for &'b mut Encoder<'a> {
         serialize_i64 i64,
         serialize_u8 u8,
         serialize_u16 u16,
-        serialize_u32 u32,
-        serialize_u64 u64,
         serialize_u128 u128,
         serialize_str &str,
         serialize_bytes &[u8]
     );
 
+    #[inline]
+    fn serialize_u32(self, value: u32) -> Result<(), Error> {
+        self.unsigned(value.into())
+    }
+    #[inline]
+    fn serialize_u64(self, value: u64) -> Result<(), Error> {
+        self.unsigned(value)
+    }
     fn serialize_f32(self, _: f32) -> Result<(), Error> {
         Err(Error::other("floating-point numbers are not supported"))
     }
@@ -123,7 +140,7 @@ impl<'b, 'a> ser::Serializer for &'b mut Encoder<'a> {
         _: &'static str,
         value: &T,
     ) -> Result<(), Error> {
-        self.primitive(index)?;
+        self.unsigned(index.into())?;
         value.serialize(self)
     }
     #[inline]
@@ -138,7 +155,7 @@ impl<'b, 'a> ser::Serializer for &'b mut Encoder<'a> {
         Ok(self)
     }
     fn serialize_tuple_variant(self, _: &'static str, index: u32, _: &'static str, _: usize) -> Result<Self, Error> {
-        self.primitive(index)?;
+        self.unsigned(index.into())?;
         Ok(self)
     }
     fn serialize_map(self, length: Option<usize>) -> Result<Self, Error> {
@@ -157,7 +174,7 @@ impl<'b, 'a> ser::Serializer for &'b mut Encoder<'a> {
         _: &'static str,
         _: usize,
     ) -> Result<Fields<'b, 'a>, Error> {
-        self.primitive(index)?;
+        self.unsigned(index.into())?;
         Ok(Fields::begin(self))
     }
 }
@@ -187,7 +204,8 @@ impl<'b, 'a> Fields<'b, 'a> {
         }
     }
 
-    #[inline]
+    #[expect(clippy::inline_always, reason = "the call costs more than encoding most fields")]
+    #[inline(always)]
     fn field<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
         if self.written == FIELDS_MAX {
             return Err(too_many_fields());
@@ -223,7 +241,8 @@ fn skipped(name: &str) -> Error {
 impl ser::SerializeStruct for Fields<'_, '_> {
     type Ok = ();
     type Error = Error;
-    #[inline]
+    #[expect(clippy::inline_always, reason = "see `Fields::field`")]
+    #[inline(always)]
     fn serialize_field<T: Serialize + ?Sized>(&mut self, _: &'static str, value: &T) -> Result<(), Error> {
         self.field(value)
     }

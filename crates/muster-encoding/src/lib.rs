@@ -26,5 +26,8 @@ pub use encode::encode_into;
 pub use error::Error;
 pub use key::{KeyPart, KeyParts, write_key};
 
+/// The largest integer that bincode encodes as a single byte.
+const SINGLE_BYTE_MAX: u8 = 250;
+
 #[cfg(test)]
 mod tests;

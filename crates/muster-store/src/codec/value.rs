@@ -22,7 +22,8 @@ pub(super) fn encode_body<T: Serialize>(what: &'static str, value: &T, out: &mut
 
 /// A version byte and the bytes of a value.
 pub(super) fn encode<T: Serialize>(what: &'static str, value: &T) -> Result<Vec<u8>> {
-    let mut out = Vec::with_capacity(512);
+    // Room for a job with a small payload.
+    let mut out = Vec::with_capacity(1024);
     out.push(VERSION);
     encode_body(what, value, &mut out)?;
     check_size(what, out.len(), VALUE_BYTES_MAX)?;
