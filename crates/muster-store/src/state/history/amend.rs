@@ -121,7 +121,7 @@ impl<'a> Amendments<'a> {
                 batch.delete_cf(history, known_key(known.own_bucket(), *id));
                 postings::remove(state, batch, known.bucket(), &row)?;
                 batch.put_cf(history, known_key(place.own_bucket(), *id), encode_known(&place)?);
-                postings.add(place.bucket(), &next);
+                postings.add(&[(place.bucket(), &next)]);
             }
             batch.put_cf(history, row_key(place.bucket(), place.place()), encode_job(&next)?);
             counts.add(place.bucket(), &next);

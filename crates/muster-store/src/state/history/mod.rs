@@ -53,38 +53,40 @@ pub(super) fn put(
     counts: &mut Counts,
     find: impl Fn(JobId) -> Result<Option<KnownJob>>,
 ) -> Result<()> {
-    let mut jobs = Vec::with_capacity(ended.len());
-    for row in ended {
-        let row = amendments.fresh(row).map_or_else(|| Arc::clone(row), Arc::new);
+    let amended: Vec<_> = ended.iter().map(|row| amendments.fresh(row).map(Box::new)).collect();
+    let mut rows = Vec::with_capacity(ended.len());
+    let mut ids = Vec::with_capacity(ended.len());
+    let mut last_buckets = None;
+    for (row, amended) in ended.iter().zip(&amended) {
+        let row: &JobRow = amended.as_deref().unwrap_or(row);
         let revived = row.redriven_from.map(&find).transpose()?.flatten();
-        let known = KnownJob::of(&row, revived.as_ref());
-        state.add_buckets([known.bucket(), known.own_bucket()]);
-        keys::put(state, batch, &row)?;
-        counts.add(known.bucket(), &row);
-        jobs.push((known, row));
+        let known = KnownJob::of(row, revived.as_ref());
+        let buckets @ [row_bucket, id_bucket] = [known.bucket(), known.own_bucket()];
+        if last_buckets.replace(buckets) != Some(buckets) {
+            state.add_buckets(buckets);
+        }
+        keys::put(state, batch, row)?;
+        counts.add(row_bucket, row);
+        if !known.removed {
+            rows.push((row_bucket, row));
+        }
+        ids.push((id_bucket, row.spec.id, known));
     }
-    // Rows and ids each in the order of their keys: RocksDB then finds the place of one beside the last, and flushes memory that lies together.
+    // In key order, RocksDB finds the position of each record next to the previous one.
     let history = state.history()?;
+    rows.sort_by_cached_key(|(bucket, row)| (*bucket, HistoryPosition::of(row)));
+    for (bucket, row) in &rows {
+        let key = position::row_key(*bucket, HistoryPosition::of(row));
+        batch.put_cf(history, key, encode_job(row)?);
+    }
+    // If an id finished twice, the later record comes last and wins.
+    let mut ids: Vec<_> = ids.iter().collect();
+    ids.sort_by_cached_key(|(bucket, id, known)| (*bucket, *id, known.ended_index));
+    for (bucket, id, known) in ids {
+        batch.put_cf(history, position::known_key(*bucket, *id), encode_known(known)?);
+    }
     let mut postings = postings::Postings::default();
-    let mut order: Vec<&(KnownJob, Arc<JobRow>)> = jobs.iter().collect();
-    order.sort_by_cached_key(|(known, _)| (known.bucket(), known.place()));
-    for (known, row) in order.iter().filter(|(known, _)| !known.removed) {
-        batch.put_cf(
-            history,
-            position::row_key(known.bucket(), known.place()),
-            encode_job(row)?,
-        );
-        postings.add(known.bucket(), row);
-    }
-    // Of two ends of one id the later one comes last.
-    order.sort_by_cached_key(|(known, row)| (known.own_bucket(), row.spec.id, known.ended_index));
-    for (known, row) in order {
-        batch.put_cf(
-            history,
-            position::known_key(known.own_bucket(), row.spec.id),
-            encode_known(known)?,
-        );
-    }
+    postings.add(&rows);
     postings.write(state, batch)
 }
 

@@ -96,6 +96,14 @@ pub(super) fn terms(row: &JobRow) -> impl Iterator<Item = u64> {
         .map(|by| by.term(row.tenant))
 }
 
+/// Whether [`terms`] is certain to be the same for both jobs. It must compare every field that `terms` reads.
+fn has_same_terms(a: &JobRow, b: &JobRow) -> bool {
+    let (x, y) = (&a.spec, &b.spec);
+    (a.tenant, a.state, a.group, x.origin) == (b.tenant, b.state, b.group, y.origin)
+        && (x.queue == y.queue && x.kind == y.kind && x.metadata == y.metadata)
+        && (x.extras.is_none() && y.extras.is_none())
+}
+
 /// A list as it is stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Posting {
@@ -140,10 +148,14 @@ impl Posting {
 pub(super) struct Postings(BTreeMap<(Bucket, u64), Vec<(HistoryPosition, Timestamp)>>);
 
 impl Postings {
-    pub fn add(&mut self, bucket: Bucket, row: &JobRow) {
-        for term in terms(row) {
-            let jobs = self.0.entry((bucket, term)).or_default();
-            jobs.push((HistoryPosition::of(row), row.ended_at));
+    /// Adds jobs with their buckets. The terms of consecutive, similar jobs are computed once.
+    pub fn add(&mut self, jobs: &[(Bucket, &JobRow)]) {
+        for run in jobs.chunk_by(|a, b| a.0 == b.0 && has_same_terms(a.1, b.1)) {
+            let (bucket, first) = run[0];
+            for term in terms(first) {
+                let places = run.iter().map(|(_, row)| (HistoryPosition::of(row), row.ended_at));
+                self.0.entry((bucket, term)).or_default().extend(places);
+            }
         }
     }
 
