@@ -8,39 +8,19 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use muster_core::{LogIndex, Row, RowKey, Timestamp};
 use muster_failpoint::failpoint;
 use parking_lot::{Mutex, RwLock};
-use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, CompactionDecision, DB, DBCompressionType,
-    FlushOptions, Options,
-};
+use rocksdb::{Cache, ColumnFamily, DB, FlushOptions};
 
+use super::families::{self, FAMILIES, HISTORY, IDS, JOBS, KEYS, ROWS};
 use super::history::{self, Bucket};
 use crate::codec::{Meta, decode_meta, decode_row, encode_key};
 use crate::database::{self, FEW_FILES};
 use crate::{Error, Result, files};
-
-/// Position and membership, purges in progress, the audit log and statistics.
-const META: &str = "default";
-/// State rows but those of jobs, by [`crate::codec::encode_key`].
-const ROWS: &str = "rows";
-/// Rows of live jobs, likewise. Apart from the others: new jobs have the greatest ids, so what a long queue has in its files is not touched when
-/// it grows. Files that hold rows of all kinds begin and end where all others do, and each would be merged with all.
-const JOBS: &str = "jobs";
-/// Ended jobs and what they are found by, in buckets that leave as a whole; before them those of the first release, by tenant, newest first.
-const HISTORY: &str = "history";
-/// Job id to key in the history, of the first release.
-const IDS: &str = "ids";
-/// Tenant and idempotency key to holder.
-const KEYS: &str = "keys";
-
-const FAMILIES: [&str; 6] = [META, ROWS, JOBS, HISTORY, IDS, KEYS];
 
 pub(super) const META_KEY: &[u8] = b"meta";
 /// File that names the generation in force.
 pub(crate) const POINTER: &str = "state.current";
 /// Of the directories of generations.
 const PREFIX: &str = "state-";
-/// Files of idempotency keys are merged when they are so old, in seconds: by then most keys in them are free.
-const KEYS_AGE: u64 = 36 * 3_600;
 
 pub(super) struct Generation {
     // First, so that the database is closed before its directory goes.
@@ -87,7 +67,7 @@ impl Generation {
         options.set_stats_dump_period_sec(0);
         let cache = Cache::new_lru_cache(cache_bytes);
         let flushed_time = Arc::default();
-        let families = families(&cache, &flushed_time);
+        let families = families::all(&cache, &flushed_time)?;
         let db = DB::open_cf_descriptors(&options, path, families).map_err(Error::database("opening the state"))?;
         Self::opened(db, path, flushed_time)
     }
@@ -115,7 +95,7 @@ impl Generation {
         options.set_db_log_dir(scratch);
         let cache = Cache::new_lru_cache(8 << 20);
         let flushed_time = Arc::default();
-        let families = families(&cache, &flushed_time);
+        let families = families::all(&cache, &flushed_time)?;
         let db = DB::open_cf_descriptors_read_only(&options, path, families, false);
         Self::opened(db.map_err(Error::database("opening the state"))?, path, flushed_time)
     }
@@ -239,48 +219,6 @@ impl Generation {
         self.flushed_time.store(time, Ordering::Relaxed);
         Ok(())
     }
-}
-
-/// All column families. `time`: idempotency keys that are free by then are dropped.
-fn families(cache: &Cache, time: &Arc<AtomicU64>) -> [ColumnFamilyDescriptor; 6] {
-    FAMILIES.map(|name| {
-        let mut options = family_options(name, cache);
-        if name == KEYS {
-            let time = Arc::clone(time);
-            options.set_periodic_compaction_seconds(KEYS_AGE);
-            options.set_compaction_filter(c"free keys", move |_, _: &[u8], value: &[u8]| {
-                let time = time.load(Ordering::Relaxed);
-                match history::decode_holder(value) {
-                    Ok(holder) if history::is_free(holder.enqueued_at, time) => CompactionDecision::Remove,
-                    _ => CompactionDecision::Keep,
-                }
-            });
-        }
-        ColumnFamilyDescriptor::new(name, options)
-    })
-}
-
-fn family_options(name: &str, cache: &Cache) -> Options {
-    let mut table = BlockBasedOptions::default();
-    table.set_block_cache(cache);
-    table.set_bloom_filter(10.0, false);
-    table.set_cache_index_and_filter_blocks(true);
-    table.set_pin_l0_filter_and_index_blocks_in_cache(true);
-    table.set_format_version(5);
-    let mut options = Options::default();
-    options.set_block_based_table_factory(&table);
-    options.set_compression_type(DBCompressionType::Lz4);
-    if name == HISTORY {
-        // It stays for days; rows of live jobs are rewritten too often for it to pay.
-        options.set_bottommost_compression_type(DBCompressionType::Zstd);
-    }
-    // A long queue is written while it grows. To merge the new files three times as seldom as RocksDB would by itself saves a sixth of
-    // all processor time then; readers find their way past twelve files by the filters.
-    options.set_level_zero_file_num_compaction_trigger(12);
-    options.set_write_buffer_size(64 << 20);
-    // A compaction rewrites whole files, and a backup sends whole files: small ones keep both in proportion to what changed.
-    options.set_target_file_size_base(8 << 20);
-    options
 }
 
 /// Number of the generation in force. `None` when nothing says so.

@@ -6,6 +6,7 @@
 
 mod audit;
 mod check;
+mod families;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzz;
 pub(crate) mod generation;

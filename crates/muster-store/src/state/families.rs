@@ -1,0 +1,96 @@
+//! The column families of the state database, and their RocksDB options.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use rocksdb::{BlockBasedOptions, Cache, ColumnFamilyDescriptor, CompactionDecision, DBCompressionType, Options};
+
+use super::history;
+use crate::{Error, Result};
+
+/// The applied position and membership, purges in progress, the audit log and statistics.
+const META: &str = "default";
+/// All state rows except live jobs, by [`crate::codec::encode_key`].
+pub(super) const ROWS: &str = "rows";
+/// Live jobs, with the same keys. New jobs have the greatest ids, so in a family of their own, the files of a growing
+/// queue do not overlap and are not rewritten.
+pub(super) const JOBS: &str = "jobs";
+/// Finished jobs and their indexes, in buckets that expire as a whole. The jobs of release 0.1 precede the buckets.
+pub(super) const HISTORY: &str = "history";
+/// The index from job id to history key, for the jobs of release 0.1.
+pub(super) const IDS: &str = "ids";
+/// The index from tenant and idempotency key to job.
+pub(super) const KEYS: &str = "keys";
+
+pub(super) const FAMILIES: [&str; 6] = [META, ROWS, JOBS, HISTORY, IDS, KEYS];
+
+/// The age at which files of idempotency keys are compacted. Most of their keys have expired by then.
+const KEYS_AGE_SECONDS: u64 = 36 * 3_600;
+
+/// Job ids are roughly sequential, so the memtable searches from the previous insertion instead of from the top.
+const JOBS_OPTIONS: &str = "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.1";
+/// The first nine bytes of a history key are its bucket and record type, and most keys are sequential within that prefix.
+/// Files that contain a single prefix therefore rarely overlap, and RocksDB moves them to the next level without a rewrite.
+const HISTORY_OPTIONS: &str = "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.9;\
+                               sst_partitioner_factory={id=SstPartitionerFixedPrefixFactory;length=9}";
+
+/// Describes all column families. Compaction drops the idempotency keys that have expired at `time`.
+pub(super) fn all(cache: &Cache, time: &Arc<AtomicU64>) -> Result<Vec<ColumnFamilyDescriptor>> {
+    let describe = |name| {
+        let mut options = options(name, cache)?;
+        match name {
+            HISTORY => limit_history_rewrites(&mut options),
+            KEYS => drop_expired_keys(&mut options, Arc::clone(time)),
+            _ => {}
+        }
+        Ok(ColumnFamilyDescriptor::new(name, options))
+    };
+    FAMILIES.into_iter().map(describe).collect()
+}
+
+fn options(name: &str, cache: &Cache) -> Result<Options> {
+    // The `rocksdb` crate has no setters for these options.
+    let text = match name {
+        JOBS => JOBS_OPTIONS,
+        HISTORY => HISTORY_OPTIONS,
+        _ => "",
+    };
+    let options = Options::default().get_options_from_string(text);
+    let mut options = options.map_err(Error::database("preparing options"))?;
+    let mut table = BlockBasedOptions::default();
+    table.set_block_cache(cache);
+    table.set_bloom_filter(10.0, false);
+    table.set_cache_index_and_filter_blocks(true);
+    table.set_pin_l0_filter_and_index_blocks_in_cache(true);
+    table.set_format_version(5);
+    options.set_block_based_table_factory(&table);
+    options.set_compression_type(DBCompressionType::Lz4);
+    // Compacting a third as often as the default saves a sixth of the CPU time while a queue grows. Bloom filters keep
+    // reads fast with twelve files.
+    options.set_level_zero_file_num_compaction_trigger(12);
+    options.set_write_buffer_size(64 << 20);
+    // Compactions rewrite whole files and backups upload whole files, so small files keep both proportional to the changes.
+    options.set_target_file_size_base(8 << 20);
+    Ok(options)
+}
+
+fn limit_history_rewrites(options: &mut Options) {
+    // A flushed file spans all prefixes, so its compaction rewrites the whole base level. That level must stay small.
+    options.set_max_bytes_for_level_base(32 << 20);
+    // History is stored for days, so it is worth Zstandard. RocksDB moves a file only between levels that use the same
+    // compression. The last entry applies to all deeper levels.
+    options.set_compression_per_level(&[DBCompressionType::Lz4, DBCompressionType::Zstd]);
+    // The window size, strategy and dictionary size are the defaults.
+    options.set_compression_options(-14, 1, 0, 0);
+}
+
+fn drop_expired_keys(options: &mut Options, time: Arc<AtomicU64>) {
+    options.set_periodic_compaction_seconds(KEYS_AGE_SECONDS);
+    options.set_compaction_filter(c"free keys", move |_, _: &[u8], value: &[u8]| {
+        let time = time.load(Ordering::Relaxed);
+        match history::decode_holder(value) {
+            Ok(holder) if history::is_free(holder.enqueued_at, time) => CompactionDecision::Remove,
+            _ => CompactionDecision::Keep,
+        }
+    });
+}
