@@ -156,7 +156,7 @@ pub struct MetricsTable {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StoreTable {
-    /// Newest log entries kept in memory. Default `"48MiB"`.
+    /// Newest log entries kept in memory. Default `"16MiB"`.
     #[serde(deserialize_with = "size::deserialize")]
     pub log_tail: usize,
     /// Memory for cached blocks of rows and history. Default `"64MiB"`.
@@ -401,7 +401,6 @@ impl ServerConfig {
             cache_bytes: self.store.cache,
             payloads_max: self.store.payloads as u64,
             files_max: self.files().databases,
-            log_buffer_bytes: self.memory().log_buffer as usize,
             disk_reserve: self.store.disk_reserve.map(|bytes| bytes as u64),
             flush_interval: self.store.flush_interval,
             level_max: self.level_max.unwrap_or(muster_core::LEVEL_MAX),
@@ -468,11 +467,7 @@ mod tests {
             (memory.jobs, memory.waiting)
         );
         assert_eq!(config.api_options().job_bytes_max as u64, memory.arriving);
-        assert_eq!(
-            config.store_options(&config.nodes[0]).log_buffer_bytes as u64,
-            memory.log_buffer
-        );
-        assert!(memory.jobs > 60 << 20 && memory.jobs < 70 << 20, "{memory:?}");
+        assert!(memory.jobs > 85 << 20 && memory.jobs < 95 << 20, "{memory:?}");
     }
 
     #[test]

@@ -9,8 +9,8 @@ const MIB: u64 = 1 << 20;
 /// The program, its threads and connections, sessions, rules, tenants, the memory of lately ended jobs, pages that the allocator
 /// keeps for some seconds after a burst.
 const BASE: u64 = 128 * MIB;
-/// Memory of the log's database that waits for its file: so many buffers.
-const LOG_BUFFERS: u64 = 4;
+/// The write buffers of the log's database: four of `StoreOptions::log_buffer_bytes`.
+const LOG_BUFFERS: u64 = 32 * MIB;
 /// Rows of the state that wait for their file, and as much again while it is written.
 const STATE_BUFFERS: u64 = 64 * MIB;
 /// Live jobs count so many parts of a hundred of what is left.
@@ -27,8 +27,6 @@ pub(crate) struct MemoryPlan {
     pub(crate) fixed: u64,
     /// What live jobs may take by count; 0: not bounded.
     pub(crate) jobs: u64,
-    /// Buffer of the log's database.
-    pub(crate) log_buffer: u64,
     /// Commands that wait for their reply.
     pub(crate) waiting: u64,
     /// New jobs on their way to the proposer; as much again for calls that arrive.
@@ -44,14 +42,13 @@ impl MemoryPlan {
             let part = if limit == 0 { u64::MAX } else { limit / of };
             part.clamp(least * MIB, most * MIB)
         };
-        let (log_buffer, waiting, arriving) = (part(64, 8, 64), part(16, 32, 128), part(16, 32, 128));
-        let fixed = BASE + STATE_BUFFERS + LOG_BUFFERS * log_buffer + waiting + 2 * arriving + kept;
+        let (waiting, arriving) = (part(16, 32, 128), part(16, 32, 128));
+        let fixed = BASE + STATE_BUFFERS + LOG_BUFFERS + waiting + 2 * arriving + kept;
         let jobs = limit.saturating_sub(fixed) / 100 * COUNTED;
         Self {
             limit,
             fixed,
             jobs: if limit == 0 { 0 } else { jobs.max(JOBS_MIN) },
-            log_buffer,
             waiting,
             arriving,
         }
@@ -113,11 +110,11 @@ fn limits(own: &str) -> Vec<PathBuf> {
 mod tests {
     use super::*;
 
-    const KEPT: u64 = 112 * MIB;
+    const KEPT: u64 = 80 * MIB;
 
     #[test]
     fn the_parts_are_no_more_than_the_whole() {
-        for mib in [460, 512, 1_024, 4_096, 100_000] {
+        for mib in [420, 512, 1_024, 4_096, 100_000] {
             let plan = MemoryPlan::new(Some(mib * MIB), KEPT);
             assert_eq!(plan.validate(), Ok(()), "{mib}");
             assert!(
@@ -127,7 +124,7 @@ mod tests {
         }
         // As the configuration reference has it.
         let plan = MemoryPlan::new(Some(4_096 * MIB), KEPT);
-        assert_eq!((plan.fixed / MIB, plan.jobs / MIB), (944, 2_521));
+        assert_eq!((plan.fixed / MIB, plan.jobs / MIB), (688, 2_726));
     }
 
     #[test]
@@ -142,7 +139,7 @@ mod tests {
     #[test]
     fn without_a_bound_nothing_is_bounded_and_without_a_word_half_of_the_machine() {
         let plan = MemoryPlan::new(Some(0), KEPT);
-        assert_eq!((plan.jobs, plan.log_buffer), (0, 64 * MIB));
+        assert_eq!((plan.jobs, plan.waiting), (0, 128 * MIB));
         assert_eq!(plan.validate(), Ok(()));
         assert_eq!(MemoryPlan::new(None, KEPT).limit, machine_memory() / 2);
     }

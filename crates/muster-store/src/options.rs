@@ -9,7 +9,7 @@ pub struct StoreOptions {
     /// The data directory; made if it does not exist.
     pub dir: PathBuf,
     /// Bytes of the newest log entries kept in memory. Entries that are not yet synced are kept beyond it.
-    /// Default 48 MiB.
+    /// Default 16 MiB.
     pub tail_bytes_max: usize,
     /// Bytes of appends waiting for their sync before `append` blocks its caller. Default 64 MiB.
     pub queue_bytes_max: usize,
@@ -38,7 +38,7 @@ pub struct StoreOptions {
     /// Files that the databases may have open at the same time. Default 512.
     pub files_max: usize,
     /// Bytes of the log that its database gathers in memory before it writes a file; up to four times that while the disk is
-    /// slow. Default 64 MiB.
+    /// slow. Default 8 MiB.
     pub log_buffer_bytes: usize,
 }
 
@@ -47,7 +47,7 @@ impl StoreOptions {
     pub fn new(dir: impl Into<PathBuf>) -> Self {
         Self {
             dir: dir.into(),
-            tail_bytes_max: 48 << 20,
+            tail_bytes_max: 16 << 20,
             queue_bytes_max: 64 << 20,
             group_bytes_max: 4 << 20,
             verify_bytes: 64 << 20,
@@ -59,7 +59,7 @@ impl StoreOptions {
             payloads_max: 512 << 20,
             cache_bytes: 64 << 20,
             files_max: 512,
-            log_buffer_bytes: 64 << 20,
+            log_buffer_bytes: 8 << 20,
         }
     }
 

@@ -10,7 +10,13 @@ use crate::{Error, Result, database};
 
 /// Opens the log's database. One that is missing is made only in a new directory: elsewhere it is lost.
 pub(super) fn open(dir: &Path, buffer_bytes: usize, files_max: usize, new: bool) -> Result<DB> {
-    let mut options = database::options(files_max)?;
+    // Entries are written in key order, so RocksDB can move their files between levels without rewriting them. That requires
+    // separate files for the vote and the purge position, whose keys start with other bytes and sort after all entries.
+    let partitioned = "sst_partitioner_factory={id=SstPartitionerFixedPrefixFactory;length=1}";
+    let options = database::options(files_max)?.get_options_from_string(partitioned);
+    let mut options = options.map_err(Error::database("preparing options"))?;
+    // Only files below level 0 can be reclaimed.
+    options.set_level_zero_file_num_compaction_trigger(1);
     options.create_if_missing(new);
     options.set_compression_type(DBCompressionType::None);
     options.set_write_buffer_size(buffer_bytes);

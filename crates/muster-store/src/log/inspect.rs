@@ -41,7 +41,7 @@ fn open(dir: &Path, scratch: &Path) -> Result<DB> {
     DB::open_for_read_only(&options, dir, false).map_err(Error::database("opening the log"))
 }
 
-/// Reads every block, also of entries that were purged and not yet compacted away: when it opens the log the database may
+/// Reads every block, also of entries that were purged and not yet reclaimed: when it opens the log the database may
 /// meet damage there, too.
 #[expect(
     deprecated,
@@ -186,6 +186,7 @@ pub(crate) fn dump(
 ) -> Result<Option<LogPosition>> {
     let db = open(dir, scratch)?;
     let (purged, _) = disk::purged_and_vote(&db)?;
+    let from = from.max(purged.map_or(0, |link| link.position.index + 1));
     for (index, record) in entries(&db, from) {
         if index > to {
             break;

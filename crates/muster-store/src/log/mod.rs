@@ -259,7 +259,6 @@ impl LogStore {
         {
             return Ok(());
         }
-        let from = index.purged.map_or(0, |purged| purged.position.index + 1);
         let inside = index.end.is_some_and(|end| position.index <= end.position.index);
         let purged = if inside {
             shared.alarm.read(shared.link_at(&index, position.index))?
@@ -274,12 +273,7 @@ impl LogStore {
         }
         failpoint!("log.purge.before_queue", Error::injected);
         index.purge(purged);
-        let op = Op::Purge {
-            from,
-            to: position.index,
-            purged,
-        };
-        shared.queue.push(op).map_err(|_| shared.closed())
+        shared.queue.push(Op::Purge { purged }).map_err(|_| shared.closed())
     }
 
     /// Whether [`Self::reclaim`] has something to do.
@@ -288,8 +282,8 @@ impl LogStore {
         shared.reclaimed.load(Ordering::Acquire) < shared.purged_on_disk.load(Ordering::Acquire)
     }
 
-    /// Removes the files that hold purged entries alone, at once instead of by compaction. Apart from [`Self::purge`], so that no
-    /// append waits for it: it syncs the database's list of files and frees megabytes. Blocks on the disk.
+    /// Deletes the files that contain only purged entries. It is separate from [`Self::purge`] so that no append waits for
+    /// it, because it syncs the database's manifest. Blocks on the disk.
     pub fn reclaim(&self) -> Result<()> {
         let shared = &self.handle.shared;
         shared.usable()?;

@@ -26,8 +26,8 @@ pub(super) enum Op {
         end: Option<ChainEnd>,
         done: SyncSender<Result<()>>,
     },
-    /// Remove entries `from..=to` and note the purge position.
-    Purge { from: u64, to: u64, purged: ChainEnd },
+    /// Store the purge position.
+    Purge { purged: ChainEnd },
     /// Store a vote.
     Vote { vote: Vote, done: SyncSender<Result<()>> },
     /// Change what the mark says beside end and vote, after all that came before is synced.

@@ -171,6 +171,23 @@ fn files_of_purged_entries_go_by_a_call_of_its_own() {
 }
 
 #[test]
+fn purged_entries_stay_hidden_until_their_files_are_deleted() {
+    let (dir, scratch) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let log = open(dir.path()).unwrap();
+    append(&log, entries(0..6, 1)).unwrap();
+    log.purge(position(3, 1)).unwrap();
+    drop(log);
+    let mut dumped = Vec::new();
+    let mut collect = |entry| {
+        dumped.push(entry);
+        std::ops::ControlFlow::Continue(())
+    };
+    inspect::dump(&dir.path().join(DIR), scratch.path(), 0, u64::MAX, &mut collect).unwrap();
+    assert_eq!(dumped, entries(4..6, 1));
+    assert_eq!(all(&open(dir.path()).unwrap()), entries(4..6, 1));
+}
+
+#[test]
 fn truncation_and_purge_keep_the_chain() {
     let dir = tempfile::tempdir().unwrap();
     let log = open(dir.path()).unwrap();

@@ -145,9 +145,10 @@ impl Writer {
                     }
                     written.synced = true;
                 }
-                Op::Purge { from, to, purged: link } => {
+                Op::Purge { purged: link } => {
                     failpoint!("log.purge.before_write", Error::injected);
-                    batch.delete_range(entry_key(*from), entry_key(to.saturating_add(1)));
+                    // Readers ignore purged entries until `reclaim` deletes their files. A range tombstone would overlap all
+                    // retained entries, and compaction would rewrite them after every purge.
                     batch.put(PURGED_KEY, encode_link(link));
                     purged = Some(*link);
                     let end = written.end.or(self.mark.end).map(|end| end.position.index);
