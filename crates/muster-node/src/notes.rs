@@ -221,10 +221,10 @@ async fn carry(context: Arc<Context>) {
             continue;
         }
         tokio::select! {
-                    () = tokio::time::sleep_until(begun + EVERY) => {}
-        () = urgent_note(context) => {}
-                    () = context.notes.hurry.notified() => {}
-                }
+            () = tokio::time::sleep_until(begun + EVERY) => {}
+            () = urgent_note(context) => {}
+            () = context.notes.hurry.notified() => {}
+        }
     }
 }
 

@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::Error;
 use crate::facts::{EVERY, Facts};
+use crate::housekeeping;
 use crate::storage::AppliedState;
 use crate::types::OpenRaft;
 
@@ -136,8 +137,7 @@ impl Agreement {
     pub(crate) async fn run(self, fatal: Arc<watch::Sender<Option<Error>>>, stop: CancellationToken) {
         let gauge = metrics::gauge!("muster_state_differs");
         gauge.set(0.0);
-        let mut tick = tokio::time::interval(EVERY);
-        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut tick = housekeeping::every(EVERY);
         let mut told = None;
         loop {
             tokio::select! {

@@ -49,11 +49,7 @@ impl Availability {
     }
 
     pub(crate) async fn watch(self, stop: CancellationToken) {
-        while stop
-            .run_until_cancelled(tokio::time::sleep(SAMPLE_EVERY))
-            .await
-            .is_some()
-        {
+        while stop.run_until_cancelled(crate::next_tick(SAMPLE_EVERY)).await.is_some() {
             self.since();
         }
     }

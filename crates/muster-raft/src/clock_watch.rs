@@ -6,11 +6,12 @@ use std::time::Duration;
 use metrics::Gauge;
 use muster_core::NodeId;
 use openraft::async_runtime::WatchReceiver;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::{CLOSE, ClockStatus, ReplicatedClock};
 use crate::facts::EVERY;
+use crate::housekeeping;
 use crate::membership::{Parts, leave_lead};
 
 /// A clock that is off by more is wrong, in milliseconds.
@@ -31,8 +32,7 @@ impl ClockWatch {
         let node = self.parts.options.node;
         let own = metrics::gauge!("muster_clock_ahead_seconds");
         let cluster = metrics::gauge!("muster_cluster_time_ahead_seconds");
-        let mut tick = tokio::time::interval(EVERY);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut tick = housekeeping::every(EVERY);
         let (mut was_wrong, mut was_early) = (false, false);
         let mut handed_over: Option<Instant> = None;
         loop {

@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::blocking::blocking;
 use crate::facts::Facts;
+use crate::housekeeping;
 use crate::leadership::Lead;
 use crate::proposer::brings_jobs;
 use crate::types::OpenRaft;
@@ -104,8 +105,7 @@ pub(crate) struct DiskWatcher {
 
 impl DiskWatcher {
     pub(crate) async fn run(self, stop: CancellationToken) {
-        let mut tick = tokio::time::interval(LOOK);
-        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut tick = housekeeping::every(LOOK);
         let mut known = SpaceLevel::Enough;
         let mut refused = SpaceLevel::Enough;
         let mut patience = HandoverTimer::default();

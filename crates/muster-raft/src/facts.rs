@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Request;
 
 use crate::clock::ReplicatedClock;
+use crate::housekeeping;
 use crate::peer::{Channels, Lane};
 use crate::types::OpenRaft;
 
@@ -117,8 +118,7 @@ impl Facts {
 
     /// Tells all members and hears from them, until `stop`.
     pub(crate) async fn exchange(self, node: NodeId, raft: OpenRaft, channels: Channels, stop: CancellationToken) {
-        let mut tick = tokio::time::interval(EVERY);
-        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut tick = housekeeping::every(EVERY);
         let mut server = raft.server_metrics();
         loop {
             let members = server.borrow_and_update().membership_config.clone();

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::freshness::Confirmations;
+use crate::housekeeping;
 use crate::membership::Membership;
 use crate::storage::AppliedState;
 use crate::types::{LogId, OpenRaft};
@@ -35,7 +36,7 @@ impl Figures {
         let joint = metrics::gauge!("muster_raft_membership_joint");
         let drained = metrics::gauge!("muster_node_drained");
         let age = metrics::gauge!("muster_state_age_seconds");
-        let mut interval = tokio::time::interval(EVERY);
+        let mut interval = housekeeping::every(EVERY);
         loop {
             tokio::select! {
                 _ = interval.tick() => {}

@@ -8,12 +8,13 @@ use muster_store::Store;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::blocking::blocking;
 use crate::clock::ReplicatedClock;
 use crate::facts::Facts;
+use crate::housekeeping;
 use crate::leadership::Lead;
 use crate::proposer::Submitter;
 use crate::storage::AppliedState;
@@ -40,8 +41,7 @@ pub(crate) struct HistoryWatch {
 
 impl HistoryWatch {
     pub(crate) async fn run(self, stop: CancellationToken) {
-        let mut look = tokio::time::interval(LOOK);
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut look = housekeeping::every(LOOK);
         loop {
             tokio::select! {
                 _ = look.tick() => {}

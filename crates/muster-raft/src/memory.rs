@@ -13,6 +13,7 @@ use openraft::async_runtime::WatchReceiver;
 use tokio_util::sync::CancellationToken;
 
 use crate::facts::Facts;
+use crate::housekeeping;
 use crate::types::OpenRaft;
 
 /// Between two looks at what the members say.
@@ -103,8 +104,7 @@ impl MemoryWatch {
         let limit_gauge = metrics::gauge!("muster_jobs_memory_limit_bytes");
         let resident_gauge = metrics::gauge!("muster_resident_bytes");
         let mut nearly_full = false;
-        let mut tick = tokio::time::interval(LOOK);
-        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut tick = housekeeping::every(LOOK);
         loop {
             tokio::select! {
                 _ = tick.tick() => {}

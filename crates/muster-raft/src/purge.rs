@@ -10,10 +10,11 @@ use muster_core::LogIndex;
 use muster_failpoint::{Injected, failpoint};
 use muster_store::{LogStore, SpaceLevel};
 use openraft::async_runtime::WatchReceiver;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::blocking::blocking;
+use crate::housekeeping;
 use crate::options::RaftOptions;
 use crate::peer::Channels;
 use crate::silence::answered;
@@ -41,8 +42,7 @@ pub(crate) struct Purger {
 
 impl Purger {
     pub(crate) async fn run(self, stop: CancellationToken) {
-        let mut look = tokio::time::interval(LOOK);
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut look = housekeeping::every(LOOK);
         let mut purged_at = Instant::now();
         loop {
             tokio::select! {

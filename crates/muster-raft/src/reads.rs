@@ -14,6 +14,7 @@ use tonic::Request;
 
 use crate::error::ReadError;
 use crate::freshness::Confirmations;
+use crate::housekeeping;
 use crate::leadership::Lead;
 use crate::peer::{Channels, Lane};
 use crate::types::OpenRaft;
@@ -45,8 +46,7 @@ pub(crate) struct Reader {
 
 /// Asks now and then, until `stop`.
 pub(crate) async fn confirm(reads: UnboundedSender<ReadCall>, stop: CancellationToken) {
-    let mut next = tokio::time::interval(CONFIRM_EVERY);
-    next.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut next = housekeeping::every(CONFIRM_EVERY);
     loop {
         tokio::select! {
             _ = next.tick() => {}

@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::convert;
 use crate::error::Error;
+use crate::housekeeping;
 use crate::types::{LogId, OpenRaft, Vote};
 
 /// What a node must have.
@@ -54,7 +55,7 @@ impl SeenPositions {
 
     /// Remembers what a leader knows: it goes with its lead.
     pub(crate) async fn watch(self, raft: OpenRaft, stop: CancellationToken) {
-        let mut look = tokio::time::interval(LOOK);
+        let mut look = housekeeping::every(LOOK);
         loop {
             tokio::select! {
                 _ = look.tick() => {}

@@ -10,6 +10,7 @@ use openraft::async_runtime::WatchReceiver;
 use tokio_util::sync::CancellationToken;
 
 use crate::contact::Contact;
+use crate::housekeeping;
 use crate::peer::Channels;
 use crate::types::OpenRaft;
 
@@ -45,7 +46,7 @@ pub(crate) async fn report_silence(
     recent: Duration,
     stop: CancellationToken,
 ) {
-    let mut look = tokio::time::interval(LOOK);
+    let mut look = housekeeping::every(LOOK);
     let mut known = BTreeMap::new();
     let mut stands_still = false;
     loop {

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::Error;
+use crate::housekeeping;
 use crate::peer::{Channels, hello};
 use crate::types::OpenRaft;
 
@@ -62,7 +63,7 @@ pub(crate) async fn watch_succession(
     fatal: Arc<watch::Sender<Option<Error>>>,
     stop: CancellationToken,
 ) {
-    let mut look = tokio::time::interval(LOOK);
+    let mut look = housekeeping::every(LOOK);
     loop {
         tokio::select! {
             _ = look.tick() => {}

@@ -10,9 +10,9 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, ServerState};
 use tokio::sync::Notify;
-use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
+use crate::housekeeping;
 use crate::options::RaftOptions;
 use crate::types::OpenRaft;
 
@@ -49,8 +49,7 @@ pub(crate) async fn keep_time(raft: OpenRaft, options: RaftOptions, handover: Ar
 /// On the leader: sends heartbeats, the first at once.
 async fn beat(raft: &OpenRaft, every: Duration) {
     raft.runtime_config().tick(false);
-    let mut due = tokio::time::interval(every);
-    due.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut due = housekeeping::every(every);
     loop {
         due.tick().await;
         if raft.trigger().heartbeat().await.is_err() {

@@ -186,7 +186,7 @@ async fn keep(figures: PrometheusHandle) {
             open.set(count as f64);
         }
         figures.run_upkeep();
-        tokio::time::sleep(LOOK).await;
+        muster_raft::next_tick(LOOK).await;
     }
 }
 

@@ -30,7 +30,7 @@ impl Uses {
     /// Writes them down for as long as it is polled.
     pub(crate) async fn keep(&self, raft: &Raft) {
         loop {
-            tokio::time::sleep(PERIOD).await;
+            muster_raft::next_tick(PERIOD).await;
             let ids: Vec<KeyId> = std::mem::take(&mut *self.0.lock()).into_iter().collect();
             if ids.is_empty() {
                 continue;

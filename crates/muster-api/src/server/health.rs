@@ -55,7 +55,7 @@ pub(crate) async fn follow(node: Node, reporter: HealthReporter, stopping: Cance
         }
         tokio::select! {
             changed = roles.changed() => if changed.is_err() { break },
-            () = tokio::time::sleep(LOOK) => {}
+            () = muster_raft::next_tick(LOOK) => {}
             () = stopping.cancelled() => break,
         }
     }

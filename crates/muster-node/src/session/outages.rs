@@ -41,7 +41,7 @@ impl Outages {
     /// Takes samples until it is dropped.
     pub(crate) async fn watch(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(SAMPLE_EVERY).await;
+            muster_raft::next_tick(SAMPLE_EVERY).await;
             self.sample();
         }
     }

@@ -27,7 +27,7 @@ pub(super) async fn run(parts: Parts, stop: CancellationToken) {
     loop {
         tokio::select! {
             news = changed.changed() => if news.is_err() { return },
-            () = tokio::time::sleep(LOOK) => {}
+            () = crate::next_tick(LOOK) => {}
             () = stop.cancelled() => return,
         }
         let me = parts.options.node;

@@ -51,7 +51,7 @@ pub(crate) async fn drive(api: WeakApi) {
     while let Some(api) = api.upgrade() {
         let pause = api.redrive_parts(&mut copies, &mut sortings).await;
         drop(api);
-        tokio::time::sleep(pause).await;
+        muster_raft::next_tick(pause).await;
     }
 }
 

@@ -62,7 +62,7 @@ pub(crate) async fn enforce(api: WeakApi) {
             tracing::warn!(%error, "could not enforce a history quota; retrying");
         }
         drop(api);
-        tokio::time::sleep(INTERVAL).await;
+        muster_raft::next_tick(INTERVAL).await;
     }
 }
 
