@@ -43,6 +43,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let public = out.join("public");
     std::fs::create_dir_all(&public)?;
     compiler.include_source_info(false);
+    std::fs::write(out.join("bare_descriptors.bin"), compiler.encode_file_descriptor_set())?;
     generator()
         .build_server(false)
         .build_transport(false)

@@ -1,7 +1,7 @@
 //! Serves one embedded file.
 
 use std::io::Write as _;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use axum::body::Body;
 use axum::http::response::Builder;
@@ -17,8 +17,8 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
 pub(crate) struct File {
     kind: &'static str,
     plain: Bytes,
-    /// Compressed once, when the node starts. Empty: that failed.
-    packed: Bytes,
+    /// The content in gzip format, compressed on first use. Empty if compression failed.
+    packed: OnceLock<Bytes>,
     /// Names the content: a browser that has it gets no second copy.
     tag: String,
 }
@@ -28,7 +28,7 @@ impl File {
         Arc::new(Self {
             kind,
             plain: Bytes::from_static(content),
-            packed: pack(content).unwrap_or_default(),
+            packed: OnceLock::new(),
             tag: blake3::hash(content).to_hex()[..16].to_owned(),
         })
     }
@@ -38,7 +38,8 @@ impl File {
             let mut values = asked.get_all(name).iter();
             values.any(|value| value.to_str().is_ok_and(|value| value.contains(part)))
         };
-        let packed = !self.packed.is_empty() && has(header::ACCEPT_ENCODING, "gzip");
+        let gzip = self.packed.get_or_init(|| pack(&self.plain).unwrap_or_default());
+        let packed = !gzip.is_empty() && has(header::ACCEPT_ENCODING, "gzip");
         let form = if packed { "gzip" } else { "plain" };
         let answer = Response::builder()
             .header(header::ETAG, format!("\"{}-{form}\"", self.tag))
@@ -55,7 +56,7 @@ impl File {
         let answer = answer.header(header::CONTENT_TYPE, self.kind);
         if packed {
             let answer = answer.header(header::CONTENT_ENCODING, "gzip");
-            return finish(answer, self.packed.clone().into());
+            return finish(answer, gzip.clone().into());
         }
         finish(answer, self.plain.clone().into())
     }

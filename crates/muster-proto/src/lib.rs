@@ -27,6 +27,10 @@ pub mod peer {
 #[cfg(feature = "server")]
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 
+/// [`DESCRIPTORS`] without comments and source locations, which take most of the memory once decoded.
+#[cfg(feature = "server")]
+pub const BARE_DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/bare_descriptors.bin"));
+
 /// Returns the size of an encoded message in bytes.
 pub fn encoded_len(message: &impl prost::Message) -> usize {
     message.encoded_len()

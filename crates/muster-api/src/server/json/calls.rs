@@ -42,7 +42,16 @@ pub(super) struct Call {
 
 impl Calls {
     pub(super) fn new() -> Result<Self, DescriptorError> {
-        let mut pool = DescriptorPool::decode(muster_proto::DESCRIPTORS)?;
+        Self::decode(muster_proto::BARE_DESCRIPTORS)
+    }
+
+    /// The same table with the comments of the `.proto` files, which only the OpenAPI description needs.
+    pub(super) fn with_comments() -> Result<Self, DescriptorError> {
+        Self::decode(muster_proto::DESCRIPTORS)
+    }
+
+    fn decode(descriptors: &[u8]) -> Result<Self, DescriptorError> {
+        let mut pool = DescriptorPool::decode(descriptors)?;
         pool.decode_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET)?;
         let public = pool.services().filter(|service| service.package_name() == PACKAGE);
         // Browsers and most HTTP clients cannot send a stream.

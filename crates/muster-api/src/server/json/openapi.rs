@@ -19,7 +19,8 @@ const ABOUT: &str = "To make a call, POST the request as JSON to the method's pa
 
 impl Calls {
     pub(super) fn openapi(&self) -> Answer {
-        let text = self.openapi.get_or_init(|| document(self).to_string());
+        let describe = || document(Self::with_comments().as_ref().unwrap_or(self)).to_string();
+        let text = self.openapi.get_or_init(describe);
         let mut answer = Response::new(Body::from(text.clone()));
         let kind = HeaderValue::from_static("application/json");
         answer.headers_mut().insert(header::CONTENT_TYPE, kind);
