@@ -8,6 +8,7 @@ use muster_failpoint::failpoint;
 use muster_raft::{AppliedEntry, ApplySink};
 use parking_lot::RwLock;
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 use crate::feed::{JobFeed, JobFeeds};
 use crate::mailbox::Mailbox;
@@ -19,7 +20,7 @@ use crate::sessions::SessionsMsg;
 use crate::traces::TraceQueue;
 use crate::watch::{JobChange, JobWatch, JobWatches};
 
-/// Hears every applied entry on the raft thread and passes on, per session and entry once, what concerns this node.
+/// Receives every applied entry and forwards the events that concern this node, in one delivery per session and entry.
 ///
 /// Made before Raft starts, as replay already speaks to it; see [`crate::Node::start`].
 #[derive(Debug, Default)]
@@ -31,6 +32,8 @@ pub struct NodeHub {
     links: RwLock<HashMap<SessionId, Arc<SharedSession>>>,
     watches: Arc<JobWatches>,
     feeds: Arc<JobFeeds>,
+    /// Cancelled when the watches are closed.
+    pub(crate) stopping: CancellationToken,
     payloads: OnceLock<PayloadSource>,
     traces: OnceLock<TraceQueue>,
     pub(crate) desk: SchedulerSignals,
@@ -97,6 +100,7 @@ impl NodeHub {
     pub(crate) fn stop_watches(&self) {
         self.watches.close();
         self.feeds.close();
+        self.stopping.cancel();
     }
 
     /// False when the node holds `max` sessions already.

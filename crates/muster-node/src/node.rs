@@ -13,6 +13,7 @@ use muster_raft::{ProposeError, Raft};
 use ractor::{Actor, ActorRef};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use crate::consensus::{SharedConsensus, read};
 use crate::context::Context;
@@ -159,6 +160,11 @@ impl Node {
     /// Watches a job. Watch first, read it then, so that nothing is missed between the two.
     pub fn watch_job(&self, job: JobId) -> JobWatch {
         self.inner.context.hub.watch_job(job)
+    }
+
+    /// A token that is cancelled when the node begins to shut down.
+    pub fn stopping(&self) -> CancellationToken {
+        self.inner.context.hub.stopping.child_token()
     }
 
     /// Follows the jobs of a tenant that a filter fits.

@@ -5,6 +5,7 @@ mod decoded_size;
 pub(crate) mod health;
 pub(crate) mod inbound;
 pub(crate) mod json;
+mod reflection;
 pub(crate) mod rpc_table;
 pub(crate) mod transport_errors;
 mod watch_endpoints;
@@ -14,7 +15,6 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::future::OptionFuture;
-use muster_core::JobId;
 use muster_net::{CANCELLED_MAX, NEVER, Port, ServerTls};
 use muster_node::Node;
 use muster_object_storage::Backups;
@@ -44,7 +44,6 @@ use muster_proto::v1::workflow_service_server::WorkflowServiceServer;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tonic::transport::server::Router;
 use tonic::transport::{self, Server};
@@ -148,10 +147,9 @@ struct Services {
 
 impl Services {
     fn new(node: Node, backups: Option<Backups>, options: ApiOptions) -> Result<Self, tonic_reflection::server::Error> {
-        let stopping = CancellationToken::new();
+        let stopping = node.stopping();
         let (reporter, health) = tonic_health::server::health_reporter();
         tokio::spawn(health::follow(node.clone(), reporter, stopping.clone()));
-        tokio::spawn(cancel_when_node_stops(node.clone(), stopping.clone()));
         let arriving = Permits::new(
             "bytes of calls that arrive",
             options.job_bytes_max,
@@ -186,9 +184,7 @@ impl Services {
                     .max_encoding_message_size(MESSAGE_BYTES_MAX)
             };
         }
-        let routes = Routes::new(health)
-            .add_service(reflection().build_v1()?)
-            .add_service(reflection().build_v1alpha()?)
+        let routes = reflection::add_to(Routes::new(health))
             .add_service(Reasoned(Metered::new(limit!(JobServiceServer), arriving, patience)))
             .add_service(Reasoned(limit!(WorkerServiceServer)))
             .add_service(Reasoned(limit!(QueueServiceServer)))
@@ -248,20 +244,6 @@ fn server(age_max: Option<Duration>) -> Server {
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(NEVER))
         .http2_max_pending_accept_reset_streams(Some(CANCELLED_MAX))
-}
-
-fn reflection() -> tonic_reflection::server::Builder<'static> {
-    tonic_reflection::server::Builder::configure()
-        .register_encoded_file_descriptor_set(muster_proto::DESCRIPTORS)
-        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-}
-
-/// A node ends all watches of jobs when it stops, also one of a job that there never is.
-async fn cancel_when_node_stops(node: Node, stopping: CancellationToken) {
-    let mut watch = node.watch_job(JobId(0));
-    drop(node);
-    while watch.next().await.is_some() {}
-    stopping.cancel();
 }
 
 #[cfg(test)]
