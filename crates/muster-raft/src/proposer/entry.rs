@@ -10,7 +10,7 @@ use openraft::raft::ClientWriteResult;
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::proposer::call::{Call, Group};
-use crate::proposer::{Proposed, Signal};
+use crate::proposer::{Proposed, Signal, linger};
 use crate::types::{Callback, CommandBytes, OpenRaft, TypeConfig};
 
 /// A proposed entry. Whatever happens to it, its calls come back to the proposer or get their replies: also when raft
@@ -18,6 +18,7 @@ use crate::types::{Callback, CommandBytes, OpenRaft, TypeConfig};
 struct InFlight {
     group: Option<Group>,
     data: Bytes,
+    items: usize,
     proposed: Proposed,
     signals: UnboundedSender<Signal>,
     begun: Instant,
@@ -40,7 +41,7 @@ impl InFlight {
                 metrics::histogram!("muster_proposal_seconds").record(self.begun.elapsed());
                 failpoint!("proposal.committed.before_answer");
                 group.answer(response.data.0);
-                Signal::EntryApplied
+                Signal::EntryApplied { items: self.items }
             }
             Err(ClientWriteError::ForwardToLeader(_)) => Signal::EntryReturned {
                 calls: taken_back(group),
@@ -116,10 +117,12 @@ pub(super) async fn propose(
             return true;
         }
     };
+    let items = linger::items(&batch.commands);
     proposed.lend(data.clone(), batch);
     let in_flight = InFlight {
         group: Some(group),
         data: data.clone(),
+        items,
         proposed: proposed.clone(),
         signals: signals.clone(),
         begun: Instant::now(),

@@ -1,14 +1,15 @@
 //! Proposes commands to the log.
 //!
-//! The leader encodes all waiting commands as one entry. There is no linger delay: the next batch forms while the
-//! current entry is synced. A follower forwards groups in the same way. A failed group is retried while its callers
-//! wait, which is safe because all commands are idempotent.
+//! The leader encodes all waiting commands as one entry. The next batch forms while the current entry is synced, and
+//! during a short wait for returning callers ([`linger`]). A follower forwards groups in the same way, without that wait.
+//! A failed group is retried while its callers wait, which is safe because all commands are idempotent.
 
 mod admission;
 mod call;
 mod capacity;
 mod entry;
 mod forward;
+mod linger;
 mod proposed;
 mod submit;
 mod waiting;
@@ -42,6 +43,7 @@ use crate::peer::Channels;
 use crate::proposer::call::Group;
 pub(crate) use crate::proposer::capacity::Capacity;
 use crate::proposer::forward::LeaderLink;
+use crate::proposer::linger::Linger;
 pub(crate) use crate::proposer::proposed::Proposed;
 use crate::proposer::waiting::Waiting;
 use crate::storage::AppliedState;
@@ -60,7 +62,7 @@ const SWEEP: Duration = Duration::from_millis(250);
 
 /// What becomes of things in flight.
 pub(crate) enum Signal {
-    EntryApplied,
+    EntryApplied { items: usize },
     EntryReturned { calls: Vec<Call> },
     LinkReplied { generation: u64, reply: wire::ProposeReply },
     LinkEnded { generation: u64 },
@@ -77,6 +79,9 @@ pub(crate) struct Proposer {
     waiting: Waiting,
     swept_at: Instant,
     entries_in_flight: usize,
+    linger: Linger,
+    /// Set while waiting calls are held back for more to arrive.
+    linger_until: Option<Instant>,
     link: Option<LeaderLink>,
     links_opened: u64,
     pause_until: Option<Instant>,
@@ -108,6 +113,8 @@ impl Proposer {
             waiting: Waiting::default(),
             swept_at: Instant::now(),
             entries_in_flight: 0,
+            linger: Linger::default(),
+            linger_until: None,
             link: None,
             links_opened: 0,
             pause_until: None,
@@ -130,7 +137,7 @@ impl Proposer {
             if !self.advance().await {
                 return;
             }
-            let nap = self.pause_until.unwrap_or(self.swept_at + SWEEP);
+            let nap = self.pause_until.or(self.linger_until).unwrap_or(self.swept_at + SWEEP);
             let napping = self.pause_until.is_some() || !self.waiting.is_empty();
             tokio::select! {
                 biased;
@@ -172,6 +179,7 @@ impl Proposer {
             call.refuse(full);
             return;
         }
+        self.linger.on_arrived(linger::items(&call.commands));
         self.waiting.push(call);
     }
 
@@ -197,6 +205,7 @@ impl Proposer {
 
     /// Sends on as much as may be in flight. False: raft has stopped.
     async fn advance(&mut self) -> bool {
+        self.linger_until = None;
         if self.pause_until.is_some_and(|until| until > Instant::now()) {
             return true;
         }
@@ -212,6 +221,10 @@ impl Proposer {
                     self.pause();
                     return true;
                 }
+                self.linger_until = self.linger.wait_until(Instant::now());
+                if self.linger_until.is_some() {
+                    return true;
+                }
                 while self.room(
                     self.entries_in_flight,
                     SMALL_IN_FLIGHT,
@@ -221,6 +234,7 @@ impl Proposer {
                     let stamp = self.clock.stamp();
                     let Some(group) = self.gather(None) else { break };
                     self.entries_in_flight += 1;
+                    self.linger.on_proposed();
                     let limit = self.capacity.memory.now().limit;
                     let memory = self.state.lock().core.memory_budget_for_entry(limit);
                     if !entry::propose(&self.raft, group, stamp, memory, &self.proposed, &self.signals.0).await {
@@ -336,9 +350,11 @@ impl Proposer {
 
     fn handle(&mut self, signal: Signal) {
         match signal {
-            Signal::EntryApplied => {
+            Signal::EntryApplied { items } => {
+                let now = Instant::now();
                 self.entries_in_flight -= 1;
-                self.applied_at = Some(Instant::now());
+                self.applied_at = Some(now);
+                self.linger.on_applied(items, now);
             }
             Signal::EntryReturned { calls } => {
                 self.entries_in_flight -= 1;

@@ -1,0 +1,125 @@
+//! Decides whether the leader briefly waits for more commands before it proposes an entry.
+//!
+//! Busy producers and workers send their next commands as soon as they receive a response, but not all at the same moment.
+//! Waiting for them puts their commands into one entry instead of several. The leader waits only for as many jobs and
+//! reports as it has just answered, so a single caller never waits. If they do not arrive, the load is not a closed loop,
+//! and the leader stops waiting for a while.
+
+use std::time::Duration;
+
+use muster_core::Command;
+use tokio::time::Instant;
+
+/// The longest wait after an entry is applied. Tokio rounds it up by as much as another millisecond.
+const WAIT_MAX: Duration = Duration::from_millis(1);
+/// The leader waits only after an entry with at least this many items.
+const ITEMS_MIN: usize = 4;
+/// With this many items, the fixed cost of an entry no longer matters.
+const ITEMS_ENOUGH: usize = 256;
+/// The most entries without a wait after a wait has timed out.
+const SKIPPED_MAX: u32 = 256;
+
+/// The number of jobs and reports in the commands. Any other command counts as one item.
+pub(super) fn items(commands: &[Command]) -> usize {
+    let count = |command: &Command| match command {
+        Command::Report { results, .. } => results.len(),
+        other => other.new_jobs().len(),
+    };
+    commands.iter().map(|command| count(command).max(1)).sum()
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Linger {
+    /// Items that have arrived since the last entry was proposed.
+    arrived: usize,
+    /// Items whose callers have received a response and have not returned yet.
+    expected: usize,
+    /// The end of the current wait.
+    deadline: Option<Instant>,
+    /// Entries that are still to be applied before the next wait.
+    skip: u32,
+    /// The value of `skip` after the last timeout. It doubles with each timeout and halves with each success.
+    backoff: u32,
+}
+
+impl Linger {
+    pub(super) fn on_arrived(&mut self, items: usize) {
+        self.arrived = self.arrived.saturating_add(items);
+        self.expected = self.expected.saturating_sub(items);
+        if self.expected == 0 && self.deadline.take().is_some() {
+            self.backoff /= 2;
+        }
+    }
+
+    pub(super) fn on_proposed(&mut self) {
+        self.arrived = 0;
+    }
+
+    pub(super) fn on_applied(&mut self, items: usize, now: Instant) {
+        if self.skip > 0 {
+            self.skip -= 1;
+        } else if (ITEMS_MIN..ITEMS_ENOUGH).contains(&items) {
+            // The last eighth of the callers is not worth waiting for.
+            self.expected += items - items / 8;
+            self.deadline = Some(now + WAIT_MAX);
+        }
+    }
+
+    /// The time until which the next entry should wait, or `None` to propose it now.
+    pub(super) fn wait_until(&mut self, now: Instant) -> Option<Instant> {
+        let deadline = self.deadline?;
+        if now >= deadline {
+            self.backoff = (self.backoff * 2).clamp(1, SKIPPED_MAX);
+            self.skip = self.backoff;
+        } else if self.arrived < ITEMS_ENOUGH {
+            return Some(deadline);
+        }
+        (self.expected, self.deadline) = (0, None);
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn single_caller_never_waits() {
+        let (mut linger, now) = (Linger::default(), Instant::now());
+        linger.on_applied(1, now);
+        assert_eq!(linger.wait_until(now), None);
+    }
+
+    #[test]
+    fn leader_waits_until_most_answered_callers_have_returned() {
+        let (mut linger, now) = (Linger::default(), Instant::now());
+        linger.on_applied(64, now);
+        linger.on_arrived(40);
+        assert_eq!(linger.wait_until(now), Some(now + WAIT_MAX));
+        linger.on_arrived(16);
+        assert_eq!(linger.wait_until(now), None);
+    }
+
+    #[test]
+    fn large_entry_is_proposed_without_waiting() {
+        let (mut linger, now) = (Linger::default(), Instant::now());
+        linger.on_arrived(ITEMS_ENOUGH);
+        linger.on_applied(64, now);
+        assert_eq!(linger.wait_until(now), None);
+    }
+
+    #[test]
+    fn waits_become_rare_when_callers_do_not_return() {
+        let (mut linger, mut now) = (Linger::default(), Instant::now());
+        let mut waited = Vec::new();
+        for entry in 0..40 {
+            linger.on_applied(64, now);
+            if let Some(deadline) = linger.wait_until(now) {
+                waited.push(entry);
+                now = deadline;
+                assert_eq!(linger.wait_until(now), None);
+            }
+        }
+        assert_eq!(waited, [0, 2, 5, 10, 19, 36]);
+    }
+}
