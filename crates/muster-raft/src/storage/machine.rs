@@ -31,6 +31,9 @@ use crate::types::{LeaderId, LogId, Replies, SnapshotMeta, StoredMembership, Typ
 
 /// A long replay gives way to heartbeats after this long.
 const TURN: Duration = Duration::from_millis(2);
+/// Larger entries are applied on a blocking thread, so that the Raft thread can replicate the next entry meanwhile. For
+/// smaller entries, the two context switches would cost more than that gains.
+const INLINE_BYTES_MAX: usize = 32 << 10;
 
 /// Where those who wait for it hear what was applied.
 pub(crate) struct Watches {
@@ -44,21 +47,10 @@ pub(crate) struct Watches {
     pub(crate) changed: watch::Sender<u64>,
 }
 
-/// Applies entries to the core and tells everyone who waits for it.
+/// Applies entries to the core and notifies everyone who waits for them. Cheap to clone.
+#[derive(Clone)]
 pub(crate) struct Machine {
-    state: Arc<Mutex<AppliedState>>,
-    store: Store,
-    checkpointer: CheckpointWriter,
-    sink: Arc<dyn ApplySink>,
-    watches: Watches,
-    clock: Arc<ReplicatedClock>,
-    proposed: Proposed,
-    memory: Memory,
-    book: StateHashes,
-    /// This node, and the highest feature level it understands.
-    node: NodeId,
-    level_max: u32,
-    fatal: Arc<watch::Sender<Option<Error>>>,
+    parts: Arc<MachineParts>,
     /// How long an entry waited for the state, and how long until it was applied.
     waited: Histogram,
     applied: Histogram,
@@ -75,6 +67,7 @@ pub(crate) struct MachineParts {
     pub(crate) proposed: Proposed,
     pub(crate) memory: Memory,
     pub(crate) book: StateHashes,
+    /// This node, and the highest feature level that it supports.
     pub(crate) node: NodeId,
     pub(crate) level_max: u32,
     pub(crate) fatal: Arc<watch::Sender<Option<Error>>>,
@@ -82,33 +75,8 @@ pub(crate) struct MachineParts {
 
 impl Machine {
     pub(crate) fn new(parts: MachineParts) -> Self {
-        let MachineParts {
-            state,
-            store,
-            checkpointer,
-            sink,
-            watches,
-            clock,
-            proposed,
-            memory,
-            book,
-            node,
-            level_max,
-            fatal,
-        } = parts;
         let machine = Self {
-            state,
-            store,
-            checkpointer,
-            sink,
-            watches,
-            clock,
-            proposed,
-            memory,
-            book,
-            node,
-            level_max,
-            fatal,
+            parts: Arc::new(parts),
             waited: metrics::histogram!("muster_apply_wait_seconds"),
             applied: metrics::histogram!("muster_apply_seconds"),
         };
@@ -118,33 +86,33 @@ impl Machine {
 
     fn publish(&self) {
         let (last, now, offset) = {
-            let state = self.state.lock();
-            self.memory.set_used(state.core.memory());
+            let state = self.parts.state.lock();
+            self.parts.memory.set_used(state.core.memory());
             (state.last, state.core.meta().now, state.core.clock_offset())
         };
         if let Some(last) = last {
-            self.clock.saw(now, offset);
+            self.parts.clock.saw(now, offset);
             self.announce(last);
         }
     }
 
     fn announce(&self, last: LogId) {
-        self.watches.lead.send_if_modified(|lead| {
+        self.parts.watches.lead.send_if_modified(|lead| {
             let changed = *lead != Some(last.leader_id);
             if changed {
-                self.watches.term_start.store(last.index, Ordering::Relaxed);
+                self.parts.watches.term_start.store(last.index, Ordering::Relaxed);
             }
             *lead = Some(last.leader_id);
             changed
         });
-        self.watches.applied.send_replace(last.index);
+        self.parts.watches.applied.send_replace(last.index);
     }
 
     /// An entry that this program does not understand ends it before anything of it is applied.
     fn refuse(&self, error: Error) -> io::Error {
-        tracing::error!(node = self.node, %error, "fatal error; the process must exit");
+        tracing::error!(node = self.parts.node, %error, "fatal error; the process must exit");
         let reason = error.to_string();
-        self.fatal.send_if_modified(|fatal| {
+        self.parts.fatal.send_if_modified(|fatal| {
             let first = fatal.is_none();
             fatal.get_or_insert(error);
             first
@@ -154,18 +122,18 @@ impl Machine {
 
     /// Before a level comes into force here, the directory says so: an older program must not open it any more.
     async fn prepare_level(&self, index: LogIndex, level: u32) -> io::Result<()> {
-        if level > self.level_max {
+        if level > self.parts.level_max {
             return Err(self.refuse(Error::LevelTooHigh {
-                node: self.node,
+                node: self.parts.node,
                 index,
                 needed: level,
-                newest: self.level_max,
+                newest: self.parts.level_max,
             }));
         }
-        let store = self.store.clone();
+        let store = self.parts.store.clone();
         let raised = blocking(move || store.raise_level(level)).await;
         raised.map_err(io::Error::other)?.map_err(io::Error::other)?;
-        tracing::info!(node = self.node, index, level, "feature level activated");
+        tracing::info!(node = self.parts.node, index, level, "feature level activated");
         Ok(())
     }
 
@@ -174,11 +142,12 @@ impl Machine {
         let id = entry.id;
         // The commands are gone once applied.
         let witnessed = self
+            .parts
             .sink
             .witness()
             .map(|witness| (witness, data, entry.commands().to_vec()));
         let begun = Instant::now();
-        let mut state = self.state.lock();
+        let mut state = self.parts.state.lock();
         self.waited.record(begun.elapsed());
         let ended = state.ended.len();
         let outcome = state.apply(entry)?;
@@ -192,25 +161,25 @@ impl Machine {
                 core: &state.core,
             });
         }
-        self.store.state().note_time(state.core.history_time());
+        self.parts.store.state().note_time(state.core.history_time());
         for row in &state.ended[ended..] {
             // Under the lock: a reader finds the job in the core or in the history, never in neither.
-            self.store.state().note_ended(row.clone());
+            self.parts.store.state().note_ended(row.clone());
         }
         for event in &outcome.events {
             match event {
-                Event::HistoryRemoved(removal) => self.store.state().note_removal(removal.clone()),
-                Event::Audited(record) => self.store.state().note_audited(record.clone()),
+                Event::HistoryRemoved(removal) => self.parts.store.state().note_removal(removal.clone()),
+                Event::Audited(record) => self.parts.store.state().note_audited(record.clone()),
                 _ => {}
             }
         }
-        self.book.applied(id.index, comparable(&state.core));
-        self.memory.set_used(state.core.memory());
+        self.parts.book.applied(id.index, comparable(&state.core));
+        self.parts.memory.set_used(state.core.memory());
         let applied = AppliedEntry {
             index: id.index,
             now: state.core.meta().now,
             events: outcome.events,
-            accepted: if self.sink.follows_jobs() {
+            accepted: if self.parts.sink.follows_jobs() {
                 accepted(&outcome.replies)
             } else {
                 Vec::new()
@@ -220,14 +189,14 @@ impl Machine {
         let offset = state.core.clock_offset();
         drop(state);
         self.applied.record(begun.elapsed());
-        self.clock.saw(applied.now, offset);
+        self.parts.clock.saw(applied.now, offset);
         failpoint!("apply.entry.before_announce");
         self.announce(id);
         let about_nodes = |event: &Event| matches!(event, Event::NodeChanged { .. } | Event::MembershipChange);
         if applied.events.iter().any(about_nodes) {
-            self.watches.changed.send_modify(|count| *count += 1);
+            self.parts.watches.changed.send_modify(|count| *count += 1);
         }
-        self.sink.applied(&applied);
+        self.parts.sink.applied(&applied);
         Ok(outcome.replies)
     }
 }
@@ -253,7 +222,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
     type SnapshotBuilder = Builder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
-        let state = self.state.lock();
+        let state = self.parts.state.lock();
         Ok((state.last, state.membership.clone()))
     }
 
@@ -269,10 +238,10 @@ impl RaftStateMachine<TypeConfig> for Machine {
                 EntryPayload::Blank | EntryPayload::Membership(_) => Bytes::new(),
             };
             // Its caller waits on this node, so it was proposed here. Otherwise the proposer may want the commands back.
-            let lent = responder.as_ref().and_then(|_| self.proposed.take(&data));
+            let lent = responder.as_ref().and_then(|_| self.parts.proposed.take(&data));
             let entry = Decoded::new(entry, lent).map_err(|error| {
                 self.refuse(Error::NotUnderstood {
-                    node: self.node,
+                    node: self.parts.node,
                     index,
                     detail: error.to_string(),
                 })
@@ -281,7 +250,13 @@ impl RaftStateMachine<TypeConfig> for Machine {
                 self.prepare_level(index, level).await?;
             }
             failpoint!("apply.entry.before", io::Error::from);
-            let replies = self.apply_entry(entry, data)?;
+            let replies = if data.len() > INLINE_BYTES_MAX {
+                let machine = self.clone();
+                let applied = blocking(move || machine.apply_entry(entry, data)).await;
+                applied.map_err(io::Error::other)??
+            } else {
+                self.apply_entry(entry, data)?
+            };
             failpoint!("apply.entry.after", io::Error::from);
             if let Some(responder) = responder {
                 responder.send(Replies(replies));
@@ -296,17 +271,17 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
-        Builder(self.checkpointer.clone())
+        Builder(self.parts.checkpointer.clone())
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> Result<(), io::Error> {
-        let current = self.state.lock().last;
+        let current = self.parts.state.lock().last;
         if current.is_some() && current >= meta.last_log_id {
             return Ok(());
         }
         failpoint!("snapshot.install.before", io::Error::from);
-        let (checkpointer, node, level_max) = (self.checkpointer.clone(), self.node, self.level_max);
-        let jobs_memory = self.memory.own();
+        let (checkpointer, node, level_max) = (self.parts.checkpointer.clone(), self.parts.node, self.parts.level_max);
+        let jobs_memory = self.parts.memory.own();
         let installed = blocking(move || checkpointer.install(&snapshot, node, level_max, jobs_memory)).await;
         installed.map_err(io::Error::other)?.map_err(|error| match error {
             Error::LevelTooHigh { .. } => self.refuse(error),
@@ -314,15 +289,15 @@ impl RaftStateMachine<TypeConfig> for Machine {
         })?;
         failpoint!("snapshot.install.before_announce", io::Error::from);
         self.publish();
-        self.watches.changed.send_modify(|count| *count += 1);
-        self.sink.restored();
+        self.parts.watches.changed.send_modify(|count| *count += 1);
+        self.parts.sink.restored();
         Ok(())
     }
 
     /// Asked for at the start and for each transfer. A member that lags needs what was purged, and no more.
     async fn get_current_snapshot(&mut self) -> Result<Option<StateSnapshot>, io::Error> {
         failpoint!("snapshot.current.before", io::Error::from);
-        let store = self.store.clone();
+        let store = self.parts.store.clone();
         let found = blocking(move || {
             let purged = store.log().bounds().purged.map_or(0, |purged| purged.index);
             store.state().snapshot_with(purged)
