@@ -290,6 +290,10 @@ impl ApplySink for NodeHub {
         !self.feeds.is_idle()
     }
 
+    fn has_listeners(&self) -> bool {
+        !self.links.read().is_empty() || !self.watches.is_idle() || !self.feeds.is_idle()
+    }
+
     fn vouched(&self, _from: NodeId, sessions: &[SessionId]) {
         self.scheduler.cast(SchedulerMsg::Vouched(sessions.to_vec()));
     }

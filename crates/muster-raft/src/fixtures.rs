@@ -117,7 +117,10 @@ fn messages_between_nodes_are_read_and_written_alike() {
         wire::append_reply::Result::HigherVote(higher),
     ];
     for (name, result) in ["matched", "conflict", "higher-vote"].into_iter().zip(results) {
-        let reply = wire::AppendReply { result: Some(result) };
+        let reply = wire::AppendReply {
+            result: Some(result),
+            may_delay: false,
+        };
         message(&format!("message-append-reply-{name}-1"), &reply);
     }
     message(

@@ -176,6 +176,7 @@ impl Raft {
         mut commands: Vec<Command>,
         deadline: Instant,
     ) -> Result<Vec<Reply>, ProposeError> {
+        self.0.parts.clients.record_call();
         if let Some(hooks) = &self.0.options.test_hooks {
             for command in &mut commands {
                 hooks.interceptor.intercept(self, command, deadline).await?;
@@ -191,6 +192,7 @@ impl Raft {
 
     /// Proposes commands that have nothing to do with each other. What befalls one befalls no other.
     pub async fn propose_each(&self, commands: Vec<Command>, deadline: Instant) -> Vec<Result<Reply, ProposeError>> {
+        self.0.parts.clients.record_call();
         self.0.parts.submitter.submit_each(commands, deadline).await
     }
 
@@ -206,6 +208,7 @@ impl Raft {
 
     /// After this, [`Raft::read`] on this node sees all that was acknowledged anywhere before the call.
     pub async fn linearize(&self, deadline: Instant) -> Result<(), ReadError> {
+        self.0.parts.clients.record_call();
         let (reply, answer) = oneshot::channel();
         let call = ReadCall {
             deadline,

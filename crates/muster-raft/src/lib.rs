@@ -32,6 +32,7 @@ mod housekeeping;
 mod join;
 mod leadership;
 mod level;
+mod local_clients;
 mod membership;
 mod memory;
 mod node;

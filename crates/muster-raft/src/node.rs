@@ -38,11 +38,12 @@ use crate::freshness::Confirmations;
 use crate::gauges::Figures;
 use crate::leadership::{Lead, watch_leadership};
 use crate::level::NewCluster;
+use crate::local_clients::LocalClients;
 use crate::membership::{self, Membership};
 use crate::memory::Memory;
 use crate::options::RaftOptions;
 use crate::peer::{
-    Channels, Guard, Lane, MESSAGE_BYTES_MAX, Network, PeerServer, Running, SILENCE, WINDOW, session_out,
+    Channels, Guard, Lane, MESSAGE_BYTES_MAX, Network, PeerServer, Running, SILENCE, Spare, WINDOW, session_out,
 };
 use crate::proposer::{Call, Capacity, Proposed, Proposer, Submitter};
 use crate::reads::{ReadCall, Reader, confirm};
@@ -69,6 +70,7 @@ pub(crate) struct Started {
     pub(crate) state: Arc<Mutex<AppliedState>>,
     pub(crate) checkpointer: CheckpointWriter,
     pub(crate) submitter: Submitter,
+    pub(crate) clients: LocalClients,
     pub(crate) reads: mpsc::UnboundedSender<ReadCall>,
     pub(crate) vouches: mpsc::Sender<RenewSessionsCall>,
     pub(crate) applied: watch::Receiver<LogIndex>,
@@ -238,6 +240,7 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
     let network = Network {
         channels: channels.clone(),
         store: store.clone(),
+        spare: Spare::default(),
     };
     let raft = OpenRaft::new(options.node, config, network, log, machine).await;
     let raft = raft.map_err(|err| Error::Raft(err.to_string()))?;
@@ -276,6 +279,7 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
     membership::spawn(&parts, &stop);
     let handover = Arc::new(Notify::new());
     tokio::spawn(keep_time(raft.clone(), options.clone(), handover.clone(), stop.clone()));
+    let clients = LocalClients::new(sink.clone());
     let running = Running {
         cluster,
         membership: parts.clone(),
@@ -283,6 +287,7 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
         calls,
         reads: reads.clone(),
         admission: submitter.admission.clone(),
+        clients: clients.clone(),
         sink: sink.clone(),
         lead: lead.subscribe(),
         role: role.subscribe(),
@@ -298,6 +303,7 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
         state: state.clone(),
         checkpointer,
         submitter: submitter.clone(),
+        clients,
         reads,
         vouches,
         applied: applied.subscribe(),

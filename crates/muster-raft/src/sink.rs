@@ -18,7 +18,7 @@ pub struct AppliedEntry {
     pub next_due: Option<Timestamp>,
 }
 
-/// Implemented by the shell. Called on the raft thread, in log order; must not block.
+/// Implemented by the shell. Called for one entry at a time, in log order; must not block.
 pub trait ApplySink: Send + Sync + 'static {
     /// An entry was applied on this node. Entries replayed at start are announced as well.
     fn applied(&self, applied: &AppliedEntry);
@@ -28,6 +28,10 @@ pub trait ApplySink: Send + Sync + 'static {
     fn vouched(&self, from: NodeId, sessions: &[SessionId]);
     /// Whether somebody follows jobs, and is to hear of those that are accepted. Default: nobody.
     fn follows_jobs(&self) -> bool {
+        false
+    }
+    /// Whether a worker or a watcher on this node is waiting for applied entries. Default: false.
+    fn has_listeners(&self) -> bool {
         false
     }
     /// Who is to see every entry whole. Default: nobody, and entries cost nothing more.

@@ -1,11 +1,13 @@
 //! Sends Raft messages to peers.
 
 use std::future::Future;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use futures::{Stream, StreamExt, stream};
+use futures::{Stream, StreamExt, TryStreamExt, stream};
 use muster_core::NodeId;
 use muster_failpoint::{Injected, failpoint};
 use muster_proto::peer as wire;
@@ -26,6 +28,7 @@ use tonic::{Code, Request, Status, Streaming};
 use crate::blocking::blocking;
 use crate::convert;
 use crate::peer::channels::{BadAddress, Channels, Client, Lane};
+use crate::peer::pacing::{Pacer, Spare};
 use crate::peer::transfer::parts;
 use crate::storage::{SnapshotData, StateSnapshot};
 use crate::types::{Address, LogId, TypeConfig, Vote};
@@ -40,6 +43,7 @@ const DEADLINE_MIN: Duration = Duration::from_millis(300);
 pub(crate) struct Network {
     pub(crate) channels: Channels,
     pub(crate) store: Store,
+    pub(crate) spare: Spare,
 }
 
 impl Network {
@@ -47,6 +51,7 @@ impl Network {
         Peer {
             channels: self.channels.clone(),
             store: self.store.clone(),
+            spare: self.spare.clone(),
             target,
             node: node.clone(),
             lane,
@@ -75,6 +80,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 pub(crate) struct Peer {
     channels: Channels,
     store: Store,
+    spare: Spare,
     target: NodeId,
     node: Address,
     lane: Lane,
@@ -307,7 +313,15 @@ impl NetStreamAppend<TypeConfig> for Peer {
                 let result = self.beat(client, first).await?;
                 return Ok(stream::iter([Ok(result)]).boxed());
             }
-            let replies = open(client, stream::iter([first]).chain(requests)).await?;
+            let (channels, may_delay) = (self.channels.clone(), Arc::<AtomicBool>::default());
+            let pacer = Pacer {
+                follower: self.target,
+                may_delay: may_delay.clone(),
+                spare: self.spare.clone(),
+                followers: move || channels.other_members(),
+            };
+            let replies = open(client, stream::iter([first]).chain(pacer.pace(requests))).await?;
+            let replies = replies.inspect_ok(move |reply| may_delay.store(reply.may_delay, Ordering::Relaxed));
             Ok(replies.map(answered).boxed())
         })
     }

@@ -26,6 +26,7 @@ use crate::convert::{self, Malformed};
 use crate::enrol;
 use crate::facts::Facts;
 use crate::leadership::Lead;
+use crate::local_clients::LocalClients;
 use crate::membership;
 use crate::peer::transfer;
 use crate::peer::{Caller, GROUP, MemberStatus, forwarded, joins};
@@ -50,6 +51,7 @@ pub(crate) struct Running {
     pub(crate) reads: UnboundedSender<ReadCall>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) sink: Arc<dyn ApplySink>,
+    pub(crate) clients: LocalClients,
     pub(crate) lead: watch::Receiver<Lead>,
     pub(crate) role: watch::Receiver<Role>,
     pub(crate) membership: membership::Parts,
@@ -199,7 +201,7 @@ fn vote_reply(response: VoteResponse<TypeConfig>) -> Response<wire::VoteReply> {
 
 type Appended = Result<Result<Option<LogId>, StreamAppendError<TypeConfig>>, Fatal<TypeConfig>>;
 
-fn append_reply(appended: Appended) -> Result<wire::AppendReply, Status> {
+fn append_reply(appended: Appended, may_delay: bool) -> Result<wire::AppendReply, Status> {
     use wire::append_reply::{Matched, Result as Wire};
     let result = match appended.map_err(stopped)? {
         Ok(log_id) => Wire::Matched(Matched {
@@ -208,7 +210,10 @@ fn append_reply(appended: Appended) -> Result<wire::AppendReply, Status> {
         Err(StreamAppendError::Conflict(log_id)) => Wire::Conflict(convert::log_id_out(log_id)),
         Err(StreamAppendError::HigherVote(vote)) => Wire::HigherVote(convert::vote_out(vote)),
     };
-    Ok(wire::AppendReply { result: Some(result) })
+    Ok(wire::AppendReply {
+        result: Some(result),
+        may_delay,
+    })
 }
 
 fn append_request(request: wire::AppendRequest) -> Result<AppendEntriesRequest<TypeConfig>, Malformed> {
@@ -386,9 +391,10 @@ impl Peer for PeerServer {
             room: Arc::new(move || store.room()),
         };
         let requests = checked(request.into_inner(), check, refusal.clone());
-        let replies = running.raft.stream_append(requests).map(|appended| {
+        let clients = running.clients.clone();
+        let replies = running.raft.stream_append(requests).map(move |appended| {
             failpoint!("peer.append.before_answer", stopped);
-            append_reply(appended)
+            append_reply(appended, !clients.are_present())
         });
         let end = futures::stream::once(async move { refusal.lock().take() });
         let end = end.filter_map(|status| async move { status.map(Err) });
