@@ -43,7 +43,7 @@ use crate::membership::{self, Membership};
 use crate::memory::Memory;
 use crate::options::RaftOptions;
 use crate::peer::{
-    Channels, Guard, Lane, MESSAGE_BYTES_MAX, Network, PeerServer, Running, SILENCE, Spare, WINDOW, session_out,
+    Channels, Followers, Guard, Lane, MESSAGE_BYTES_MAX, Network, PeerServer, Running, SILENCE, WINDOW, session_out,
 };
 use crate::proposer::{Call, Capacity, Proposed, Proposer, Submitter};
 use crate::reads::{ReadCall, Reader, confirm};
@@ -240,7 +240,7 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
     let network = Network {
         channels: channels.clone(),
         store: store.clone(),
-        spare: Spare::default(),
+        followers: Followers::default(),
     };
     let raft = OpenRaft::new(options.node, config, network, log, machine).await;
     let raft = raft.map_err(|err| Error::Raft(err.to_string()))?;

@@ -161,12 +161,6 @@ impl Channels {
         members.keys().chain(other).copied().collect()
     }
 
-    /// The current members except this node, in ascending order.
-    pub(crate) fn other_members(&self) -> Vec<NodeId> {
-        let members = self.0.members.read();
-        members.keys().copied().filter(|id| *id != self.0.node).collect()
-    }
-
     /// Sets the cluster that all messages name; once.
     pub(crate) fn bind(&self, cluster: u128) {
         let _already = self.0.cluster.set(cluster);

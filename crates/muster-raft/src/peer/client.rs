@@ -1,8 +1,6 @@
 //! Sends Raft messages to peers.
 
 use std::future::Future;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -28,7 +26,7 @@ use tonic::{Code, Request, Status, Streaming};
 use crate::blocking::blocking;
 use crate::convert;
 use crate::peer::channels::{BadAddress, Channels, Client, Lane};
-use crate::peer::pacing::{Pacer, Spare};
+use crate::peer::pacing::{Followers, Pacer};
 use crate::peer::transfer::parts;
 use crate::storage::{SnapshotData, StateSnapshot};
 use crate::types::{Address, LogId, TypeConfig, Vote};
@@ -43,7 +41,7 @@ const DEADLINE_MIN: Duration = Duration::from_millis(300);
 pub(crate) struct Network {
     pub(crate) channels: Channels,
     pub(crate) store: Store,
-    pub(crate) spare: Spare,
+    pub(crate) followers: Followers,
 }
 
 impl Network {
@@ -51,7 +49,7 @@ impl Network {
         Peer {
             channels: self.channels.clone(),
             store: self.store.clone(),
-            spare: self.spare.clone(),
+            followers: self.followers.clone(),
             target,
             node: node.clone(),
             lane,
@@ -80,7 +78,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 pub(crate) struct Peer {
     channels: Channels,
     store: Store,
-    spare: Spare,
+    followers: Followers,
     target: NodeId,
     node: Address,
     lane: Lane,
@@ -313,15 +311,9 @@ impl NetStreamAppend<TypeConfig> for Peer {
                 let result = self.beat(client, first).await?;
                 return Ok(stream::iter([Ok(result)]).boxed());
             }
-            let (channels, may_delay) = (self.channels.clone(), Arc::<AtomicBool>::default());
-            let pacer = Pacer {
-                follower: self.target,
-                may_delay: may_delay.clone(),
-                spare: self.spare.clone(),
-                followers: move || channels.other_members(),
-            };
-            let replies = open(client, stream::iter([first]).chain(pacer.pace(requests))).await?;
-            let replies = replies.inspect_ok(move |reply| may_delay.store(reply.may_delay, Ordering::Relaxed));
+            let pacer = Pacer::new(self.target, self.followers.clone());
+            let replies = open(client, stream::iter([first]).chain(pacer.clone().pace(requests))).await?;
+            let replies = replies.inspect_ok(move |reply| pacer.on_reply(reply));
             Ok(replies.map(answered).boxed())
         })
     }

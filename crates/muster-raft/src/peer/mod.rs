@@ -20,7 +20,7 @@ pub(crate) use client::Network;
 pub(crate) use guard::{Caller, Guard};
 pub(crate) use hello::{ASK, Hello, MemberStatus, hello};
 pub(crate) use joins::{ask_hand_over, ask_progress, own_progress};
-pub(crate) use pacing::Spare;
+pub(crate) use pacing::Followers;
 pub(crate) use server::{PeerServer, Running, session_out};
 
 /// Largest message between nodes: one entry with the largest command, and some room.
