@@ -7,7 +7,7 @@ use muster_core::Timestamp;
 /// No time.
 const NEVER: u64 = u64::MAX;
 
-/// Written by the raft thread for each entry, read by the scheduler when it wakes.
+/// Written for each applied entry, and read by the scheduler when it wakes.
 #[derive(Debug)]
 pub(crate) struct SchedulerSignals {
     now: AtomicU64,

@@ -2,8 +2,8 @@
 //!
 //! Busy producers and workers send their next commands as soon as they receive a response, but not all at the same moment.
 //! Waiting for them puts their commands into one entry instead of several. The leader waits only for as many jobs and
-//! reports as it has just answered, so a single caller never waits. If they do not arrive, the load is not a closed loop,
-//! and the leader stops waiting for a while.
+//! reports as it has just answered, and never after an entry with a single job. If they do not arrive, the load is not a
+//! closed loop, and the leader stops waiting for a while.
 
 use std::time::Duration;
 
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn single_caller_never_waits() {
+    fn no_wait_follows_a_single_job() {
         let (mut linger, now) = (Linger::default(), Instant::now());
         linger.on_applied(1, now);
         assert_eq!(linger.wait_until(now), None);

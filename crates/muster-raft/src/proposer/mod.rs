@@ -17,7 +17,7 @@ mod waiting;
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_core::NodeId;
+use muster_core::{MemoryBudget, NodeId};
 use muster_failpoint::failpoint;
 use muster_proto::peer as wire;
 use parking_lot::Mutex;
@@ -89,6 +89,7 @@ pub(crate) struct Proposer {
     state: Arc<Mutex<AppliedState>>,
     proposed: Proposed,
     capacity: Capacity,
+    last_budget: Option<MemoryBudget>,
     /// When an entry of this leader was last applied.
     applied_at: Option<Instant>,
     /// When another leader was last heard.
@@ -122,6 +123,7 @@ impl Proposer {
             state: node.state.clone(),
             proposed: node.proposed.clone(),
             capacity,
+            last_budget: None,
             applied_at: None,
             contact: node.membership.contact.clone(),
         }
@@ -233,10 +235,9 @@ impl Proposer {
                     // Taken before the deadlines are checked, so that no call is stamped after its deadline even if the process is paused.
                     let stamp = self.clock.stamp();
                     let Some(group) = self.gather(None) else { break };
+                    let memory = self.memory_budget();
                     self.entries_in_flight += 1;
                     self.linger.on_proposed();
-                    let limit = self.capacity.memory.now().limit;
-                    let memory = self.state.lock().core.memory_budget_for_entry(limit);
                     if !entry::propose(&self.raft, group, stamp, memory, &self.proposed, &self.signals.0).await {
                         return false;
                     }
@@ -255,6 +256,19 @@ impl Proposer {
             }
         }
         true
+    }
+
+    /// The memory budget of the next entry. While a large entry is applied on another thread, it reuses the budget of the
+    /// last entry in flight, because waiting for the state would block replication.
+    fn memory_budget(&mut self) -> Option<MemoryBudget> {
+        let state = match self.entries_in_flight {
+            0 => Some(self.state.lock()),
+            _ => self.state.try_lock(),
+        };
+        if let Some(state) = state {
+            self.last_budget = state.core.memory_budget_for_entry(self.capacity.memory.now().limit);
+        }
+        self.last_budget
     }
 
     /// Whether one more may be in flight: of small ones fewer may.
