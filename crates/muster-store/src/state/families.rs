@@ -80,8 +80,6 @@ fn limit_history_rewrites(options: &mut Options) {
     // History is stored for days, so it is worth Zstandard. RocksDB moves a file only between levels that use the same
     // compression. The last entry applies to all deeper levels.
     options.set_compression_per_level(&[DBCompressionType::Lz4, DBCompressionType::Zstd]);
-    // The window size, strategy and dictionary size are the defaults.
-    options.set_compression_options(-14, 1, 0, 0);
 }
 
 fn drop_expired_keys(options: &mut Options, time: Arc<AtomicU64>) {
