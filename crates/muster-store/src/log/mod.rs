@@ -104,6 +104,7 @@ impl LogStore {
         let recovered = disk::recover(&db, options.verify_bytes, options.tail_bytes_max)?;
         failpoint!("log.open.before_check", Error::injected);
         let mark = check_mark(&db, &recovered, mark, &files)?;
+        let purged = recovered.purged.map_or(0, |purged| purged.position.index);
         let index = Index::new(recovered, disk::bytes(&db)?);
         let shared = Arc::new(Shared {
             options: options.clone(),
@@ -112,7 +113,7 @@ impl LogStore {
             queue: Queue::default(),
             failed: OnceLock::new(),
             alarm,
-            purged_on_disk: AtomicU64::new(0),
+            purged_on_disk: AtomicU64::new(purged),
             reclaimed: AtomicU64::new(0),
             fail_next_sync: AtomicBool::new(false),
         });
@@ -247,8 +248,8 @@ impl LogStore {
         truncated
     }
 
-    /// Removes all entries up to a position, which may lie above the last entry (after a snapshot was installed).
-    /// Effective at once, durable with the next sync.
+    /// Hides all entries up to a position, which may be beyond the last entry after a snapshot was installed. It takes effect
+    /// immediately and is durable with the next sync. [`Self::reclaim`] frees the space.
     pub fn purge(&self, position: LogPosition) -> Result<()> {
         let shared = &self.handle.shared;
         shared.usable()?;

@@ -184,7 +184,12 @@ fn purged_entries_stay_hidden_until_their_files_are_deleted() {
     };
     inspect::dump(&dir.path().join(DIR), scratch.path(), 0, u64::MAX, &mut collect).unwrap();
     assert_eq!(dumped, entries(4..6, 1));
-    assert_eq!(all(&open(dir.path()).unwrap()), entries(4..6, 1));
+    let log = open(dir.path()).unwrap();
+    assert_eq!(all(&log), entries(4..6, 1));
+    assert!(
+        log.is_reclaimable(),
+        "a restart must not forget the files of purged entries"
+    );
 }
 
 #[test]
