@@ -51,7 +51,11 @@ pub(crate) async fn drive(api: WeakApi) {
     while let Some(api) = api.upgrade() {
         let pause = api.redrive_parts(&mut copies, &mut sortings).await;
         drop(api);
-        muster_raft::next_tick(pause).await;
+        if pause == LOOK {
+            muster_raft::next_tick(LOOK).await;
+        } else {
+            tokio::time::sleep(pause).await;
+        }
     }
 }
 
