@@ -450,7 +450,7 @@ mod tests {
     fn defaults_are_those_of_the_crates_and_data_lies_beside_the_file() {
         let config = load(GOOD).unwrap();
         assert_eq!(config.raft.heartbeat, Duration::from_millis(100));
-        assert_eq!(config.store.log_tail, 48 << 20);
+        assert_eq!(config.store.log_tail, 16 << 20);
         assert!(config.nodes[0].data.is_absolute());
         assert!(config.nodes[0].data.ends_with("data/node-1"));
         assert_eq!(config.nodes[1].metrics, None);

@@ -441,6 +441,7 @@ async fn the_age_of_what_a_node_knows_is_told() {
     let follower = cluster.follower().await;
     enqueue(cluster.raft(follower), 1).await.unwrap();
     let raft = cluster.raft(follower).clone();
+    eventually("the follower applies the job", || raft.read(|core| has(core, 1))).await;
     let applied = raft.status().applied_index;
     eventually("a young age", || {
         let freshness = raft.freshness();
