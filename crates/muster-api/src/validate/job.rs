@@ -165,7 +165,7 @@ fn plain_spec(job: v1::JobSpec, context: &mut Context) -> Result<JobSpec, Violat
         wait: job.wait_for.map(|wait| event_wait(*wait)).transpose()?.map(Box::new),
         ..JobExtras::default()
     };
-    check_deadline(extras.deadline, start, context.now)?;
+    check_deadline(extras.deadline, start)?;
     let mut spec = JobSpec {
         id,
         tenant: context.tenant.clone(),
@@ -342,13 +342,12 @@ fn start(run_at: Option<&prost_types::Timestamp>, delay: Option<&prost_types::Du
     }
 }
 
-/// A job whose deadline passes before it may start would never run.
-fn check_deadline(deadline: Millis, start: Start, now: Timestamp) -> Result<(), Violation> {
-    let wait = match start {
-        Start::Available => return Ok(()),
-        Start::After(delay) => delay,
-        Start::At(at) => at.saturating_sub(now),
-    };
+/// Rejects a job whose deadline passes during its delay, because it would never run.
+///
+/// The core checks a `run_at`. This node's clock may lag, and clients take a validation error as proof that no earlier
+/// attempt of the call succeeded.
+fn check_deadline(deadline: Millis, start: Start) -> Result<(), Violation> {
+    let Start::After(wait) = start else { return Ok(()) };
     if deadline == 0 || deadline > wait {
         return Ok(());
     }

@@ -318,14 +318,17 @@ fn a_deadline_leaves_time_to_start() {
         "deadline",
         Reason::OutOfRange,
     );
-    let at = |seconds| Some(prost_types::Timestamp { seconds, nanos: 0 });
-    // The call comes at second 1,000.
-    assert!(check(|job| (job.deadline, job.run_at) = (span(60), at(1_059))).is_ok());
-    refused(
-        |job| (job.deadline, job.run_at) = (span(60), at(1_060)),
-        "deadline",
-        Reason::OutOfRange,
-    );
+}
+
+#[test]
+fn lagging_node_clock_does_not_reject_deadline_with_run_at() {
+    // The node's clock shows second 1,000.
+    let run_at = Some(prost_types::Timestamp {
+        seconds: 1_300,
+        nanos: 0,
+    });
+    let deadline = Some(prost_types::Duration { seconds: 60, nanos: 0 });
+    assert!(check(|job| (job.deadline, job.run_at) = (deadline, run_at)).is_ok());
 }
 
 #[test]
