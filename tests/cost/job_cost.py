@@ -1,0 +1,151 @@
+"""Counts the instructions, allocations and log bytes that a job costs, and compares them with `baseline.json`.
+
+Real nodes run under Valgrind's Callgrind, so the counts cover the whole server and hardly depend on the speed of the
+machine. The counts of a cluster that runs no jobs are subtracted.
+"""
+
+import argparse
+import contextlib
+import json
+import re
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+Counts = dict[str, int]
+
+BASELINE = Path(__file__).with_name("baseline.json")
+TOLERANCE = 0.05
+TIMEOUT_SECONDS = 600
+# The numbers of nodes and jobs, and the arguments of `muster bench`. Both workloads enqueue all jobs and then run them.
+# A single caller gets no follower, because the number of messages per entry would depend on timing.
+WORKLOADS = {
+    "batches": (2, 10_000, ["--workers", "256", "drain"]),
+    "one caller": (1, 2_000, ["--callers", "1", "enqueue"]),
+}
+ALLOCATOR_CALLS = re.compile(
+    r"^cfn=(?:malloc|calloc|realloc|mallocx|rallocx|posix_memalign|aligned_alloc)\ncalls=(\d+)", re.MULTILINE
+)
+# Valgrind slows a node down about fifty times, which must cause no elections, rejections or extra flushes.
+SETTINGS = """
+[raft]
+heartbeat = "1s"
+election_min = "4s"
+election_max = "8s"
+lag_max = "1m"
+
+[store]
+flush_interval = "1h"
+"""
+
+
+def free_addresses(count: int) -> list[str]:
+    with contextlib.ExitStack() as sockets:
+        listeners = [sockets.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
+        return [f"127.0.0.1:{listener.getsockname()[1]}" for listener in listeners]
+
+
+def run(*command: str | Path) -> str:
+    return subprocess.run(command, stdout=subprocess.PIPE, text=True, timeout=TIMEOUT_SECONDS, check=True).stdout
+
+
+@contextlib.contextmanager
+def profiled_cluster(muster: Path, work: Path, size: int) -> Iterator[list[str]]:
+    """Runs the nodes under Callgrind, and yields the arguments with which a client reaches them."""
+    nodes, addresses = range(1, size + 1), free_addresses(2 * size)
+    apis, peers = addresses[:size], addresses[size:]
+    config = 'cluster = "cost"\n' + SETTINGS
+    for node, api, peer in zip(nodes, apis, peers, strict=True):
+        config += f'\n[[node]]\nid = {node}\napi = "{api}"\npeer = "{peer}"\ndata = "node-{node}"\n'
+    (work / "cluster.toml").write_text(config)
+    callgrind = ["valgrind", "--tool=callgrind", "--quiet", "--compress-strings=no", "--fair-sched=yes"]
+    processes: list[subprocess.Popen[bytes]] = []
+    with (work / "nodes.log").open("wb") as log:
+        try:
+            for node in nodes:
+                server = [str(muster), "server", "--config", "cluster.toml", "--node", str(node)]
+                processes.append(subprocess.Popen([*callgrind, *server], cwd=work, stdout=log, stderr=log))
+            client = ["--address", f"http://{apis[0]}"]
+            wait_until_ready([str(muster), "tenant", "list", *client], processes, work / "nodes.log")
+            yield client
+            for process in reversed(processes):
+                process.terminate()
+            for process in processes:
+                process.wait(TIMEOUT_SECONDS)
+        finally:
+            for process in processes:
+                process.kill()
+
+
+def wait_until_ready(probe: list[str], processes: list[subprocess.Popen[bytes]], log: Path) -> None:
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    while subprocess.run(probe, capture_output=True, timeout=TIMEOUT_SECONDS, check=False).returncode:
+        if time.monotonic() > deadline or any(process.poll() is not None for process in processes):
+            sys.exit(f"error: the cluster did not start:\n{log.read_text()[-2000:]}")
+
+
+def count(muster: Path, nodes: int, jobs: int, workload: list[str]) -> Counts:
+    """Returns the totals of one cluster's lifetime."""
+    with tempfile.TemporaryDirectory(prefix="muster-cost-") as directory:
+        work = Path(directory)
+        with profiled_cluster(muster, work, nodes) as client:
+            if jobs:
+                run(muster, "bench", *client, "--jobs", str(jobs), "--seconds", str(TIMEOUT_SECONDS), *workload)
+        profiles = "".join(path.read_text() for path in work.glob("callgrind.out.*"))
+        entries = run(muster, "log", "dump", "--data", work / "node-1", "--output", "json").splitlines()
+    return {
+        "instructions": sum(map(int, re.findall(r"^totals: (\d+)", profiles, re.MULTILINE))),
+        "allocations": sum(map(int, ALLOCATOR_CALLS.findall(profiles))),
+        "log bytes": sum(json.loads(entry)["bytes"] for entry in entries),
+    }
+
+
+def measure(binary: Path) -> dict[str, Counts]:
+    """Returns the counts per job of each workload."""
+    with tempfile.TemporaryDirectory(prefix="muster-cost-") as directory:
+        # Valgrind reads debug information slowly, and needs only the symbols.
+        muster = Path(directory, "muster")
+        run("strip", "--strip-debug", "-o", muster, binary)
+        measured = {}
+        for name, (nodes, jobs, args) in WORKLOADS.items():
+            idle, busy = count(muster, nodes, 0, []), count(muster, nodes, jobs, args)
+            measured[name] = {metric: round((busy[metric] - idle[metric]) / jobs) for metric in busy}
+        return measured
+
+
+def compare(measured: dict[str, Counts], baseline: dict[str, Counts]) -> bool:
+    """Prints each count, and returns whether all are acceptable. A count of zero indicates a broken measurement."""
+    passed = True
+    for workload, counts in measured.items():
+        for metric, value in counts.items():
+            expected = baseline[workload][metric]
+            acceptable = 0 < value <= expected * (1 + TOLERANCE)
+            passed &= acceptable
+            verdict = "ok" if acceptable else "FAILED"
+            print(
+                f"{workload:12}{metric:14}{value:9,} per job {value / expected - 1:+7.1%} from {expected:9,}  {verdict}"
+            )
+    return passed
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="scripts/job-cost", description=__doc__)
+    parser.add_argument("binary", type=Path, help="the server to measure")
+    parser.add_argument("--update", action="store_true", help="store the counts as the new baseline")
+    args = parser.parse_args()
+    measured = measure(args.binary)
+    if args.update:
+        BASELINE.write_text(json.dumps(measured, indent=2) + "\n")
+    if not compare(measured, json.loads(BASELINE.read_text())):
+        sys.exit(
+            f"error: a count is zero or exceeds its baseline by more than {TOLERANCE:.0%}; "
+            "if the increase is intended, run scripts/job-cost --update"
+        )
+
+
+if __name__ == "__main__":
+    main()
