@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpListener;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -81,9 +81,19 @@ impl Cluster {
         }
     }
 
+    /// Starts `size` nodes and waits until all of them know the leader, which needs only a majority to be elected.
     pub async fn started(size: u64) -> Self {
         let mut cluster = Self::new(size);
         cluster.start_all().await;
+        eventually("all nodes to know the leader", || {
+            let leaders: BTreeSet<_> = cluster
+                .nodes
+                .values()
+                .map(|node| node.raft.leader().map(|leader| leader.id))
+                .collect();
+            leaders.len() == 1 && !leaders.contains(&None)
+        })
+        .await;
         cluster
     }
 
