@@ -162,7 +162,7 @@ impl Node {
         self.inner.context.hub.watch_job(job)
     }
 
-    /// A token that is cancelled when the node begins to shut down.
+    /// A token that is cancelled when the node starts to shut down.
     pub fn stopping(&self) -> CancellationToken {
         self.inner.context.hub.stopping.child_token()
     }

@@ -2,7 +2,7 @@
 //!
 //! Busy producers and workers send their next commands as soon as they receive a response, but not all at the same moment.
 //! Waiting for them puts their commands into one entry instead of several. The leader waits only for as many jobs and
-//! reports as it has just answered, and never after an entry with a single job. If they do not arrive, the load is not a
+//! reports as it has just applied, and never after an entry with a single job. If they do not arrive, the load is not a
 //! closed loop, and the leader stops waiting for a while.
 
 use std::time::Duration;
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn leader_waits_until_most_answered_callers_have_returned() {
+    fn leader_waits_until_most_callers_have_returned() {
         let (mut linger, now) = (Linger::default(), Instant::now());
         linger.on_applied(64, now);
         linger.on_arrived(40);

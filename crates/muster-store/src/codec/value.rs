@@ -22,7 +22,7 @@ pub(super) fn encode_body<T: Serialize>(what: &'static str, value: &T, out: &mut
 
 /// A version byte and the bytes of a value.
 pub(super) fn encode<T: Serialize>(what: &'static str, value: &T) -> Result<Vec<u8>> {
-    // Room for a job with a small payload.
+    // A job with a small payload fits without a reallocation.
     let mut out = Vec::with_capacity(1024);
     out.push(VERSION);
     encode_body(what, value, &mut out)?;
