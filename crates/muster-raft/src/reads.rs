@@ -6,6 +6,7 @@ use muster_core::LogIndex;
 use muster_failpoint::failpoint;
 use muster_proto::peer as wire;
 use openraft::ReadPolicy;
+use openraft::async_runtime::WatchReceiver;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
@@ -134,13 +135,7 @@ fn answer(call: ReadCall, result: Result<LogIndex, &str>) {
 async fn attempt(raft: &OpenRaft, channels: &Channels, lead: Lead, limit: Instant) -> Option<LogIndex> {
     failpoint!("read.confirm.before");
     match lead {
-        Lead::Me { .. } => match raft.get_read_log_id(ReadPolicy::ReadIndex).await {
-            Ok((read, _applied)) => Some(read.index()),
-            Err(error) => {
-                tracing::debug!(%error, "a linearizable read was not confirmed");
-                None
-            }
-        },
+        Lead::Me { term } => confirm_as_leader(raft, channels, term).await,
         Lead::Other { node, .. } => {
             let mut client = channels.client(node, None, Lane::Control).ok()?;
             let mut request = Request::new(wire::ReadIndexRequest {
@@ -158,4 +153,17 @@ async fn attempt(raft: &OpenRaft, channels: &Channels, lead: Lead, limit: Instan
         // A change of the lead ends this wait.
         Lead::Nobody { .. } => std::future::pending().await,
     }
+}
+
+async fn confirm_as_leader(raft: &OpenRaft, channels: &Channels, term: u64) -> Option<LogIndex> {
+    let acknowledgements = channels.acknowledgements();
+    let round = acknowledgements.start_round(term);
+    let read = raft.get_read_log_id(ReadPolicy::ReadIndex).await;
+    let (read, _applied) = read
+        .inspect_err(|error| tracing::debug!(%error, "a linearizable read was not confirmed"))
+        .ok()?;
+    let server = raft.server_metrics().borrow_watched().clone();
+    let voters = server.membership_config.membership().get_joint_config();
+    acknowledgements.wait_for_quorum(round, server.id, voters).await;
+    Some(read.index())
 }

@@ -13,6 +13,7 @@ use tonic::transport::{Channel, Endpoint};
 use crate::convert;
 use crate::environment::Connect;
 use crate::options::{MemberConfig, RaftOptions};
+use crate::peer::acknowledgements::Acknowledgements;
 use crate::peer::{GROUP, MESSAGE_BYTES_MAX, WINDOW};
 use crate::types::Address;
 
@@ -51,6 +52,7 @@ struct Inner {
     open: Mutex<HashMap<(NodeId, String, Lane), Channel>>,
     /// Members to which a snapshot is under way.
     sending: Mutex<BTreeSet<NodeId>>,
+    acknowledgements: Acknowledgements,
 }
 
 /// A snapshot is under way to a member, until this is dropped.
@@ -95,6 +97,11 @@ impl Channels {
         Self::make(options.node, dial, configured, connect)
     }
 
+    /// The append requests that the other nodes have accepted.
+    pub(crate) fn acknowledgements(&self) -> &Acknowledgements {
+        &self.0.acknowledgements
+    }
+
     /// Of one that is not a node itself and asks in the name of `from`.
     pub(crate) fn outside(from: NodeId, members: &[MemberConfig], connect: Connect) -> Self {
         let members = members.iter().map(|member| (member.id, member.peer.clone()));
@@ -117,6 +124,7 @@ impl Channels {
             noted: OnceLock::new(),
             open: Mutex::default(),
             sending: Mutex::default(),
+            acknowledgements: Acknowledgements::default(),
         }))
     }
 

@@ -1,6 +1,8 @@
 //! Sends Raft messages to peers.
 
+use std::collections::VecDeque;
 use std::future::Future;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -19,6 +21,7 @@ use openraft::raft::{
     AppendEntriesRequest, SnapshotResponse, StreamAppendError, TransferLeaderError, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Status, Streaming};
@@ -199,6 +202,11 @@ fn answered(reply: Result<wire::AppendReply, Status>) -> Result<AppendResult, Rp
     append_result(reply.map_err(|status| rpc_error(&status))?)
 }
 
+/// A log conflict also shows that the follower regards the sender as its leader.
+fn accepts_leader(result: &AppendResult) -> bool {
+    !matches!(result, Err(StreamAppendError::HigherVote(_)))
+}
+
 fn append_result(reply: wire::AppendReply) -> Result<AppendResult, RpcError> {
     use wire::append_reply::Result as Wire;
     match reply.result {
@@ -306,15 +314,33 @@ impl NetStreamAppend<TypeConfig> for Peer {
             let Some(first) = requests.next().await else {
                 return Ok(stream::empty().boxed());
             };
+            let (follower, acknowledgements) = (self.target, self.channels.acknowledgements().clone());
             // Of heartbeats there is one at a time.
             if self.lane == Lane::Control {
+                let stamp = acknowledgements.stamp(&first);
                 let result = self.beat(client, first).await?;
+                if accepts_leader(&result) {
+                    acknowledgements.record(follower, stamp);
+                }
                 return Ok(stream::iter([Ok(result)]).boxed());
             }
-            let pacer = Pacer::new(self.target, self.followers.clone());
-            let replies = open(client, stream::iter([first]).chain(pacer.clone().pace(requests))).await?;
-            let replies = replies.inspect_ok(move |reply| pacer.on_reply(reply));
-            Ok(replies.map(answered).boxed())
+            let pacer = Pacer::new(follower, self.followers.clone());
+            // The follower responds once to each request, in order.
+            let in_flight = Arc::new(Mutex::new(VecDeque::new()));
+            let requests = stream::iter([first]).chain(pacer.clone().pace(requests)).inspect({
+                let (in_flight, acknowledgements) = (in_flight.clone(), acknowledgements.clone());
+                move |request| in_flight.lock().push_back(acknowledgements.stamp(request))
+            });
+            let replies = open(client, requests).await?;
+            let results = replies.inspect_ok(move |reply| pacer.on_reply(reply)).map(answered);
+            let results = results.inspect(move |result| {
+                if let Some(stamp) = in_flight.lock().pop_front()
+                    && result.as_ref().is_ok_and(accepts_leader)
+                {
+                    acknowledgements.record(follower, stamp);
+                }
+            });
+            Ok(results.boxed())
         })
     }
 }

@@ -3,6 +3,7 @@
 //! Transfers have no overall deadline, because links can be slow and entries and snapshots large. `muster-net` closes a
 //! connection when no data moves, which ends its streams. Only short requests have deadlines.
 
+mod acknowledgements;
 mod channels;
 mod client;
 mod forwarded;

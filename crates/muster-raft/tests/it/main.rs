@@ -6,6 +6,7 @@ mod common;
 mod membership;
 mod overload;
 mod paging;
+mod reads;
 mod refill;
 mod slow;
 mod tls;
