@@ -30,6 +30,8 @@ use tokio::time::Instant;
 const DELAY: Duration = Duration::from_millis(10);
 /// How long no entries are merged after one did not commit without the follower that it was held back from.
 const BACKOFF: Duration = Duration::from_millis(250);
+/// The backoff doubles up to this limit while the follower stays necessary, as when two of five nodes are down.
+const BACKOFF_MAX: Duration = Duration::from_secs(16);
 /// Larger requests are sent immediately, because merging them would save little.
 const MERGED_BYTES_MAX: usize = 256 << 10;
 
@@ -42,6 +44,8 @@ struct FollowerTimes {
     by_node: BTreeMap<NodeId, ResponseTime>,
     /// No entries are held back before this time, so at most one follower waits at once.
     next_hold: Option<Instant>,
+    /// The last backoff, or zero if the last hold delayed no commit.
+    backoff: Duration,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -74,8 +78,14 @@ impl Followers {
         times.next_hold
     }
 
-    fn back_off(&self) {
-        self.0.lock().next_hold = Some(Instant::now() + BACKOFF);
+    fn end_hold(&self, has_committed: bool) {
+        let mut times = self.0.lock();
+        if has_committed {
+            times.backoff = Duration::ZERO;
+        } else {
+            times.backoff = (times.backoff * 2).clamp(BACKOFF, BACKOFF_MAX);
+            times.next_hold = Some(Instant::now() + times.backoff);
+        }
     }
 }
 
@@ -161,9 +171,7 @@ impl Pacer {
                 request.entries.extend(rest.entries);
                 request.leader_commit = rest.leader_commit;
             }
-            if !is_committed(&request) {
-                self.followers.back_off();
-            }
+            self.followers.end_hold(is_committed(&request));
         }
         Some(request)
     }

@@ -128,9 +128,16 @@ async fn entries_are_not_held_back_while_other_follower_is_silent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn merging_pauses_after_follower_was_needed_for_majority() {
+async fn merging_pauses_for_longer_each_time_follower_is_needed_for_majority() {
     let mut link = Link::new(true, 3).await;
-    for (wait, delayed) in [(Duration::ZERO, true), (DELAY, false), (BACKOFF, true)] {
+    let steps = [
+        (Duration::ZERO, true),
+        (DELAY, false),
+        (BACKOFF, true),
+        (BACKOFF, false),
+        (BACKOFF, true),
+    ];
+    for (wait, delayed) in steps {
         tokio::time::advance(wait).await;
         link.other_responds_in(1);
         assert_eq!(link.delays_entry().await, delayed, "after {wait:?}");
