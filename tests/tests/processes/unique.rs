@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use muster_client::{
@@ -104,4 +104,37 @@ async fn a_unique_key_has_one_holder_through_a_kill_of_the_leader() {
     assert_eq!(runs, ["1", "4", "report"]);
     cluster.start_node(leader);
     cluster.agree().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn run_at_beyond_the_max_wait_or_deadline_is_rejected() {
+    let cluster = Cluster::start().await;
+    let client = cluster.client().await;
+    let (minute, hour) = (Duration::from_mins(1), Duration::from_hours(1));
+    let later = || Enqueue::new().run_at(SystemTime::now() + hour);
+    let debounced = |max_wait| {
+        later()
+            .unique("k")
+            .on_conflict(OnConflict::Debounce)
+            .debounce_max_wait(max_wait)
+    };
+    let rejected_field = |error: Error| match error {
+        Error::NotDone(reason) if reason.reason == "OUT_OF_RANGE" => reason.field.unwrap(),
+        other => panic!("{other:?}"),
+    };
+    for (options, field) in [
+        (debounced(minute), "unique.max_wait"),
+        (later().job_deadline(minute), "deadline"),
+    ] {
+        let single = client.enqueue_raw(index("1"), options.clone()).await;
+        assert_eq!(rejected_field(single.unwrap_err()), field);
+        let atomic = client
+            .enqueue_all([(index("2"), Enqueue::new()), (index("3"), options)])
+            .await;
+        assert_eq!(rejected_field(atomic.unwrap_err()), format!("jobs[1].{field}"));
+    }
+    let accepted = client
+        .enqueue_raw(index("4"), debounced(hour * 2).job_deadline(hour * 2))
+        .await;
+    assert!(!accepted.unwrap().existed);
 }

@@ -151,7 +151,7 @@ fn plain_spec(job: v1::JobSpec, context: &mut Context) -> Result<JobSpec, Violat
         _ => context.large,
     };
     let start = start(job.run_at.as_ref(), job.delay.as_ref())?;
-    unique::check_max_wait(unique.as_ref(), start, context.now)?;
+    unique::check_max_wait(unique.as_ref(), start)?;
     let extras = JobExtras {
         unique,
         heartbeat_timeout: field::span(

@@ -332,6 +332,26 @@ fn lagging_node_clock_does_not_reject_deadline_with_run_at() {
 }
 
 #[test]
+fn lagging_node_clock_does_not_reject_max_wait_with_run_at() {
+    // The node's clock shows second 1,000.
+    let run_at = Some(prost_types::Timestamp {
+        seconds: 1_300,
+        nanos: 0,
+    });
+    let unique = Some(v1::Unique {
+        key: "k".to_owned(),
+        max_wait: span(60),
+        ..Default::default()
+    });
+    assert!(check(|job| (job.unique, job.run_at) = (unique.clone(), run_at)).is_ok());
+    refused(
+        |job| (job.unique, job.delay) = (unique, span(300)),
+        "unique.max_wait",
+        Reason::OutOfRange,
+    );
+}
+
+#[test]
 fn a_list_backoff_has_1_to_100_delays_of_at_most_31_days() {
     let list = |seconds: &[i64]| {
         let delays = seconds

@@ -1,7 +1,7 @@
 //! Validates unique keys.
 
 use muster_core::ranges::{UNIQUE_FOR, UNIQUE_KEY_BYTES};
-use muster_core::{OnConflict, Start, Timestamp, Unique, Until};
+use muster_core::{OnConflict, Start, Unique, Until};
 use muster_proto::v1;
 
 use super::field;
@@ -40,13 +40,9 @@ pub(super) fn unique(unique: Option<v1::Unique>) -> Result<Option<Unique>, Viola
     }))
 }
 
-/// Rejects a maximum wait that is shorter than the job's own wait.
-pub(super) fn check_max_wait(unique: Option<&Unique>, start: Start, now: Timestamp) -> Result<(), Violation> {
-    let wait = match start {
-        Start::Available => 0,
-        Start::After(delay) => delay,
-        Start::At(at) => at.saturating_sub(now),
-    };
+/// Rejects a maximum wait that is shorter than the job's delay. The core checks a `run_at`, because this node's clock may lag.
+pub(super) fn check_max_wait(unique: Option<&Unique>, start: Start) -> Result<(), Violation> {
+    let Start::After(wait) = start else { return Ok(()) };
     match unique.map(|unique| unique.max_wait) {
         Some(max_wait) if max_wait != 0 && max_wait < wait => {
             let (given, allowed) = (

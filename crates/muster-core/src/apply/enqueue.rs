@@ -233,6 +233,7 @@ impl Core {
         if spec.extras.is_some() {
             let owner = self.tenants[tenant as usize].row.id;
             self.check_deadline(spec)?;
+            self.check_max_wait(spec)?;
             self.check_entrance(owner, spec)?;
             self.waits.check_room(owner, spec, 0)?;
         }

@@ -25,7 +25,7 @@ impl Job {
 }
 
 impl Core {
-    /// Refuses a job whose deadline passes before it may start. The API does so for one that names its deadline, but knows no defaults.
+    /// Rejects a job whose deadline passes before it may start. The API checks only an explicit deadline with a delay.
     pub(crate) fn check_deadline(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let (deadline, wait) = (spec.deadline(), self.start_of(spec) - self.meta.now);
         if deadline == 0 || deadline > wait {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{Key, OnConflict, Taken, key_of, row_key};
+use crate::apply::out_of_range;
 use crate::attempt::Attempts;
 use crate::core::{Core, ENDED};
 use crate::hash::Effect;
@@ -201,6 +202,17 @@ impl Core {
         self.take_enqueue_token(tenant);
         self.mark_tenant(tenant);
         self.existing(id)
+    }
+
+    /// Rejects a job whose `run_at` is later than its maximum wait allows. The API checks a delay.
+    pub(crate) fn check_max_wait(&self, spec: &JobSpec) -> Result<(), Refusal> {
+        let max_wait = spec.unique().map_or(0, |unique| unique.max_wait);
+        let wait = self.start_of(spec) - self.meta.now;
+        if max_wait == 0 || max_wait >= wait || !matches!(spec.start, Start::At(_)) {
+            return Ok(());
+        }
+        let allowed = format!("at least the job's delay of {wait} ms");
+        Err(out_of_range("unique.max_wait", format!("{max_wait} ms"), &allowed))
     }
 
     /// The new start time of a waiting job whose payload `call` replaces; `None` if the job keeps its time.

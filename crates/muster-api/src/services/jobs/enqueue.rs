@@ -87,8 +87,12 @@ impl Api {
         context.enqueued_by = self.enqueuer(caller);
         let mut outcomes: Vec<Option<Outcome>> = Vec::with_capacity(jobs.len());
         let mut wanted = Vec::with_capacity(jobs.len());
+        let mut checked_by_core = Vec::new();
         for (position, job) in jobs.into_iter().enumerate() {
             let id_given = !job.id.is_empty();
+            if all_or_nothing && has_bounded_run_at(&job) {
+                checked_by_core.push(position);
+            }
             let checked = owners.of(&job).and_then(|owner| {
                 if let Some(error) = too_new.as_ref().filter(|_| new_enqueue_option(&job).is_some()) {
                     return Err(error.clone());
@@ -121,6 +125,11 @@ impl Api {
         };
         if let Err(error) = self.settle(pending, deadline, &mut outcomes).await {
             fail_rest(error, &mut outcomes)?;
+        }
+        for position in checked_by_core {
+            if let Some(Err(error @ Error::Refused(Refusal::OutOfRange { .. }))) = &outcomes[position] {
+                return Err(error.clone().within(&format!("jobs[{position}]")));
+            }
         }
         let new = outcomes
             .iter()
@@ -259,6 +268,12 @@ impl Api {
         }
         Ok(rest)
     }
+}
+
+/// Whether the job has a `run_at` that can contradict its other fields. Only the core can tell, because this node's clock may lag.
+fn has_bounded_run_at(job: &v1::JobSpec) -> bool {
+    let has_max_wait = job.unique.as_ref().is_some_and(|unique| unique.max_wait.is_some());
+    job.run_at.is_some() && (job.deadline.is_some() || has_max_wait)
 }
 
 /// An error on the way is that of the whole call, unless some of its jobs are accepted already: then it is that of those which have no
