@@ -105,6 +105,8 @@ async fn who_did_what_is_recorded_and_verified_on_every_node() {
         facts(&listed.json()).len()
     };
     let at = cluster.address(follower);
+    // This read is linearizable, so the follower has the job afterwards.
+    assert_eq!(reads(&at).await, 0);
     with_key(&at, &owner, &format!("job get {id} --stale")).await.good();
     eventually("the first read is recorded", LONG, || async {
         (reads(&all).await > 0).then_some(())

@@ -274,6 +274,7 @@ async fn a_drained_node_gives_up_the_lead_and_its_workers_and_no_attempt_is_lost
     cluster.agree().await;
 
     cluster.muster(&format!("cluster undrain {busy}")).await.good();
+    cluster.agree().await;
     let worker = RawWorker::open(&cluster.address(busy), "default", "slow", 2 * SECOND).await;
     assert_eq!(worker.node, busy);
     cluster.muster(&format!("cluster transfer-leader {busy}")).await.good();

@@ -40,6 +40,8 @@ async fn an_administrator_begins_on_a_node_and_gives_keys_to_others() {
 
     let id = &producer[4..15];
     with_key(&cluster, admin, &format!("key revoke {id}")).await.good();
+    // This read is linearizable, so the node has applied the revocation afterwards.
+    with_key(&cluster, admin, "job list --tenant shop").await.good();
     with_key(&cluster, producer, "job enqueue mail").await.bad(&["revoked"]);
     let listed = with_key(&cluster, admin, "key list --tenant shop").await.good();
     assert!(

@@ -111,10 +111,16 @@ async fn a_rolling_upgrade_under_load_fails_no_call() {
         }
     }
     heard_of_all(&client, LEVEL_MAX).await;
-    let shown = cluster
-        .muster_beside(&["cluster", "upgrade", "--check", "-a", &cluster.address(1)])
-        .await;
-    assert!(shown.stdout.contains(&format!("levels up to {LEVEL_MAX}")), "{shown:?}");
+    eventually("node 1 reports that the upgrade is possible", LONG, || async {
+        let shown = cluster
+            .muster_beside(&["cluster", "upgrade", "--check", "-a", &cluster.address(1)])
+            .await;
+        shown
+            .stdout
+            .contains(&format!("levels up to {LEVEL_MAX}"))
+            .then_some(())
+    })
+    .await;
     let switched = cluster
         .muster_beside(&["cluster", "upgrade", "-a", &cluster.address(1)])
         .await;

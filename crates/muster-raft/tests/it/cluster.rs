@@ -210,6 +210,10 @@ async fn a_leader_hands_over_on_request() {
     let mut cluster = Cluster::started(3).await;
     let (leader, next) = (cluster.leader().await, cluster.follower().await);
     enqueue(cluster.raft(leader), 1).await.unwrap();
+    eventually("a response from the successor", || {
+        cluster.raft(leader).status().answered.get(&next) == Some(&true)
+    })
+    .await;
     let handed = cluster
         .raft(leader)
         .hand_over(next, Instant::now() + Duration::from_secs(10))

@@ -206,7 +206,9 @@ async fn a_node_that_joins_after_the_log_was_purged_gets_everything() {
     }
     add(&mut cluster, 4).await;
     assert_eq!(*cluster.nodes[&4].sink.restored.lock().unwrap(), 1, "by a snapshot");
-    cluster.raft(4).linearize(soon()).await.unwrap();
+    for node in cluster.nodes.values() {
+        node.raft.linearize(soon()).await.unwrap();
+    }
     let states = cluster.nodes.values().map(|node| &node.raft);
     let mut states: Vec<_> = states
         .map(|raft| raft.read(|core| (has(core, 1), has(core, 200))))

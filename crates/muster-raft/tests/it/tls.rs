@@ -123,7 +123,8 @@ async fn a_member_gets_its_next_certificate() {
     let (mut cluster, dir) = encrypted(2).await;
     let own = options(dir.path(), 2);
     let enrolment = Enrolment::begin().unwrap();
-    cluster.leader().await;
+    // Node 1 signs only for members that it has applied.
+    cluster.raft(1).linearize(soon()).await.unwrap();
     let signed = cluster.raft(2).renew_certificate(enrolment.public_key()).await.unwrap();
     let before = Certificate::read(&own.certificate).unwrap().remove(0);
     enrolment.finish(&signed, &own).unwrap();
