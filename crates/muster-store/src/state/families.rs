@@ -33,6 +33,10 @@ const JOBS_OPTIONS: &str = "memtable_insert_with_hint_prefix_extractor=rocksdb.F
 /// Files that contain a single prefix therefore rarely overlap, and RocksDB moves them to the next level without a rewrite.
 const HISTORY_OPTIONS: &str = "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.9;\
                                sst_partitioner_factory={id=SstPartitionerFixedPrefixFactory;length=9}";
+/// Compared with the default level and 4 KiB blocks, this level and block size need about half the CPU time for a similar
+/// compression ratio. The level also applies to LZ4, which a positive level would replace with the much slower LZ4HC.
+const HISTORY_COMPRESSION_LEVEL: i32 = -1;
+const HISTORY_BLOCK_BYTES: usize = 16 << 10;
 
 /// Describes all column families. Compaction drops the idempotency keys that have expired at `time`.
 pub(super) fn all(cache: &Cache, time: &Arc<AtomicU64>) -> Result<Vec<ColumnFamilyDescriptor>> {
@@ -63,6 +67,9 @@ fn options(name: &str, cache: &Cache) -> Result<Options> {
     table.set_cache_index_and_filter_blocks(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
     table.set_format_version(5);
+    if name == HISTORY {
+        table.set_block_size(HISTORY_BLOCK_BYTES);
+    }
     options.set_block_based_table_factory(&table);
     options.set_compression_type(DBCompressionType::Lz4);
     // Compacting a third as often as the default saves a sixth of the CPU time while a queue grows. Bloom filters keep
@@ -80,6 +87,8 @@ fn limit_history_rewrites(options: &mut Options) {
     // History is stored for days, so it is worth Zstandard. RocksDB moves a file only between levels that use the same
     // compression. The last entry applies to all deeper levels.
     options.set_compression_per_level(&[DBCompressionType::Lz4, DBCompressionType::Zstd]);
+    // The other arguments are RocksDB's defaults.
+    options.set_compression_options(-14, HISTORY_COMPRESSION_LEVEL, 0, 0);
 }
 
 fn drop_expired_keys(options: &mut Options, time: Arc<AtomicU64>) {
