@@ -1,6 +1,7 @@
 //! Tests that a tenant that floods the cluster delays neither reports nor other tenants.
 
 use std::pin::pin;
+use std::task::Poll;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -92,8 +93,10 @@ async fn a_job_does_not_wait_behind_the_flood_of_another_tenant() {
         let raft = cluster.raft(node);
         let ids = (1..=FLOOD as u128).map(|id| (u128::from(node) << 64) + id);
         let mut flood: FuturesUnordered<_> = ids.map(|id| raft.propose(large(id), soon())).collect();
-        // All of them are on their way once each was asked.
-        assert!(futures::poll!(flood.next()).is_pending());
+        // Polling sends the calls. The first ones can complete before the last ones are sent.
+        while let Poll::Ready(Some(answer)) = futures::poll!(flood.next()) {
+            assert!(matches!(answer, Ok(Reply::Enqueued(_))), "{answer:?}");
+        }
         let quiet = JobSpec {
             tenant: "quiet".into(),
             ..job(0)
