@@ -26,10 +26,6 @@ pub(crate) async fn run(bench: &mut Bench, callers: u32, stale: bool) -> Result<
         .enqueue_raw(job, to(&queue))
         .await
         .context("enqueueing a job")?;
-    // All nodes have it.
-    while stale && bench.client.stale().get(job.id).await.is_err() {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
     let meter = bench.meter(name).await?;
     let budget = bench.budget();
     let mut tasks = JoinSet::new();
@@ -74,8 +70,11 @@ async fn caller(
         } else {
             client.get(job).await.map(drop)
         };
-        if let Err(error) = answer {
-            return (times, Some(error));
+        match answer {
+            Ok(()) => {}
+            // A follower may not have applied the job yet.
+            Err(error) if stale && error.is_not_found() => continue,
+            Err(error) => return (times, Some(error)),
         }
         times.push(begin.elapsed());
         if times.len().is_multiple_of(64) {
