@@ -15,7 +15,7 @@ from .waiting import TIMEOUT
 _NODES = (1, 2, 3)
 
 
-def _free_ports(count: int) -> list[int]:
+def free_ports(count: int) -> list[int]:
     """Chooses ports below the ephemeral range, so that no outgoing connection takes one while its node is down."""
     ports: list[int] = []
     for port in random.sample(range(10_000, 32_000), 1_000):
@@ -31,7 +31,7 @@ class Cluster:
         self._directory = directory
         self._processes: dict[int, subprocess.Popen[bytes]] = {}
         self.addresses: dict[int, str] = {}
-        free = (f"127.0.0.1:{port}" for port in _free_ports(3 * len(_NODES)))
+        free = (f"127.0.0.1:{port}" for port in free_ports(3 * len(_NODES)))
         config = 'cluster = "conformance"\n'
         for node in _NODES:
             self.addresses[node] = next(free)

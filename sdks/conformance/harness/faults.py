@@ -55,4 +55,5 @@ class Rejection(Exception):
 Fault: TypeAlias = Loss | Rejection
 
 NO_LEADER = Rejection("UNAVAILABLE", "NO_LEADER")
+LEASE_LOST = Rejection("FAILED_PRECONDITION", "LEASE_LOST")
 SESSION_CLOSED = Rejection("FAILED_PRECONDITION", "SESSION_CLOSED")

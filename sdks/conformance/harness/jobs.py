@@ -31,5 +31,5 @@ def job(*instructions: Instruction, **fields: Any) -> pb.LeasedJob:
     return pb.LeasedJob(**arguments)
 
 
-def next_attempt(earlier: pb.LeasedJob) -> pb.LeasedJob:
-    return job(id=earlier.id, payload=earlier.payload, attempt=earlier.attempt + 1)
+def next_attempt(earlier: pb.LeasedJob, **fields: Any) -> pb.LeasedJob:
+    return job(id=earlier.id, payload=earlier.payload, attempt=earlier.attempt + 1, **fields)

@@ -16,7 +16,7 @@ from muster._proto import workers_pb2 as pb
 from .faults import Fault, Loss, Rejection
 from .listener import Listener
 from .session import Session
-from .waiting import eventually
+from .waiting import TIMEOUT, eventually
 
 _MESSAGE_BYTES_MAX = 20 << 20
 
@@ -31,11 +31,15 @@ class Method:
         #: Each of the next requests gets one of these faults. After them, every request gets `always`.
         self.faults: list[Fault] = []
         self.always: Fault | None = None
+        #: While a test keeps this event clear, requests are recorded but their responses are delayed.
+        self.responds = threading.Event()
+        self.responds.set()
 
     def receive(self, request: Message) -> None:
         """Records the request. Raises a `Rejection`, or loses the response, if the script has a fault for it."""
         self.arrivals.append(time.monotonic())
         self.requests.append(request)
+        self.responds.wait(TIMEOUT)
         fault = self.faults.pop(0) if self.faults else self.always
         if isinstance(fault, Rejection):
             raise fault
@@ -48,7 +52,10 @@ class Node(grpc.GenericRpcHandler):
         self.status = admin_pb2.GetStatusResponse(cluster_id="scripted", node_id=node_id, leader_id=1)
         #: The TTL in the next welcome, in seconds. The default is too long to elapse during a test.
         self.session_ttl = 600
-        self.get_status, self.hello, self.enqueue, self.keep_step = (Method(self._lose) for _ in range(4))
+        #: The response to every accepted `ConfirmStart`.
+        self.confirmation = pb.ConfirmStartResponse()
+        self._methods = [Method(self._lose) for _ in range(5)]
+        self.get_status, self.hello, self.enqueue, self.keep_step, self.confirm_start = self._methods
         self.sessions: list[Session] = []
         self._returned = 0
         self._closed = threading.Event()
@@ -57,6 +64,7 @@ class Node(grpc.GenericRpcHandler):
             "/muster.v1.JobService/Enqueue": (jobs_pb2.EnqueueRequest, self._enqueue),
             "/muster.v1.JobService/EnqueueMany": (jobs_pb2.EnqueueManyRequest, self._enqueue_many),
             "/muster.v1.WorkerService/KeepStep": (pb.KeepStepRequest, self._keep_step),
+            "/muster.v1.WorkerService/ConfirmStart": (pb.ConfirmStartRequest, self._confirm_start),
         }
         options = [("grpc.max_receive_message_length", _MESSAGE_BYTES_MAX), ("grpc.so_reuseport", 0)]
         self._server = grpc.server(ThreadPoolExecutor(32), [self], options=options)
@@ -73,6 +81,10 @@ class Node(grpc.GenericRpcHandler):
         )
         return self.sessions[self._returned - 1]
 
+    def confirmed(self) -> set[int]:
+        """Returns the fences for which the worker has called `ConfirmStart`."""
+        return {request.fence for request in self.confirm_start.requests}
+
     def disconnect(self) -> None:
         """Cuts all connections without any message, as a network failure does."""
         self._listener.disconnect()
@@ -80,6 +92,8 @@ class Node(grpc.GenericRpcHandler):
     def close(self) -> None:
         self._listener.close()
         self._closed.set()
+        for method in self._methods:
+            method.responds.set()
         self._server.stop(0).wait()
 
     def _lose(self, loss: Loss) -> None:
@@ -95,6 +109,10 @@ class Node(grpc.GenericRpcHandler):
     def _keep_step(self, request: pb.KeepStepRequest) -> Message:
         self.keep_step.receive(request)
         return pb.KeepStepResponse()
+
+    def _confirm_start(self, request: pb.ConfirmStartRequest) -> Message:
+        self.confirm_start.receive(request)
+        return self.confirmation
 
     def _accept(self, spec: jobs_pb2.JobSpec) -> jobs_pb2.Enqueued:
         self.enqueue.receive(spec)

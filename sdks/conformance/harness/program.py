@@ -10,6 +10,8 @@ from typing import Any
 
 from muster._proto import workers_pb2 as pb
 
+from .jobs import Instruction, job
+from .session import Session
 from .waiting import TIMEOUT, eventually
 
 Event = dict[str, Any]
@@ -51,6 +53,13 @@ class Program:
     def event(self, name: str, job: pb.LeasedJob | None = None) -> Event:
         """Waits for the first event with this name."""
         return eventually(f"the program prints {name}", lambda: next(iter(self.printed(name, job)), None))
+
+    def start(self, session: Session, *instructions: Instruction, **fields: Any) -> pb.LeasedJob:
+        """Leases a job to a worker, and waits until its handler has started."""
+        running = job(*instructions, **fields)
+        session.lease(running)
+        self.event("started", running)
+        return running
 
     def submit(self, **request: object) -> int:
         """Makes a producer start an enqueue, and returns the number of the request."""

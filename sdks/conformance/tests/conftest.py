@@ -66,7 +66,7 @@ def peer(node):
 
 @pytest.fixture
 def launch(command, tmp_path, request):
-    """Starts the test program in the mode `work` or `produce`. By default it connects to the scripted node."""
+    """Starts the test program in one of its modes. By default it connects to the scripted node."""
 
     def launch(
         mode,
@@ -78,6 +78,8 @@ def launch(command, tmp_path, request):
         slots=4,
         prefetch=0,
         drain=600,
+        grace=600,
+        health=None,
         timeout=TIMEOUT,
     ):
         variables = {
@@ -86,10 +88,13 @@ def launch(command, tmp_path, request):
             "CONFORMANCE_SLOTS": str(slots),
             "CONFORMANCE_PREFETCH": str(prefetch),
             "CONFORMANCE_DRAIN": str(drain),
+            "CONFORMANCE_GRACE": str(grace),
             "CONFORMANCE_TIMEOUT": str(timeout),
         }
         if keyring:
             variables["MUSTER_KEYRING"] = str(keyring)
+        if health:
+            variables["CONFORMANCE_HEALTH"] = health
         program = Program([*command, mode], variables, tmp_path / f"{mode}.log")
         request.addfinalizer(program.close)
         return program

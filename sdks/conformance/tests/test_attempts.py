@@ -1,9 +1,9 @@
-"""Starting and stopping attempts: rules 4, 7 to 9, 12, 15 and 19."""
+"""Starting and stopping attempts: rules 4, 7 to 9, 12, 15, 19 and 23."""
 
 import json
 import time
 
-from harness.faults import NO_LEADER, Loss, Rejection
+from harness.faults import LEASE_LOST, NO_LEADER, Loss, Rejection
 from harness.jobs import do, job, next_attempt
 
 
@@ -118,7 +118,7 @@ def test_rule_15_step_is_stored_once_acknowledged_and_not_run_again(node, connec
 
 def test_rule_15_step_does_not_return_unless_it_is_stored(node, connect):
     worker, session = connect()
-    node.keep_step.always = Rejection("FAILED_PRECONDITION", "LEASE_LOST")
+    node.keep_step.always = LEASE_LOST
     assert session.run(job(do("step", "pay"))).HasField("failed")
 
     node.keep_step.always = Rejection("INVALID_ARGUMENT", "INVALID_FIELD")
@@ -157,3 +157,14 @@ def test_rule_19_fence_keeps_all_64_bits(node, connect):
         assert session.run(attempt).HasField("succeeded")
         worker.event("started", attempt)
         assert session.notes[-1].fence == node.keep_step.requests[-1].fence == attempt.fence
+
+
+def test_rule_23_repeated_step_name_fails_the_job_permanently(connect):
+    worker, session = connect()
+    for stored in ([], [{"name": "charge", "result": b'"stored"'}]):
+        repeating = job(do("step", "charge"), do("step", "charge"), steps=stored)
+        failed = session.run(repeating).failed
+        assert (getattr(failed.error, "class"), failed.not_retryable) == ("StepNotKept", True)
+        assert "charge" in failed.error.message
+        worker.event("ended", repeating)
+        assert len(worker.printed("step_returned", repeating)) == 1

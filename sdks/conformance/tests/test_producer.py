@@ -2,12 +2,16 @@
 
 import socket
 import uuid
+from collections.abc import Iterable
 
 from harness.faults import NO_LEADER, Loss, Rejection
+from muster._proto.jobs_pb2 import JobSpec, Payload
 
 JOB = {"kind": "pay", "json": {"order": 17}}
 SUSPENDED = Rejection("FAILED_PRECONDITION", "TENANT_SUSPENDED")
 TIMED_OUT = Rejection("DEADLINE_EXCEEDED", "DEADLINE_EXCEEDED")
+# Other tests cover payloads, and `on_cancel` has the same fields as its job.
+OPAQUE = (Payload.DESCRIPTOR, JobSpec.DESCRIPTOR)
 
 
 def test_producer_1_retries_repeat_the_id_and_nonce(node, launch):
@@ -52,3 +56,24 @@ def test_producer_3_not_done_if_no_node_is_reachable(launch):
         closed.bind(("127.0.0.1", 0))
         outcome = launch("produce", f"127.0.0.1:{closed.getsockname()[1]}", timeout=2).enqueue(**JOB)
     assert outcome["event"] == "not_done"
+
+
+def unset_fields(descriptor, messages, prefix=""):
+    """Yields the path of each field, at any depth, that none of the messages sets."""
+    for field in descriptor.fields:
+        values = [value for message in messages for known, value in message.ListFields() if known == field]
+        nested = field.message_type
+        if not values:
+            yield prefix + field.name
+        elif nested in descriptor.file.message_types_by_name.values() and nested not in OPAQUE:
+            items = [item for value in values for item in (value if isinstance(value, Iterable) else [value])]
+            yield from unset_fields(nested, items, f"{prefix}{field.name}.")
+
+
+def test_producer_4_every_field_of_a_job_can_be_set(node, launch):
+    assert launch("options").exit_status() == 0
+    specs = node.enqueue.requests
+    unset = set(unset_fields(JobSpec.DESCRIPTOR, specs))
+    if any("tags" in spec.metadata for spec in specs):
+        unset.discard("tags")
+    assert not unset

@@ -13,6 +13,10 @@ def lines(session):
     return [line.text for note in session.notes for line in note.log.lines]
 
 
+def checkpoints(session):
+    return {note.fence: note.checkpoint for note in session.notes if note.checkpoint}
+
+
 def test_rule_05_only_unacknowledged_reports_are_resent(node, connect):
     _, first = connect()
     first.acknowledges = False
@@ -33,6 +37,23 @@ def test_rule_05_only_unacknowledged_reports_are_resent(node, connect):
     third = node.next_session()
     third.round_trip()
     assert third.reported(lost) is None
+
+
+def test_rule_05_last_checkpoint_is_resent(node, connect, gate):
+    _, first = connect()
+    first.acknowledges = False
+    running = job(do("checkpoint", 1), do("checkpoint", 2), do("hold", str(gate)))
+    failed = job(do("checkpoint", 3), do("error", "failed"))
+    expected = {running.fence: b"2", failed.fence: b"3"}
+    first.lease(running, failed)
+    first.report(failed)
+    eventually("the checkpoints arrive", lambda: checkpoints(first) == expected)
+    node.disconnect()
+
+    second = node.next_session()
+    second.report(failed)
+    assert checkpoints(second).get(failed.fence) == b"3"
+    eventually("the checkpoints are resent", lambda: checkpoints(second) == expected)
 
 
 @pytest.mark.parametrize(
@@ -95,6 +116,18 @@ def test_rule_13_last_updates_do_not_arrive_after_the_report(connect):
     assert worker.event("started", resumed)["checkpoint"] == {"page": 2}
 
 
+def test_rule_13_fractional_progress_does_not_fail_the_job(connect):
+    _, session = connect()
+    assert session.run(job(do("progress", 0.5))).HasField("succeeded")
+
+
+def test_rule_14_undecodable_payload_fails_the_job_permanently(connect):
+    _, session = connect()
+    payload = {"data": b"{not json", "content_type": "application/json"}
+    failed = session.run(job(kind="noop", payload=payload)).failed
+    assert (getattr(failed.error, "class"), failed.not_retryable) == ("InvalidPayload", True)
+
+
 def test_rule_14_errors_map_to_outcomes(connect):
     _, session = connect()
     assert json.loads(session.run(job(do("return", {"total": 7}))).succeeded.result) == {"total": 7}
@@ -140,9 +173,9 @@ def test_rule_14_crash_fails_only_its_own_job(connect, gate):
     worker.event("started", bystander)
     session.run(culprit)
     gate.touch()
-    # A worker that cannot tell which job crashed may hand back both, and run them separately the next time.
+    # A worker that cannot tell which job ended a shared process reports both as crashed, or hands both back.
     for attempt, expected in [(bystander, "succeeded"), (culprit, "failed")]:
-        if session.outcome(attempt) == "preempted":
-            attempt = next_attempt(attempt)
+        if session.outcome(attempt) == "preempted" or session.report(attempt).failed.crashed:
+            attempt = next_attempt(attempt, suspect=True, isolation="ISOLATION_PROCESS")
             session.lease(attempt)
         assert session.outcome(attempt) == expected

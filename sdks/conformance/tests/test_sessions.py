@@ -13,13 +13,6 @@ from harness.waiting import eventually
 SHORT_TTL = 6
 
 
-def start(worker, session, *instructions):
-    running = job(*instructions)
-    session.lease(running)
-    worker.event("started", running)
-    return running
-
-
 def test_rule_01_hello_describes_the_worker(connect):
     _, session = connect(slots=3, prefetch=2)
     kinds = {kind.kind: (kind.min_version, kind.max_version) for kind in session.hello.kinds}
@@ -59,7 +52,7 @@ def test_rule_02_worker_exits_when_the_cluster_rejects_it(node, launch):
 def test_rule_03_frames_continue_while_a_handler_blocks_the_runtime(node, connect, gate):
     node.session_ttl = SHORT_TTL
     worker, session = connect()
-    running = start(worker, session, do("block", str(gate)))
+    running = worker.start(session, do("block", str(gate)))
     first = len(session.arrivals)
 
     # A slow machine can delay any frame, so one interval of the right length is enough.
@@ -73,7 +66,7 @@ def test_rule_03_frames_continue_while_a_handler_blocks_the_runtime(node, connec
 
 def test_rule_10_job_outlives_a_broken_stream(node, connect, gate):
     worker, session = connect()
-    running = start(worker, session, do("hold", str(gate)))
+    running = worker.start(session, do("hold", str(gate)))
     node.disconnect()
     session = node.next_session()
     session.round_trip()
@@ -86,7 +79,7 @@ def test_rule_10_job_stops_one_ttl_after_the_stream_broke(node, connect):
     node.session_ttl = SHORT_TTL
     worker, session = connect()
     leased_at = time.monotonic()
-    running = start(worker, session, do("wait"))
+    running = worker.start(session, do("wait"))
     # The next session must not extend the leases of this one.
     node.session_ttl = 600
     node.disconnect()
@@ -99,7 +92,7 @@ def test_rule_10_job_stops_one_ttl_after_the_stream_broke(node, connect):
 
 def test_rule_10_job_stops_when_the_cluster_closes_the_session(connect):
     worker, session = connect()
-    running = start(worker, session, do("wait"))
+    running = worker.start(session, do("wait"))
     session.close()
     assert worker.event("ended", running)["stop"] == "lease_lost"
 
@@ -108,7 +101,7 @@ def test_rule_10_job_stops_when_the_cluster_closes_the_session(connect):
 def test_rule_11_job_continues_while_a_silent_node_responds_to_polls(node, peer, connect, status):
     node.session_ttl = SHORT_TTL
     worker, session = connect()
-    running = start(worker, session, do("wait"))
+    running = worker.start(session, do("wait"))
     expiry = time.monotonic() + SHORT_TTL
     if status == "leaderless":
         node.status.leader_id = peer.status.leader_id = 0
@@ -126,7 +119,7 @@ def test_rule_11_job_continues_while_a_silent_node_responds_to_polls(node, peer,
 def test_rule_11_job_stops_when_polls_prove_nothing(node, peer, connect, status):
     node.session_ttl = SHORT_TTL
     worker, session = connect()
-    running = start(worker, session, do("wait"))
+    running = worker.start(session, do("wait"))
     if status == "cut_off":
         node.status.leader_id, peer.status.leader_id = 0, 2
     else:
@@ -136,7 +129,7 @@ def test_rule_11_job_stops_when_polls_prove_nothing(node, peer, connect, status)
 
 def test_rule_16_worker_moves_to_another_node_and_finishes_its_jobs(node, peer, connect, gate):
     worker, old = connect(f"{node.address},{peer.address}", slots=4)
-    running = start(worker, old, do("hold", str(gate)))
+    running = worker.start(old, do("hold", str(gate)))
     node.status.leader_id = peer.status.leader_id = 2
     node.hello.always = NO_LEADER
     old.send(go_elsewhere=True)
@@ -154,7 +147,7 @@ def test_rule_16_worker_moves_to_another_node_and_finishes_its_jobs(node, peer, 
 
 def test_rule_17_drained_worker_grants_no_credits(node, connect):
     worker, session = connect(slots=4)
-    running = start(worker, session, do("wait"))
+    running = worker.start(session, do("wait"))
     session.send(drained=True)
     session.expect_flag("quiet")
     session.stop(running, "CANCEL")
@@ -182,8 +175,8 @@ def test_rule_18_sigterm_hands_back_unstarted_jobs_and_finishes_the_others(conne
 
 def test_rule_18_jobs_are_preempted_after_the_drain_period(connect, gate):
     worker, session = connect(drain=1)
-    obedient = start(worker, session, do("wait"), do("error", "stopped"))
-    stubborn = start(worker, session, do("hold", str(gate)))
+    obedient = worker.start(session, do("wait"), do("error", "stopped"))
+    stubborn = worker.start(session, do("hold", str(gate)))
     signalled_at = time.monotonic()
     worker.process.terminate()
     assert session.outcome(obedient) == "preempted"
@@ -195,7 +188,7 @@ def test_rule_18_jobs_are_preempted_after_the_drain_period(connect, gate):
 
 def test_rule_18_second_signal_skips_the_drain_period(connect, gate):
     worker, session = connect(drain=600)
-    running = start(worker, session, do("hold", str(gate)))
+    running = worker.start(session, do("hold", str(gate)))
     worker.process.terminate()
     session.expect_flag("quiet")
     worker.process.terminate()
