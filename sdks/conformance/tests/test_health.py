@@ -35,7 +35,7 @@ def test_rule_22_blocked_worker_hands_back_jobs_until_it_responds(connect, gate)
 
 
 def test_rule_22_attempts_in_a_blocked_process_crash_before_they_time_out(connect, gate):
-    worker, session = connect(slots=4)
+    worker, session = connect(slots=4, grace=1)
     bystander = worker.start(session, do("wait"))
     blocking = worker.start(session, do("block", str(gate)), time_left={"seconds": 10})
     unstarted = job()

@@ -128,6 +128,20 @@ def test_rule_21_isolated_suspects_run_one_after_another(connect):
     session.expect_credits(4 + 3)
 
 
+def test_rule_21_suspect_waits_until_earlier_reports_are_acknowledged(node, connect):
+    # If the second suspect killed the worker now, the first would be charged with its last crash.
+    _, session = connect(slots=4)
+    session.acknowledges = False
+    first, second = job(**ALONE), job(**ALONE)
+    session.lease(first, second)
+    session.report(first)
+    for _ in range(2):
+        assert session.run(job()).HasField("preempted")
+    assert node.confirmed() == {first.fence}
+    session.acknowledge(*session.reports)
+    assert session.outcome(second) == "succeeded"
+
+
 def test_rule_21_worker_resumes_when_a_waiting_suspect_loses_its_lease(connect, gate):
     worker, session = connect(slots=4)
     worker.start(session, do("hold", str(gate)))
