@@ -63,6 +63,13 @@ def test_invalid_list_of_delays(delays, message):
     assert str(error.value).startswith(message)
 
 
+def test_max_wait_applies_only_to_debouncing():
+    unique = muster.Unique("doc", on_conflict="debounce", max_wait="1m")
+    assert jobs.add.using(unique=unique).prepare(a=1)._spec.unique.max_wait.seconds == 60
+    with pytest.raises(muster.InvalidArgument, match=r"^unique.max_wait: requires on_conflict"):
+        muster.Unique("doc", max_wait="1m")
+
+
 def circular():
     value = []
     value.append(value)

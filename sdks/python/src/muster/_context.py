@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import contextlib
 import contextvars
 import logging
+import math
+import numbers
 import threading
 import time
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from decimal import Decimal
 from functools import cached_property
-from typing import Any, Literal, Protocol, TypeAlias, TypeVar
+from typing import Any, Literal, Protocol, TypeAlias, TypeVar, cast
 
-from . import _json, _producer, _tracing
+from . import _json, _producer, _roundtrip, _tracing
 from . import _values as check
 from ._codec import Codec
 from ._connection import Connection
@@ -42,6 +46,11 @@ def current() -> Context:
     return context
 
 
+def _count(field: str, value: float) -> int:
+    fractional = not isinstance(value, int) and isinstance(value, numbers.Real | Decimal) and math.isfinite(value)
+    return check.integer(field, math.floor(value) if fractional else cast(int, value), 0, 2**64 - 1)
+
+
 class NoteSink(Protocol):
     def record(self, context: Context, change: Callable[[Notes], None], flush: bool = False) -> None: ...
 
@@ -56,6 +65,7 @@ class Context:
         self._received_at = time.monotonic()
         self._children: list[jobs_pb2.JobSpec] = []
         self._children_bytes = 0
+        self._used_steps: dict[str, object] = {}
         self._payload: tuple[bytes, str] | None = None
         self._wakeup: threading.Event | None = None
         #: Why the attempt must stop, or `None`. A timeout appears as `lease_lost`.
@@ -202,11 +212,14 @@ class Context:
         """Renews the lease of a job with a `heartbeat_timeout`. Progress, checkpoints and logs do so too."""
         self._sink.record(self, lambda notes: None)
 
-    def progress(self, done: int, total: int = 0, *, unit: str = "", message: str = "") -> None:
-        """Reports progress without blocking. The cluster receives the latest value about once per second."""
+    def progress(self, done: float, total: float = 0, *, unit: str = "", message: str = "") -> None:
+        """Reports progress without blocking. The cluster receives the latest value about once per second.
+
+        The cluster stores whole numbers, so fractions are rounded down.
+        """
         progress = jobs_pb2.Progress(
-            done=check.integer("done", done, 0, 2**64 - 1),
-            total=check.integer("total", total, 0, 2**64 - 1),
+            done=_count("done", done),
+            total=_count("total", total),
             unit=check.truncate(unit, 32),
             # The encrypted form must fit into the 512 bytes that the cluster stores.
             message=self._codec.encrypt_text(check.truncate(message, 256)),
@@ -221,7 +234,7 @@ class Context:
 
     def checkpoint(self, state: object) -> None:
         """Saves JSON state for the next attempt. It becomes durable within about two seconds, not on return."""
-        data = self._codec.encrypt_result(self.id, _json.encode("checkpoint", state))
+        data = self._codec.encrypt_result(self.id, _roundtrip.encode("checkpoint", state, type(state)))
         if len(data) > DATA_BYTES_MAX:
             raise CheckpointTooLarge(f"the checkpoint has {len(data)} bytes; the limit is {DATA_BYTES_MAX}")
         self._sink.record(self, lambda notes: setattr(notes, "checkpoint", data), flush=True)
@@ -240,20 +253,35 @@ class Context:
         """Runs `function` unless an earlier attempt completed this step, and stores its result durably.
 
         The result is returned as decoded from JSON, so that every attempt sees the same value. Pass `type` to
-        convert it to a dataclass or another annotated type.
+        convert it to a dataclass or another annotated type. Each step of an attempt needs its own name.
         """
-        if check.text("name", name, 128, 1) not in self._steps:
-            self.raise_if_stopped()
-            run(self._keep_step(name, function()))
-        result: T = self._step_result(name, type)
+        with self._using_step(name):
+            if name not in self._steps:
+                self.raise_if_stopped()
+                run(self._keep_step(name, function(), type))
+            result: T = self._step_result(name, type)
         return result
 
     async def astep(self, name: str, function: Callable[[], Awaitable[T]], *, type: Any = Any) -> T:
         """The async variant of `step`."""
-        if check.text("name", name, 128, 1) not in self._steps:
-            await arun(self._keep_step(name, await function()))
-        result: T = self._step_result(name, type)
+        with self._using_step(name):
+            if name not in self._steps:
+                await arun(self._keep_step(name, await function(), type))
+            result: T = self._step_result(name, type)
         return result
+
+    @contextlib.contextmanager
+    def _using_step(self, name: str) -> Iterator[None]:
+        # `setdefault` is atomic, so two threads cannot both use the name.
+        use = object()
+        if self._used_steps.setdefault(check.text("name", name, 128, 1), use) is not use:
+            raise StepNotKept(f"this attempt has already used the step name {name!r}; give each step its own name")
+        try:
+            yield
+        except BaseException:
+            # The handler may catch the error and try the step again.
+            del self._used_steps[name]
+            raise
 
     def _step_result(self, name: str, type: Any) -> Any:
         try:
@@ -261,9 +289,10 @@ class Context:
         except ValueError as error:
             raise StepUnreadable(str(error)) from None
 
-    def _keep_step(self, name: str, result: object) -> Op[None]:
+    def _keep_step(self, name: str, result: object, type: Any) -> Op[None]:
+        result = _roundtrip.keep_unset(result, type) if type is not Any else result
         try:
-            data = self._codec.encrypt_result(self.id, _json.encode(f"step {name!r}", result))
+            data = self._codec.encrypt_result(self.id, _roundtrip.encode(f"step {name!r}", result, type))
         except InvalidArgument as error:
             raise StepUnreadable(str(error)) from None
         request = workers_pb2.KeepStepRequest(job_id=self.id, fence=self.fence, step={"name": name, "result": data})

@@ -7,7 +7,7 @@ import traceback
 from collections.abc import Iterator
 from typing import Any
 
-from . import _json, _tracing
+from . import _roundtrip, _tracing
 from . import _values as check
 from ._app import App
 from ._context import CURRENT, DATA_BYTES_MAX, Context
@@ -59,13 +59,14 @@ async def aexecute(app: App, handler: Handler, context: Context) -> Any:
         CURRENT.reset(token)
 
 
-def success_report(context: Context, result: object) -> pb.AttemptReport:
+def success_report(handler: Handler, context: Context, result: Any) -> pb.AttemptReport:
     """Raises a `Permanent` error if the result cannot be stored."""
     report = pb.AttemptReport(job_id=context.id, fence=context.fence)
     report.succeeded.SetInParent()
     if result is not None:
         try:
-            data = result if isinstance(result, bytes) else _json.encode("result", result)
+            raw = isinstance(result, bytes)
+            data = result if raw else _roundtrip.encode("result", result, handler.result_type, complete=False)
         except InvalidArgument as error:
             raise ResultInvalid(str(error)) from None
         data = context._codec.encrypt_result(context.id, data)

@@ -7,8 +7,9 @@ from collections.abc import Callable
 from functools import cached_property
 from typing import Any
 
-from . import _json
+from . import _json, _models, _roundtrip
 from . import _values as check
+from ._annotations import annotations_of
 from ._context import Context
 from ._errors import DecodeError, DecryptionError, InvalidArgument
 from ._outcomes import Encrypted, InvalidPayload
@@ -40,33 +41,46 @@ class Handler:
     @cached_property
     def _annotations(self) -> dict[str, Any]:
         # Resolved on first use, because annotations can refer to classes that the module defines later.
-        return _json.annotations_of(self.function)
+        return annotations_of(self.function)
+
+    @cached_property
+    def _model_parameters(self) -> set[str]:
+        return {name for name, hint in self._annotations.items() if name != "return" and _models.models_in(hint)}
+
+    def _parameter(self, argument: str) -> str:
+        return argument if argument in self._names else self._rest or ""
 
     @property
     def result_type(self) -> Any:
-        return self._annotations.get("return", Any)
+        return Any if self.raw else self._annotations.get("return", Any)
 
     def encode(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
-        """Encodes the arguments of a call, and verifies that a worker can decode them."""
+        """Encodes the arguments of a call, and verifies that a worker receives them unchanged."""
         if args:
             try:
                 kwargs = self._signature.bind(*args, **kwargs).arguments
             except TypeError as error:
                 raise InvalidArgument("arguments", f"{error} for {self.kind}") from None
             kwargs.update(kwargs.pop(self._rest, {}) if self._rest else {})
+        encoded = dict(kwargs) if self._model_parameters else kwargs
+        for name in kwargs if self._model_parameters else ():
+            if (parameter := self._parameter(name)) in self._model_parameters:
+                encoded[name] = _roundtrip.keep_unset(kwargs[name], self._annotations[parameter])
         try:
-            data = _json.encode("arguments", kwargs)
+            data = _json.encode("arguments", encoded)
         except InvalidArgument:
             for name, value in kwargs.items():
                 _json.encode(name, value)
             raise
         try:
-            self._decode(data)
+            received = self.decode(data)
         except DecodeError as error:
             raise InvalidArgument("arguments", str(error)) from None
+        for name, value in kwargs.items():
+            _roundtrip.verify(name, value, data, received[name])
         return data
 
-    def _decode(self, data: bytes) -> dict[str, Any]:
+    def decode(self, data: bytes) -> dict[str, Any]:
         values = _json.decode("payload", data)
         if values is None:
             values = {}
@@ -77,16 +91,13 @@ class Handler:
         if self._rest is None and not values.keys() <= self._names:
             raise DecodeError(f"unexpected argument {', '.join(sorted(values.keys() - self._names))}")
         types = self._annotations
-        return {
-            name: _json.convert(name, value, types.get(name if name in self._names else self._rest or "", Any))
-            for name, value in values.items()
-        }
+        return {name: _json.convert(name, item, types.get(self._parameter(name), Any)) for name, item in values.items()}
 
     def call(self, context: Context) -> Any:
         try:
             # Read even for a raw handler, so that it never runs with an unreadable payload.
             payload = context.payload
-            arguments = {} if self.raw else self._decode(payload)
+            arguments = {} if self.raw else self.decode(payload)
         except DecodeError as error:
             raise InvalidPayload(str(error)) from None
         except DecryptionError as error:

@@ -6,16 +6,16 @@ import dataclasses
 import enum
 import json
 import reprlib
-import sys
 import types
 import typing
-from collections import abc
 from collections.abc import Callable
 from datetime import date, datetime, time
 from decimal import Decimal
 from typing import Any
 from uuid import UUID
 
+from . import _models
+from ._annotations import COLLECTIONS, MAPPINGS, UNIONS, element_types, field_types, is_named_tuple, is_record, unwrap
 from ._errors import DecodeError, InvalidArgument
 
 CONTENT_TYPE = "application/json"
@@ -32,16 +32,6 @@ _FROM_TEXT: dict[Any, Callable[[str], Any]] = {
     time: _iso(time.fromisoformat),
     UUID: UUID,
     Decimal: Decimal,
-}
-_COLLECTIONS: dict[Any, type] = {
-    list: list,
-    set: set,
-    frozenset: frozenset,
-    tuple: tuple,
-    abc.Sequence: list,
-    abc.Iterable: list,
-    abc.Collection: list,
-    abc.Set: set,
 }
 
 
@@ -81,22 +71,6 @@ def decode(field: str, data: bytes, annotation: Any = Any) -> Any:
     return convert(field, value, annotation)
 
 
-def annotations_of(target: Any) -> dict[str, Any]:
-    """Resolves annotations one at a time, so that a name imported only for type checking disables only its own."""
-    try:
-        return typing.get_type_hints(target)
-    except (NameError, TypeError):
-        module = sys.modules.get(getattr(target, "__module__", ""))
-        resolved: dict[str, Any] = {}
-        for name, annotation in getattr(target, "__annotations__", {}).items():
-            single = types.SimpleNamespace(__annotations__={name: annotation})
-            try:
-                resolved |= typing.get_type_hints(single, vars(module) if module else {})
-            except (NameError, TypeError):
-                resolved[name] = Any
-        return resolved
-
-
 def convert(field: str, value: Any, annotation: Any) -> Any:
     """Converts parsed JSON to the annotated type. Values with an unsupported annotation are returned unchanged."""
     if annotation is Any or type(value) is annotation:
@@ -110,6 +84,8 @@ def convert(field: str, value: Any, annotation: Any) -> Any:
 
 
 def _convert(field: str, value: Any, annotation: Any) -> Any:
+    if (inner := unwrap(annotation)) is not annotation:
+        return value if _is_scalar_alias(annotation) else convert(field, value, inner)
     origin, arguments = typing.get_origin(annotation) or annotation, typing.get_args(annotation)
 
     def require(condition: bool) -> None:
@@ -117,11 +93,12 @@ def _convert(field: str, value: Any, annotation: Any) -> Any:
             expected = annotation if arguments else getattr(annotation, "__name__", annotation)
             raise DecodeError(f"{field}: expected {expected}, got {reprlib.repr(value)}")
 
-    if origin in (typing.Union, types.UnionType):
-        if type(value) in arguments:
+    if origin in UNIONS:
+        if type(value) in arguments or type(value) in map(unwrap, arguments):
             return value
         problems = []
-        for option in arguments:
+        # An option that accepts any value must not hide the options that convert it.
+        for option in sorted(arguments, key=_is_scalar_alias):
             try:
                 return convert(field, value, option)
             except DecodeError as error:
@@ -137,28 +114,36 @@ def _convert(field: str, value: Any, annotation: Any) -> Any:
     elif origin in _FROM_TEXT:
         require(isinstance(value, str) or (origin is Decimal and type(value) in (int, float)))
         return _FROM_TEXT[origin](str(value))
-    elif origin in _COLLECTIONS:
+    elif origin in COLLECTIONS or is_named_tuple(origin):
         require(isinstance(value, list))
-        fixed = origin is tuple and arguments and arguments[-1] is not Ellipsis
-        elements = arguments if fixed else (arguments[:1] or (Any,)) * len(value)
+        elements = element_types(origin, arguments, len(value))
         require(len(elements) == len(value))
-        return _COLLECTIONS[origin](convert(f"{field}[{at}]", item, elements[at]) for at, item in enumerate(value))
-    elif origin in (dict, abc.Mapping, abc.MutableMapping):
+        items = (convert(f"{field}[{at}]", item, elements[at]) for at, item in enumerate(value))
+        return COLLECTIONS[origin](items) if origin in COLLECTIONS else origin(*items)
+    elif origin in MAPPINGS:
         require(isinstance(value, dict))
         key_type, item_type = arguments or (Any, Any)
-        return {
-            int(key) if key_type is int else convert(field, key, key_type): convert(f"{field}.{key}", item, item_type)
+        numbered = unwrap(key_type) is int
+        return MAPPINGS[origin](
+            (int(key) if numbered else convert(field, key, key_type), convert(f"{field}.{key}", item, item_type))
             for key, item in value.items()
-        }
+        )
     elif hasattr(origin, "model_validate_json"):
-        return origin.model_validate_json(json.dumps(value))
+        return _models.validate(origin, value)
     elif isinstance(origin, enum.EnumMeta):
         return origin(value)
-    elif isinstance(origin, type) and (dataclasses.is_dataclass(origin) or typing.is_typeddict(origin)):
+    elif is_record(origin):
         require(isinstance(value, dict))
-        hints = annotations_of(origin)
-        missing = getattr(origin, "__required_keys__", set()) - value.keys()
+        hints = field_types(origin, arguments)
+        # `__required_keys__` does not recognise `NotRequired` in annotations that are strings.
+        absent = getattr(origin, "__required_keys__", set()) - value.keys()
+        missing = [name for name in absent if "NotRequired[" not in str(origin.__annotations__[name])]
         if missing:
             raise DecodeError(f"{field}: missing {', '.join(sorted(missing))}")
         return origin(**{key: convert(f"{field}.{key}", item, hints.get(key, Any)) for key, item in value.items()})
     return value
+
+
+def _is_scalar_alias(annotation: Any) -> bool:
+    """Returns whether this is a `NewType` or alias that needs no conversion. As in 0.3, it accepts any value."""
+    return not isinstance(annotation, type) and unwrap(annotation) in (int, str, bool)

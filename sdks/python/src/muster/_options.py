@@ -10,7 +10,7 @@ from typing import Any, Generic, Literal, TypeAlias, TypedDict
 
 from typing_extensions import TypeVar, Unpack
 
-from . import _compression, _json
+from . import _compression, _json, _roundtrip
 from . import _values as check
 from ._errors import InvalidArgument
 from ._proto import jobs_pb2 as pb
@@ -77,7 +77,10 @@ class Backoff:
 
 
 class Unique:
-    """Allows one job per kind and `key`, until it has started or finished, or for `hold_for`."""
+    """Allows one job per kind and `key`, until it has started or finished, or for `hold_for`.
+
+    With `on_conflict="debounce"`, `max_wait` limits how long later calls can postpone the job.
+    """
 
     def __init__(
         self,
@@ -86,14 +89,18 @@ class Unique:
         until: Literal["finished", "started"] | None = None,
         hold_for: Duration | None = None,
         on_conflict: Literal["reject", "return_existing", "replace", "debounce", "supersede"] = "reject",
+        max_wait: Duration | None = None,
     ) -> None:
         if until is not None and hold_for is not None:
             raise InvalidArgument("unique.hold_for", "cannot be combined with until")
+        if max_wait is not None and on_conflict != "debounce":
+            raise InvalidArgument("unique.max_wait", 'requires on_conflict="debounce"')
         self._message = pb.Unique(
             key=check.text("unique.key", key, 256, 1),
             until=until and check.choice("unique.until", until, enum_choices(pb.UniqueUntil, "UNIQUE_UNTIL_")),
             hold_for=check.optional_duration("unique.hold_for", hold_for, 0.001, MONTH),
             on_conflict=check.choice("unique.on_conflict", on_conflict, enum_choices(pb.OnConflict, "ON_CONFLICT_")),
+            max_wait=check.optional_duration("unique.max_wait", max_wait, 0.001, MONTH),
         )
 
 
@@ -248,7 +255,7 @@ def forbid(role: str, spec: pb.JobSpec, *options: str) -> pb.JobSpec:
 
 def build_payload(value: object, content_type: str | None = None, compress: bool = False) -> pb.Payload:
     raw = isinstance(value, bytes)
-    data = value if isinstance(value, bytes) else _json.encode("payload", value)
+    data = value if isinstance(value, bytes) else _roundtrip.encode("payload", value)
     encoding = pb.ENCODING_UNSPECIFIED
     if compress:
         if len(data) > _compression.DECOMPRESSED_BYTES_MAX:

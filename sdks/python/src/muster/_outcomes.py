@@ -55,7 +55,7 @@ class InvalidPayload(Permanent):
 
 
 class ResultInvalid(Permanent):
-    """The result cannot be serialised."""
+    """The result cannot be serialised without changing it."""
 
 
 class ResultTooLarge(Permanent):
@@ -71,7 +71,7 @@ class StepUnreadable(Permanent):
 
 
 class StepNotKept(Permanent):
-    """The cluster rejected a step's name or size, and would do so again."""
+    """A step's name was used twice, or the cluster rejected its name or size and would do so again."""
 
 
 class ChildRefused(Permanent):

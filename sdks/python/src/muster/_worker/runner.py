@@ -20,7 +20,7 @@ import traceback
 from collections.abc import Callable
 from concurrent.futures import Future, InvalidStateError
 from multiprocessing.connection import Connection
-from typing import Any, NoReturn
+from typing import NoReturn
 
 from .. import _tracing
 from .._app import App
@@ -223,7 +223,7 @@ class Runner:
                 result = execute(self._app, handler, context)
             finally:
                 self._blocking.discard(context.fence)
-            self._succeed(context, result)
+            self.outbox.report(success_report(handler, context, result))
         except BaseException as error:
             self._fail(context, error)
 
@@ -240,15 +240,12 @@ class Runner:
         self._started.add(context.fence)
         try:
             context.raise_if_stopped()
-            self._succeed(context, await aexecute(self._app, handler, context))
+            self.outbox.report(success_report(handler, context, await aexecute(self._app, handler, context)))
         except BaseException as error:
             self._fail(context, error)
         finally:
             self._started.discard(context.fence)
             del self._tasks[context.fence]
-
-    def _succeed(self, context: Context, result: Any) -> None:
-        self.outbox.report(success_report(context, result))
 
     def _fail(self, context: Context, error: BaseException) -> None:
         if not context.stop_reason and not isinstance(error, Snooze | Throttled):

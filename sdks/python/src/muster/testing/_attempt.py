@@ -129,7 +129,7 @@ class Execution:
                     else:
                         # On the test's own thread, so that the handler shares its database transaction.
                         result = execute(self._app, self._handler, self._context)
-                    self.report = success_report(self._context, result)
+                    self.report = success_report(self._handler, self._context, result)
             finally:
                 loop.run_until_complete(stack.aclose())
 
@@ -141,7 +141,7 @@ class Execution:
                     result = await aexecute(self._app, self._handler, self._context)
                 else:
                     result = await asyncio.to_thread(execute, self._app, self._handler, self._context)
-                self.report = success_report(self._context, result)
+                self.report = success_report(self._handler, self._context, result)
 
     async def _open_resources(self, stack: contextlib.AsyncExitStack) -> None:
         for resource in self._app._resources:
