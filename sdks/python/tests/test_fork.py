@@ -1,10 +1,14 @@
 """A client that was used before a fork works in both processes, as under Gunicorn's preloading."""
 
+import itertools
 import subprocess
 import sys
+import threading
 
 import pytest
 from harness import TIMEOUT, environment
+
+from muster import _ops
 
 PROGRAM = """
 import asyncio, os, sys, threading
@@ -46,3 +50,29 @@ def test_fork(app, cluster, queue, other_threads):
     command = [sys.executable, "-c", PROGRAM, queue, other_threads]
     subprocess.run(command, env=environment(MUSTER_ADDRESS=cluster.address), timeout=TIMEOUT, check=True)
     assert len(app.list_jobs(queue=queue)) == 17
+
+
+def test_exception_from_a_signal_handler_does_not_block_other_calls():
+    def call():
+        yield _ops.Call(lambda *_, **__: None, None, 1, ())
+
+    # Python runs signal handlers when it enters a function and when a built-in function returns. Each is tried in turn.
+    for position in itertools.count():
+        points = itertools.count()
+
+        def interrupt(frame, event, argument, points=points, position=position):
+            if event in ("call", "c_return") and next(points) == position:
+                raise KeyboardInterrupt
+
+        sys.setprofile(interrupt)
+        try:
+            _ops.run(call())
+            sys.setprofile(None)
+            break
+        except KeyboardInterrupt:
+            other = threading.Thread(target=_ops.run, args=(call(),), daemon=True)
+            other.start()
+            other.join(TIMEOUT)
+            assert not other.is_alive()
+            assert not _ops.gate._active
+    assert position > 3

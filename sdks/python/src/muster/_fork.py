@@ -8,61 +8,67 @@ from __future__ import annotations
 
 import os
 import threading
+import time
 from collections.abc import Callable
-from typing import Any
+from typing import Any, ParamSpec, TypeVar
+
+P = ParamSpec("P")
+T = TypeVar("T")
 
 _WAIT_SECONDS = 3
+_POLL_SECONDS = 0.001
 
 
 class _Gate:
+    """Uses atomic set operations instead of a lock, which an exception from a signal handler could leave held.
+
+    A call registers itself and then checks for forks, and a fork does the reverse, so at least one sees the other.
+    """
+
     def __init__(self) -> None:
         self._reset()
 
     def _reset(self) -> None:
-        self._condition = threading.Condition()
-        self._forks = 0
-        self._active = 0
+        self._forking_threads: set[int] = set()
+        self._active: set[object] = set()
         self._interruptible: set[Any] = set()
 
-    def __enter__(self) -> None:
-        with self._condition:
-            while self._forks:
-                self._condition.wait()
-            self._active += 1
-
-    def __exit__(self, *_: object) -> None:
-        with self._condition:
-            self._active -= 1
-            if self._forks:
-                self._condition.notify_all()
+    def run(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+        """Calls a function that uses gRPC, at a time when no thread is forking."""
+        token, active = object(), self._active
+        try:
+            active.add(token)
+            while self._forking_threads and threading.get_ident() not in self._forking_threads:
+                active.discard(token)
+                time.sleep(_POLL_SECONDS)
+                active.add(token)
+            return function(*args, **kwargs)
+        finally:
+            active.discard(token)
 
     def start(self, begin: Callable[[], Any], interruptible: bool) -> Any:
         """Starts a call that runs in the background, and counts it as active until it has finished."""
+        return self.run(self._track, begin, self._interruptible if interruptible else self._active)
 
-        def finished(call: Any) -> None:
-            with self._condition:
-                self._interruptible.discard(call)
-                self.__exit__()
-
-        with self._condition, self:
-            call = begin()
-            self._active += 1
-            if interruptible:
-                self._interruptible.add(call)
-            call.add_done_callback(finished)
-            return call
+    @staticmethod
+    def _track(begin: Callable[[], Any], calls: set[Any]) -> Any:
+        call = begin()
+        try:
+            calls.add(call)
+        finally:
+            call.add_done_callback(calls.discard)
+        return call
 
     def _before_fork(self) -> None:
-        with self._condition:
-            self._forks += 1
-            for call in list(self._interruptible):
+        self._forking_threads.add(threading.get_ident())
+        deadline = time.monotonic() + _WAIT_SECONDS
+        while (self._active or self._interruptible) and time.monotonic() < deadline:
+            for call in self._interruptible.copy():
                 call.cancel()
-            self._condition.wait_for(lambda: not self._active, _WAIT_SECONDS)
+            time.sleep(_POLL_SECONDS)
 
     def _after_fork(self) -> None:
-        with self._condition:
-            self._forks -= 1
-            self._condition.notify_all()
+        self._forking_threads.discard(threading.get_ident())
 
 
 gate = _Gate()

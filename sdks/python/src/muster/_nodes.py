@@ -52,11 +52,10 @@ class Channel:
 
     def __init__(self, address: str, config: Config) -> None:
         scheme, target = address.split("://")
-        with gate:
-            if scheme == "https":
-                self._channel = grpc.secure_channel(f"dns:///{target}", config.credentials(), _CHANNEL_OPTIONS)
-            else:
-                self._channel = grpc.insecure_channel(f"dns:///{target}", _CHANNEL_OPTIONS)
+        if scheme == "https":
+            self._channel = gate.run(grpc.secure_channel, f"dns:///{target}", config.credentials(), _CHANNEL_OPTIONS)
+        else:
+            self._channel = gate.run(grpc.insecure_channel, f"dns:///{target}", _CHANNEL_OPTIONS)
         self._methods: dict[type[Message], Any] = {}
 
     def method(self, request: type[Message], response: type[Message]) -> Any:

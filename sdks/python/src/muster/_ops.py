@@ -89,8 +89,7 @@ def _perform(step: Step) -> Any:
         while step.interruptible:
             with contextlib.suppress(grpc.FutureCancelledError):
                 return step.start().result()
-        with gate:
-            return step.method(step.request, timeout=step.timeout, metadata=step.metadata)
+        return gate.run(step.method, step.request, timeout=step.timeout, metadata=step.metadata)
     if isinstance(step, Read):
         return next(step.stream, None)
     if isinstance(step, Branch):
