@@ -5,6 +5,8 @@ ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 CACHE=${MUSTER_CACHE:-$HOME/.cache/muster}
 JEMALLOC_ARCHIVE=$CACHE/jemalloc/libjemalloc.a
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$ROOT/target}
+# Randomised tests make the same choices in every run, unless MUSTER_SEED selects others.
+export PROPTEST_RNG_SEED=${MUSTER_SEED:-1}
 
 # A wrapper that was set before, such as sccache, is called by ours.
 case ${RUSTC_WRAPPER:-} in */scripts/rustc) ;; *) export MUSTER_RUSTC_WRAPPER=${RUSTC_WRAPPER:-} ;; esac
@@ -80,9 +82,35 @@ install_optional() {
   fi
 }
 
-# install_for_tests PROGRAM PACKAGE: installs a program that some tests need. Without it, those tests report that they were skipped.
+# skip REASON: reports a check that this machine cannot run. Continuous integration must run every check, so it fails instead.
+skip() {
+  [ "${CI:-}" != true ] || die "cannot skip a check in continuous integration: $*"
+  say "SKIPPED: $*"
+}
+
+# install_for_tests PROGRAM PACKAGE: installs a program that some tests need, if possible.
 install_for_tests() {
   command -v "$1" >/dev/null || install_optional "$2"
+}
+
+# Whether tests can mount file systems and create network namespaces.
+is_privileged() {
+  [ "$(id -u)" = 0 ] && unshare --mount --net true 2>/dev/null
+}
+
+# Puts moto_server on the PATH, installing it if necessary.
+require_moto() {
+  local venv
+  venv=$CACHE/moto-$({ "${PYTHON:-python3}" --version; cat "$ROOT/tests/requirements.txt"; } | cksum | cut -d' ' -f1)
+  if [ ! -e "$venv/exported/moto_server" ]; then
+    say "installing an S3 server in $venv"
+    "${PYTHON:-python3}" -m venv "$venv"
+    "$venv/bin/pip" install --quiet --disable-pip-version-check --no-compile --requirement "$ROOT/tests/requirements.txt"
+    # Only this program, so that the environment's interpreter does not replace the system's.
+    mkdir -p "$venv/exported"
+    ln -sf ../bin/moto_server "$venv/exported/moto_server"
+  fi
+  PATH=$venv/exported:$PATH
 }
 
 has_node() {

@@ -18,6 +18,8 @@ use std::time::{Duration, Instant};
 
 use content::Content;
 use images::Damage;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 use judge::{Verdict, judge};
 use muster_store::Store;
 use tempfile::TempDir;
@@ -114,6 +116,11 @@ fn check(damage: &Damage, verdict: &Verdict, wrong: &mut Vec<String>) {
     }
 }
 
+/// A generator that makes the same choices in every run with the same `MUSTER_SEED`.
+fn seeded() -> StdRng {
+    StdRng::seed_from_u64(std::env::var("MUSTER_SEED").map_or(1, |seed| seed.parse().unwrap()))
+}
+
 #[test]
 fn an_undamaged_directory_is_read_back_as_it_was_written() {
     let bench = Bench::new(8);
@@ -126,8 +133,8 @@ fn an_undamaged_directory_is_read_back_as_it_was_written() {
 #[test]
 fn damage_of_any_file_is_found_or_harmless() {
     let bench = Bench::new(8);
-    let damages = images::all(&bench.whole, rand::random());
-    // The same time on any machine; what is left out is drawn anew each time.
+    let damages = images::all(&bench.whole, seeded().random());
+    // A slow machine checks fewer of the cases.
     let (begun, limit) = (Instant::now(), Duration::from_secs(20));
     let mut wrong = Vec::new();
     let mut totals = Totals::default();
@@ -168,7 +175,7 @@ fn an_inspection_finds_what_a_node_would_find_and_changes_nothing() {
     let (begun, limit) = (Instant::now(), Duration::from_secs(20));
     let mut missed = Vec::new();
     let mut found = 0;
-    for damage in images::all(&bench.whole, rand::random()) {
+    for damage in images::all(&bench.whole, seeded().random()) {
         let image = bench.dir.path().join("inspected");
         images::copy(&bench.whole, &image);
         damage.apply(&image, &bench.older);
@@ -244,8 +251,9 @@ fn a_snapshot_of_damaged_data_is_not_taken() {
         .collect();
     assert!(tables.len() > 4);
     let mut found = 0;
+    let mut rng = seeded();
     for (file, length) in &tables {
-        let at = rand::random_range(0..*length);
+        let at = rng.random_range(0..*length);
         let damage = Damage::Flip {
             file: file.clone(),
             at,

@@ -202,7 +202,7 @@ async fn failing_starts(pick: impl Fn(usize) -> bool) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sync_that_fails_in_the_start_ends_it() {
-    let offset = rand::random_range(0..4);
+    let offset = (muster_tests::seed() % 4) as usize;
     failing_starts(|number| number % 4 == offset).await;
 }
 
@@ -240,7 +240,7 @@ async fn a_refill_goes_on_after_any_failed_sync() {
     let armed = dir.path().join("armed");
     cluster.set_environment(victim, "SYNC_ARMED", armed.to_str().unwrap());
     let (mut failed, mut kinds) = (0, BTreeSet::new());
-    for number in (rand::random_range(1..6)..).step_by(5) {
+    for number in (muster_tests::seed() % 5 + 1..).step_by(5) {
         if cluster.data(victim).join("log").is_dir() {
             muster_tests::damage::break_log(&cluster.data(victim));
         }
