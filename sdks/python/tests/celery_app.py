@@ -2,18 +2,22 @@
 
 import json
 import os
+import signal
 from pathlib import Path
 
-from celery import Celery
+from celery import Celery, Task
+from celery.exceptions import Reject
 from harness import eventually
 from kombu import Exchange, Queue
 
+BACKEND = "muster.celery:Backend"
 
-def create_app(options, **settings):
+
+def create_app(options, backend=BACKEND, **settings):
     return Celery(
         "test",
         broker_transport="muster.celery:Transport",
-        result_backend="muster.celery:Backend",
+        result_backend=backend,
         broker_transport_options=options,
         result_chord_retry_interval=0.2,
         worker_lost_wait=1,
@@ -22,7 +26,7 @@ def create_app(options, **settings):
     )
 
 
-app = create_app(json.loads(os.environ.get("TRANSPORT_OPTIONS", "{}")))
+app = create_app(json.loads(os.environ.get("TRANSPORT_OPTIONS", "{}")), os.environ.get("RESULT_BACKEND", BACKEND))
 
 
 class Declined(Exception):
@@ -72,3 +76,76 @@ def block(self, directory):
     Path(directory, f"started-{os.getpid()}").touch()
     eventually(Path(directory, "release").exists)
     return os.getpid()
+
+
+def append(path, line):
+    with open(path, "a") as file:
+        print(line, file=file)
+
+
+@app.task
+def note(*_, path, line):
+    append(path, line)
+
+
+def requeue(self, path):
+    redelivered = self.request.delivery_info["redelivered"]
+    append(path, redelivered)
+    if not redelivered:
+        raise Reject("not yet", requeue=True)
+    return "redelivered"
+
+
+requeue_late = app.task(requeue, name="requeue_late", bind=True, acks_late=True)
+requeue_early = app.task(requeue, name="requeue_early", bind=True)
+
+
+class OwnStrategy(Task):
+    """Handles messages without Celery's request callbacks, as celery-batches does."""
+
+    def Strategy(self, task, app, consumer):
+        def receive(message, *_):
+            [action], _, _ = message.payload
+            if action == "ack" or message.delivery_info["redelivered"]:
+                consumer.call_soon(message.ack)
+            else:
+                consumer.call_soon(message.reject, requeue=action == "requeue")
+
+        return receive
+
+
+@app.task(base=OwnStrategy)
+def batched(action):
+    raise AssertionError("the strategy does not run the task")
+
+
+@app.task(bind=True)
+def on_release(self, directory, action):
+    """Waits until the test creates the file `release`, then returns, raises or retries."""
+    append(Path(directory, "runs"), action)
+    eventually(Path(directory, "release").exists)
+    if action == "raise":
+        raise Declined("card declined")
+    if action == "retry" and not self.request.retries:
+        raise self.retry(countdown=0)
+    return action
+
+
+@app.task(bind=True)
+def stop_processes(self, pids):
+    """Causes an outage during its first run."""
+    for pid in [] if self.request.delivery_info["redelivered"] else pids:
+        os.kill(pid, signal.SIGSTOP)
+    return "finished"
+
+
+@app.task
+def kill(victim, path):
+    append(path, victim)
+    os.kill(os.getppid() if victim == "parent" else os.getpid(), signal.SIGKILL)
+    signal.pause()
+
+
+@app.task
+def leave():
+    raise SystemExit(3)

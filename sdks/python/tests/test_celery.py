@@ -5,6 +5,7 @@ import json
 import os
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import uuid
@@ -15,39 +16,13 @@ import pytest
 from celery import chord, group
 from celery.exceptions import ChordError, TaskRevokedError
 from celery.result import GroupResult
+from celery_site import PATIENT, WAIT, Site, outcomes, runs, started
 from harness import TESTS, TIMEOUT, Cluster, WorkerProcess, environment, eventually, free_ports, is_alive, run_cli
 from kombu.exceptions import OperationalError
 
 import muster
+from muster._proto import jobs_pb2
 from muster.celery import Unsupported
-
-WAIT = {"timeout": TIMEOUT, "interval": 0.02}
-PATIENT = {"timeout": TIMEOUT, "attempt_timeout": TIMEOUT, "lease": "10m"}
-
-
-class Site:
-    """A producer and its workers, which share their transport options."""
-
-    def __init__(self, directory, **options):
-        self.directory, self.options = directory, options
-        self.app = celery_app.create_app({**options, "priorities": {9: "high"}})
-        self.client = muster.Client(**{name: value for name, value in options.items() if name != "lease"})
-
-    def __getattr__(self, name):
-        return self.app.tasks[getattr(celery_app, name).name]
-
-    def worker(self, *arguments, **options):
-        program = ["-m", "celery", "-A", "celery_app", "worker", "--loglevel=info", "--concurrency=2"]
-        options = json.dumps({**self.options, **options})
-        return WorkerProcess(self.directory, *arguments, program=program, TRANSPORT_OPTIONS=options)
-
-    def jobs(self, result):
-        """Returns the jobs of a task without its records, oldest first."""
-        jobs = [job for job in self.client.list_jobs(limit=10_000) if job.metadata.get("correlation_id") == result.id]
-        return sorted((job for job in jobs if job.kind != "celery.state"), key=lambda job: job.enqueued_at)
-
-    def handle(self, result):
-        return self.client.handle(self.jobs(result)[-1].id)
 
 
 @pytest.fixture(scope="module")
@@ -63,15 +38,6 @@ def shared(cluster):
 def site(shared):
     shared.app.set_current()
     return shared
-
-
-def started(directory):
-    return {int(path.name.removeprefix("started-")) for path in directory.glob("started-*")}
-
-
-def outcomes(handle):
-    # If a job is assigned just as a poll ends, the node takes it back with the outcome `worker_left`.
-    return [attempt.outcome for attempt in handle.get().history if attempt.outcome != "worker_left"]
 
 
 def test_task_is_one_job_with_its_result(site):
@@ -174,7 +140,57 @@ def test_killed_pool_process_runs_its_task_again(site, tmp_path):
     os.kill(pid, signal.SIGKILL)
     (tmp_path / "release").touch()
     assert result.get(**WAIT) != pid
-    assert outcomes(site.handle(result)) == ["failed", "succeeded"]
+    assert outcomes(site.handle(result)) == ["crashed", "succeeded"]
+
+
+def test_requeued_task_is_marked_as_redelivered(site, tmp_path):
+    result = site.requeue_late.delay(str(tmp_path / "runs"))
+    assert result.get(**WAIT) == "redelivered"
+    assert runs(tmp_path / "runs") == ["False", "True"]
+
+
+def test_task_that_was_acknowledged_early_is_not_requeued(site, tmp_path):
+    job = site.handle(site.requeue_early.delay(str(tmp_path / "runs"))).wait(TIMEOUT)
+    assert (job.state, runs(tmp_path / "runs")) == ("dead", ["False"])
+
+
+def test_custom_strategy_finishes_jobs_by_acknowledgement(site):
+    handles = [site.handle(site.batched.delay(action)) for action in ("ack", "reject", "requeue")]
+    handles.append(site.handle(site.batched.apply_async(("ack",), serializer="pickle")))
+    assert [handle.wait(TIMEOUT).state for handle in handles] == ["succeeded", "dead", "succeeded", "dead"]
+    assert outcomes(handles[2]) == ["handed_back", "succeeded"]
+
+
+def test_oversized_argument_is_a_permanent_error(site):
+    with pytest.raises(muster.InvalidArgument, match=r"task celery_app\.add is too large"):
+        site.add.delay("x" * (1 << 20), "")
+
+
+def test_oversized_argument_fails_the_next_step_of_a_chain(site, tmp_path):
+    second = site.add.s("").on_error(site.touch.s(path=str(tmp_path / "called")))
+    result = (site.text.s(1 << 20).set(ignore_result=True) | second | site.add.s(""))()
+    assert site.handle(result.parent.parent).wait(TIMEOUT).state == "succeeded"
+    for step in (result.parent, result):
+        assert (step.state, type(step.result)) == ("FAILURE", muster.InvalidArgument)
+    eventually((tmp_path / "called").exists)
+
+
+def test_result_poll_lists_only_finished_jobs(site, monkeypatch):
+    result = site.add.apply_async((1, 2), queue="unserved-by-any-worker")
+    connection, lists = site.app.backend._connection, []
+    call = connection.call
+    monkeypatch.setattr(connection, "call", lambda request, *rest: lists.append(request) or call(request, *rest))
+    assert result.state == "PENDING"
+    assert [min(request.states, default=0) for request in lists] == [jobs_pb2.JOB_STATE_SUCCEEDED]
+
+
+def test_ping(site):
+    node = f"celery@{socket.gethostname()}"
+    assert site.app.control.ping(timeout=TIMEOUT, limit=1) == [{node: {"ok": "pong"}}]
+    assert site.app.control.ping(["celery@absent"], timeout=0.1) == []
+    command = [sys.executable, "-m", "celery", "-A", "celery_app", "inspect", "ping", "-d", node, "-t", str(TIMEOUT)]
+    variables = environment(TRANSPORT_OPTIONS=json.dumps(site.options))
+    assert b"1 node online" in subprocess.check_output(command, env=variables, timeout=2 * TIMEOUT)
 
 
 def test_unusable_messages_are_dead_and_other_jobs_are_left_alone(site):
@@ -188,8 +204,8 @@ def test_unusable_messages_are_dead_and_other_jobs_are_left_alone(site):
 
 
 def test_unsupported_features_and_bad_settings_raise(site):
-    with pytest.raises(Unsupported, match="remote control command 'ping'"):
-        site.app.control.ping()
+    with pytest.raises(Unsupported, match="remote control command 'active'; only ping and revoke"):
+        site.app.control.inspect().active()
     with pytest.raises(Unsupported, match="terminate"):
         site.app.control.revoke("id", terminate=True)
     with pytest.raises(Unsupported, match="event monitors"), site.app.connection() as connection:
@@ -198,7 +214,7 @@ def test_unsupported_features_and_bad_settings_raise(site):
         site.add.apply_async((1, 2), queue="a b")
     with pytest.warns(UserWarning, match="ignores priority 3"):
         site.add.apply_async((1, 2), priority=3)
-    with pytest.raises(Unsupported, match="task_protocol 2"):
+    with pytest.raises(Unsupported, match="task_protocol 1"):
         celery_app.create_app(site.options, task_protocol=1).send_task("add")
     with pytest.raises(muster.InvalidArgument, match="visibility_timeout: unknown option"):
         celery_app.create_app({"visibility_timeout": 60}).send_task("add")

@@ -4,6 +4,7 @@ Set `broker_transport = "muster.celery:Transport"` and `result_backend = "muster
 """
 
 from ._backend import Backend
-from ._transport import Transport, Unsupported
+from ._errors import Unsupported
+from ._transport import Transport
 
 __all__ = ["Backend", "Transport", "Unsupported"]

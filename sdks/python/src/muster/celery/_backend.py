@@ -1,23 +1,23 @@
 """The result backend.
 
 A task's return value is the result of its job, so storing it and finishing the job are one atomic step. Celery also
-stores states that have no place in a job, even for tasks that were never sent. Each of those becomes a *record*: a job
-that never runs and is cancelled immediately, so that the history retains its payload. A task's jobs and records have
-the task id as their correlation id.
+stores states that have no place in a job, even for tasks that were never sent. Each of those becomes a record (see
+`_records`). A task's jobs and records have the task id as their correlation id.
 """
 
 from __future__ import annotations
 
 import contextlib
+import functools
 import itertools
-from collections.abc import Iterator
-from typing import Any
+from collections.abc import Callable, Iterator
+from typing import Any, TypeVar
 
 from celery import states
 from celery.backends.base import BaseBackend
-from celery.exceptions import BackendStoreError, TaskRevokedError
+from celery.exceptions import BackendStoreError
 from celery.result import result_from_tuple
-from celery.utils.serialization import create_exception_cls
+from google.protobuf.message import Message
 from kombu.utils.encoding import ensure_bytes
 
 from .. import _values as check
@@ -26,16 +26,28 @@ from .._errors import ClusterError, MusterError, NotFound
 from .._handles import describe
 from .._info import JobInfo
 from .._ops import run
-from .._options import NewJob, WaitFor
 from .._proto import jobs_pb2, workers_pb2
+from . import _records
 from ._config import Config
-from ._leases import log
+from ._errors import explain
 from ._message import ATTEMPT, VERSION
+from ._outages import log, outlast_outage
+from ._records import RECORD
+from ._results import error_of, state_of
 
-_RECORD = "celery.state"
+M = TypeVar("M", bound=Message)
+
 _FORGOTTEN = "muster.forgotten"
 # A task's final state is among its latest jobs and records, even if a retry overtakes the record of that retry.
 _LATEST = 20
+# A list of finished jobs uses an index, whereas a node may have to scan the tenant's live jobs.
+_FINISHED = [
+    jobs_pb2.JOB_STATE_SUCCEEDED,
+    jobs_pb2.JOB_STATE_DEAD,
+    jobs_pb2.JOB_STATE_CANCELLED,
+    jobs_pb2.JOB_STATE_EXPIRED,
+]
+_LIVE = [state for state in jobs_pb2.JobState.values() if state and state not in _FINISHED]
 
 
 class Backend(BaseBackend):
@@ -45,8 +57,8 @@ class Backend(BaseBackend):
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
-        self._client = Config(self.app.conf.broker_transport_options).client
-        self._connection = self._client._connection
+        self._config = Config(self.app.conf.broker_transport_options)
+        self._connection = self._config.client._connection
 
     def as_uri(self, include_password: bool = False) -> str:
         return f"muster+{self._connection.config.addresses[0]}"
@@ -80,7 +92,7 @@ class Backend(BaseBackend):
             if not (attempt and self._succeed(attempt, data)):
                 self._write(task_id, state, data)
         except MusterError as error:
-            raise BackendStoreError(str(error), state=state, task_id=task_id) from error
+            raise BackendStoreError(explain(error), state=state, task_id=task_id) from error
 
     def _succeed(self, attempt: dict[str, Any], data: bytes) -> bool:
         """Finishes the job with this result. Returns false if the result is too large for that."""
@@ -89,41 +101,36 @@ class Backend(BaseBackend):
             return False
         report = workers_pb2.AttemptReport(job_id=attempt["id"], fence=attempt["fence"], succeeded={"result": result})
         try:
-            run(
-                self._connection.call(
-                    workers_pb2.ReportAttemptRequest(report=report), workers_pb2.ReportAttemptResponse
-                )
-            )
+            self._call(workers_pb2.ReportAttemptRequest(report=report), workers_pb2.ReportAttemptResponse)
         except ClusterError as error:
             if error.reason != "LEASE_LOST":
                 raise
             log.warning("Job %s lost its lease, so the result of this attempt is discarded", attempt["id"])
         return True
 
-    def _write(self, key: str, state: str, data: bytes = b"") -> None:
-        record: NewJob[Any] = NewJob(
-            _RECORD,
-            data,
-            content_type=None if self.compression else self.content_type,
-            queue=_RECORD,
-            metadata={"correlation_id": str(key), "state": check.truncate(str(state), 128)},
-            # This event is never published. If the process dies before it cancels the record, the record expires.
-            wait_for=WaitFor(_RECORD, check.new_id(), timeout=10),
-        )
-        handle = self._client.enqueue(record)
-        with contextlib.suppress(ClusterError):
-            handle.cancel()
+    def _call(self, request: Message, response: type[M]) -> M:
+        return outlast_outage(self._connection, lambda: run(self._connection.call(request, response)))
 
-    def _latest(self, key: str) -> list[JobInfo]:
+    def _get(self, job: JobInfo) -> JobInfo:
+        return describe(self._connection, self._call(jobs_pb2.GetJobRequest(id=job.id), jobs_pb2.GetJobResponse).job)
+
+    def _write(self, key: str, state: str, data: bytes = b"") -> None:
+        content_type = None if self.compression else self.content_type
+        record = _records.new_record(str(key), data, content_type, state=check.truncate(str(state), 128))
+        _records.write(self._config, record)
+
+    def _latest(self, key: str, in_states: list[Any] = _FINISHED) -> list[JobInfo]:
         """Returns the latest jobs and records with this correlation id, newest first."""
-        request = jobs_pb2.ListJobsRequest(correlation_id=check.text("task_id", str(key), 1_000, 1), page_size=_LATEST)
+        request = jobs_pb2.ListJobsRequest(
+            correlation_id=check.text("task_id", str(key), 1_000, 1), states=in_states, page_size=_LATEST
+        )
         jobs: list[JobInfo] = []
         while True:
-            response = run(self._connection.call(request, jobs_pb2.ListJobsResponse))
+            response = self._call(request, jobs_pb2.ListJobsResponse)
             jobs += (
                 describe(self._connection, job)
                 for job in response.jobs
-                if job.kind == _RECORD or job.schema_version == VERSION
+                if job.kind == RECORD or job.schema_version == VERSION
             )
             request.page_token = response.next_page_token
             if len(jobs) >= _LATEST or not request.page_token:
@@ -131,19 +138,21 @@ class Backend(BaseBackend):
 
     def _read(self, job: JobInfo) -> Any:
         """Returns the decoded content of a record or the result of a task's job. Lists contain neither."""
-        job = self._client.handle(job.id).get()
+        job = self._get(job)
         # Reading the result also raises an error if the key may not read job data.
         data = job.result_bytes
-        if job.kind == _RECORD:
+        if job.kind == RECORD:
             data = job._codec.read_payload(job._message.payload)[0]
         return self.decode(data) if data else None
 
     def _get_task_meta_for(self, task_id: str) -> dict[str, Any]:
-        for job in _sources(self._latest(task_id)):
+        # An unsuccessful job does not decide the state while another job of the task, such as its redrive, is live.
+        has_live_job = functools.cache(lambda: any(job.kind != RECORD for job in self._latest(task_id, _LIVE)))
+        for job in _sources(self._latest(task_id), has_live_job):
             # Retention can delete the job between two calls.
             with contextlib.suppress(NotFound):
-                if job.kind != _RECORD and job.state != "succeeded":
-                    return _unrecorded_failure(task_id, self._client.handle(job.id).get())
+                if job.kind != RECORD and job.state != "succeeded":
+                    return _unrecorded_failure(task_id, self._get(job))
                 # The job of a task that was retried, replaced or ignored has no result.
                 if meta := self._read(job):
                     return dict(self.meta_from_decoded(meta))
@@ -164,15 +173,14 @@ class Backend(BaseBackend):
         self._write(f"group:{group_id}", _FORGOTTEN)
 
 
-def _sources(jobs: list[JobInfo]) -> Iterator[JobInfo]:
+def _sources(jobs: list[JobInfo], has_live_job: Callable[[], bool]) -> Iterator[JobInfo]:
     """Yields the possible sources of a task's state: final states from newest to oldest, then the latest record."""
-    records = [job for job in jobs if job.kind == _RECORD]
+    records = [job for job in jobs if job.kind == RECORD]
     final = [record for record in records if record.metadata.get("state") in states.READY_STATES]
-    live = any(job.kind != _RECORD and not job.finished for job in jobs)
     for job in jobs:
         if job in final or job.state == "succeeded":
             yield job
-        elif job.kind != _RECORD and not live:
+        elif job.kind != RECORD and not has_live_job():
             # A record of this job's failure has the original exception.
             yield final[0] if final and _enqueued(final[0]) >= _enqueued(job) else job
     yield from records[:1]
@@ -184,13 +192,10 @@ def _enqueued(job: JobInfo) -> int:
 
 def _unrecorded_failure(task_id: str, job: JobInfo) -> dict[str, Any]:
     """Describes a job that finished without Celery's involvement, for example because an operator cancelled it."""
-    if job.state == "dead" and job.error:
-        status, error = states.FAILURE, create_exception_cls(job.error.type, __package__)(job.error.message)
-    else:
-        status, error = states.REVOKED, TaskRevokedError(job.state)
+    error = error_of(job)
     return {
         "task_id": task_id,
-        "status": status,
+        "status": state_of(error),
         "result": error,
         "traceback": (job.error and job.error.details) or None,
         "children": [],

@@ -9,13 +9,13 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import contextlib
-import logging
 import os
 import socket
 import threading
 import time
+import traceback
 from collections.abc import Callable
-from typing import TypeVar
+from typing import Protocol, TypeVar
 
 from google.protobuf.message import Message
 
@@ -28,40 +28,82 @@ from .._proto import jobs_pb2
 from .._proto import workers_pb2 as pb
 from ._config import Config
 from ._message import VERSION
+from ._outages import is_transient, log
 
 M = TypeVar("M", bound=Message)
-
-log = logging.getLogger("muster")
 
 _POLL_SECONDS = 1
 _FETCH_MAX = 100
 _LEASES_MAX = 10_000
 _CLOSE_SECONDS = 10
-_TRANSIENT = ("UNAVAILABLE", "DEADLINE_EXCEEDED", "RESOURCE_EXHAUSTED", "ABORTED", "CANCELLED", "INTERNAL", "UNKNOWN")
+_REQUEUED = b'{"redelivered":true}'
+
+
+class Poller(Protocol):
+    """A periodic activity on the fetcher's thread."""
+
+    @property
+    def interval(self) -> float: ...
+
+    @property
+    def purpose(self) -> str: ...
+
+    async def poll(self) -> None: ...
 
 
 class Lease:
     """One attempt. Any thread can set its outcome, and the first outcome is reported."""
 
-    def __init__(self, job: pb.LeasedJob, codec: Codec) -> None:
+    def __init__(self, job: pb.LeasedJob, codec: Codec, exclusive: bool) -> None:
         self.job = job
         self.codec = codec
+        #: Whether the job must run while no other job runs in this worker.
+        self.exclusive = exclusive
+        #: Whether the task class has its own `Strategy`, which decides when and how the task runs.
+        self.custom_strategy = False
         self.report: concurrent.futures.Future[pb.AttemptReport] = concurrent.futures.Future()
-        #: Whether the task was passed to the pool.
-        self.started = False
         self.lost = False
         self.cancel_requested = False
+        #: Whether the task was passed to the pool or to a custom strategy.
+        self.started = False
+        self._lock = threading.RLock()
+
+    def start(self) -> bool:
+        """Marks the task as started. Returns false if it must not run."""
+        with self._lock:
+            if self.lost:
+                self.hand_back()
+            if self.report.done():
+                return False
+            self.started = True
+            return True
+
+    def withdraw(self) -> None:
+        """Hands the job back, unless its task has started."""
+        with self._lock:
+            if not self.started:
+                self.hand_back()
 
     def succeed(self) -> None:
         self._finish(pb.AttemptReport(succeeded=pb.Succeeded()))
 
-    def fail(self, error_class: str, message: str, details: str = "", *, retry: bool = False) -> None:
+    def fail(
+        self, error_class: str, message: str, details: str = "", *, retry: bool = False, crashed: bool = False
+    ) -> None:
         error = job_error(error_class, self.codec.encrypt_text(message))
         error.details = self.codec.encrypt_details(details)
-        self._finish(pb.AttemptReport(failed=pb.Failed(error=error, not_retryable=not retry)))
+        self._finish(pb.AttemptReport(failed=pb.Failed(error=error, not_retryable=not retry, crashed=crashed)))
+
+    def fail_with(self, error: BaseException, *, retry: bool = False) -> None:
+        self.fail(type(error).__name__, str(error), "".join(traceback.format_exception(error)), retry=retry)
 
     def hand_back(self) -> None:
         self._finish(pb.AttemptReport(preempted=pb.Preempted()))
+
+    def snooze(self, error_class: str, message: str) -> None:
+        """Hands the job back, to run again after its backoff."""
+        error = job_error(error_class, self.codec.encrypt_text(message))
+        self._finish(pb.AttemptReport(snoozed=pb.Snoozed(error=error)))
 
     def cancel(self) -> None:
         self._finish(pb.AttemptReport(cancelled=pb.AttemptCancelled()))
@@ -81,6 +123,7 @@ class Fetcher:
         queues: list[str],
         prefetch: Callable[[], int],
         deliver: Callable[[Lease | Exception], None],
+        separate_processes: bool,
     ) -> None:
         self._connection = config.client._connection
         self._lease_seconds = config.lease
@@ -88,17 +131,21 @@ class Fetcher:
         self._queues = queues
         self._prefetch = prefetch
         self._deliver = deliver
+        self._exclusive = [pb.ISOLATION_WORKER] if separate_processes else [pb.ISOLATION_WORKER, pb.ISOLATION_PROCESS]
         self._held: dict[Lease, asyncio.Task[None]] = {}
         self._stopping = False
-        self._thread = threading.Thread(target=lambda: asyncio.run(self._run()), name="muster-leases", daemon=True)
+
+    def start(self, pollers: list[Poller]) -> None:
+        self._thread = threading.Thread(
+            target=lambda: asyncio.run(self._run(pollers)), name="muster-leases", daemon=True
+        )
         self._thread.start()
 
     def stop(self) -> None:
         """Stops fetching, and hands back the tasks that have not started."""
         self._stopping = True
         for lease in list(self._held):
-            if not lease.started:
-                lease.hand_back()
+            lease.withdraw()
 
     def close(self) -> None:
         """Hands back the remaining tasks, and waits until the reports are durable."""
@@ -109,50 +156,101 @@ class Fetcher:
         if self._held:
             log.warning("%d jobs were not reported, and will run again when their leases expire", len(self._held))
 
-    async def _run(self) -> None:
+    def confirm_start(self, lease: Lease, done: Callable[[], None]) -> None:
+        """Confirms the start of a suspect, or else hands it back. Then calls `done` on the fetcher's thread."""
+        confirmation = self._confirm_start(lease)
+        try:
+            asyncio.run_coroutine_threadsafe(confirmation, self._loop).add_done_callback(lambda _: done())
+        except RuntimeError:
+            # The loop is closed, so the job has already been handed back.
+            confirmation.close()
+
+    async def _confirm_start(self, lease: Lease) -> None:
+        request = pb.ConfirmStartRequest(job_id=lease.job.id, fence=lease.job.fence)
+        while not lease.report.done():
+            try:
+                await self._call(request, pb.ConfirmStartResponse)
+                return
+            except ClusterError as error:
+                log.warning("Cannot confirm the start of job %s: %s", lease.job.id, error)
+                lease.lost |= error.reason == "LEASE_LOST"
+                if not is_transient(error):
+                    return lease.hand_back()
+            await asyncio.sleep(_POLL_SECONDS)
+
+    async def _run(self, pollers: list[Poller]) -> None:
+        self._loop = asyncio.get_running_loop()
+        polls = [asyncio.create_task(self._poll(poller)) for poller in pollers]
         try:
             while not self._stopping:
                 free = min(self._prefetch() or _LEASES_MAX, _LEASES_MAX) - len(self._held)
-                if free > 0:
-                    await self._fetch(min(free, _FETCH_MAX))
+                if free > 0 and not self._is_isolating():
+                    await self._fetch_tasks(min(free, _FETCH_MAX))
                 else:
                     await asyncio.wait(self._held.values(), timeout=_POLL_SECONDS, return_when=asyncio.FIRST_COMPLETED)
         except Exception as error:
             self._deliver(error)
+        for poll in polls:
+            poll.cancel()
         await asyncio.gather(*self._held.values())
+
+    async def _poll(self, poller: Poller) -> None:
+        while True:
+            try:
+                await poller.poll()
+            except Exception as error:
+                if isinstance(error, ClusterError) and error.code == "PERMISSION_DENIED":
+                    return log.warning("This worker's key does not allow it to %s: %s", poller.purpose, error)
+                log.warning("Cannot %s; retrying: %r", poller.purpose, error)
+            await asyncio.sleep(poller.interval)
+
+    def _is_isolating(self) -> bool:
+        return any(lease.exclusive for lease in self._held)
 
     async def _call(self, request: Message, response: type[M]) -> M:
         # A node can hold a fetch or a heartbeat for a second before it responds.
         wait = _POLL_SECONDS + self._connection.config.attempt_timeout
         return await arun(self._connection.call(request, response, wait=wait))
 
-    async def _fetch(self, slots: int) -> None:
+    async def _fetch_tasks(self, slots: int) -> None:
         request = pb.FetchJobsRequest(
             kinds=[pb.WorkerKind(kind="*", min_version=VERSION, max_version=VERSION)],
             queues=list(self._queues),
-            labels=self._labels,
             slots=slots,
             wait=check.duration("wait", _POLL_SECONDS),
-            lease_for=check.duration("lease", self._lease_seconds),
-            name=check.truncate(f"celery@{socket.gethostname()}:{os.getpid()}", 128),
+            confirms_starts=True,
         )
         if not request.queues:
             # An empty list would select every queue.
             return await asyncio.sleep(_POLL_SECONDS)
         try:
-            response = await self._call(request, pb.FetchJobsResponse)
+            await self.fetch(request)
         except ClusterError as error:
-            if error.code not in _TRANSIENT:
+            if not is_transient(error):
                 raise
             log.warning("Cannot fetch jobs; retrying: %s", error)
-            return await asyncio.sleep(_POLL_SECONDS)
-        for job in response.jobs:
-            lease = Lease(job, self._connection.codec(job.tenant, job.kind))
+            await asyncio.sleep(_POLL_SECONDS)
+
+    async def fetch(self, request: pb.FetchJobsRequest) -> list[Lease]:
+        """Leases jobs on behalf of this worker and delivers them."""
+        if self._is_isolating():
+            return []
+        request.labels.update(self._labels)
+        request.lease_for.CopyFrom(check.duration("lease", self._lease_seconds))
+        request.name = check.truncate(f"celery@{socket.gethostname()}:{os.getpid()}", 128)
+        leases = [
+            Lease(job, self._connection.codec(job.tenant, job.kind), job.isolation in self._exclusive)
+            for job in (await self._call(request, pb.FetchJobsResponse)).jobs
+        ]
+        for lease in leases:
             self._held[lease] = asyncio.create_task(self._hold(lease))
-            if self._stopping:
-                lease.hand_back()
-            else:
-                self._deliver(lease)
+        if self._stopping or self._is_isolating():
+            for lease in self._held:
+                if self._stopping or not lease.exclusive:
+                    lease.withdraw()
+        for lease in leases:
+            self._deliver(lease)
+        return leases
 
     async def _hold(self, lease: Lease) -> None:
         renewal = asyncio.create_task(self._renew(lease))
@@ -171,15 +269,19 @@ class Fetcher:
             try:
                 lease.cancel_requested = (await self._call(request, pb.HeartbeatResponse)).cancel_asked
             except ClusterError as error:
-                lease.lost = error.reason == "LEASE_LOST"
+                lease.lost |= error.reason == "LEASE_LOST"
                 if not lease.report.done():
                     log.warning("Cannot renew the lease of job %s: %s", lease.job.id, error)
-            if lease.cancel_requested and not lease.started:
-                lease.cancel()
+            if lease.cancel_requested or lease.lost:
+                # The cluster cancels a job that is handed back after a cancellation request.
+                lease.withdraw()
 
     async def _report(self, report: pb.AttemptReport, lease: Lease) -> None:
-        while True:
+        while lease.started or not lease.lost:
             try:
+                if lease.started and report.WhichOneof("outcome") in ("preempted", "snoozed"):
+                    note = pb.JobNote(job_id=report.job_id, fence=report.fence, checkpoint=_REQUEUED)
+                    await self._call(pb.HeartbeatRequest(note=note), pb.HeartbeatResponse)
                 if report.HasField("cancelled") and not lease.cancel_requested:
                     await self._call(jobs_pb2.CancelJobRequest(id=report.job_id), jobs_pb2.CancelJobResponse)
                 await self._call(pb.ReportAttemptRequest(report=report), pb.ReportAttemptResponse)
@@ -189,6 +291,6 @@ class Fetcher:
                 if error.reason == "LEASE_LOST" and report.HasField("succeeded"):
                     return
                 log.warning("Cannot report job %s: %s", report.job_id, error)
-                if error.code not in _TRANSIENT:
+                if not is_transient(error):
                     return
             await asyncio.sleep(_POLL_SECONDS)

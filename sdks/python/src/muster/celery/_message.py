@@ -5,7 +5,9 @@ from __future__ import annotations
 import base64
 from typing import Any
 
+from celery.app.task import Context
 from celery.utils.time import maybe_iso8601, maybe_make_aware
+from kombu.serialization import prepare_accept_content
 from kombu.utils import json
 
 from .. import _json
@@ -13,6 +15,7 @@ from .._codec import Codec
 from .._errors import DecodeError
 from .._frameworks import kind_of
 from .._options import NewJob, Priority
+from .._proto import jobs_pb2
 from .._proto import workers_pb2 as pb
 from .._values import MONTH
 
@@ -25,7 +28,7 @@ ATTEMPT = "muster_attempt"
 _ATTEMPTS = 3
 
 
-def to_job(message: dict[str, Any], queue: str, priority: Priority | None) -> NewJob[Any]:
+def to_job(message: dict[str, Any], id: str, queue: str, priority: Priority | None) -> NewJob[Any]:
     headers, body = message["headers"], message["body"]
     # A text body stays readable in the dashboard.
     encoding = "utf-8" if isinstance(body, str) else "base64"
@@ -38,6 +41,7 @@ def to_job(message: dict[str, Any], queue: str, priority: Priority | None) -> Ne
         kind_of(headers["task"]),
         json.dumps(envelope).encode(),
         content_type=_json.CONTENT_TYPE,
+        id=id,
         version=VERSION,
         queue=queue,
         priority=priority,
@@ -50,14 +54,36 @@ def to_job(message: dict[str, Any], queue: str, priority: Priority | None) -> Ne
     )
 
 
-def from_job(job: pb.LeasedJob, codec: Codec) -> dict[str, Any]:
-    payload, _ = codec.read_payload(job.payload)
+def decode(payload: jobs_pb2.Payload, codec: Codec, redelivered: bool = False, **properties: Any) -> dict[str, Any]:
+    data, _ = codec.read_payload(payload)
     try:
-        message: dict[str, Any] = json.loads(payload)
-        properties = message["properties"]
-        properties["delivery_tag"] = job.fence
-        properties["delivery_info"]["redelivered"] = job.attempt > 1
-        properties[ATTEMPT] = {"id": job.id, "fence": job.fence, "tenant": job.tenant, "kind": job.kind}
+        message: dict[str, Any] = json.loads(data)
+        message["properties"]["delivery_info"]["redelivered"] = redelivered
+        message["properties"].update(properties)
     except (ValueError, LookupError, TypeError) as error:
         raise DecodeError(f"payload: not a Celery task message: {error!r}") from None
     return message
+
+
+def from_job(job: pb.LeasedJob, codec: Codec) -> dict[str, Any]:
+    attempt = {"id": job.id, "fence": job.fence, "tenant": job.tenant, "kind": job.kind}
+    # A requeued attempt does not count, so it leaves a checkpoint instead.
+    redelivered = job.attempt > 1 or bool(job.checkpoint)
+    return decode(job.payload, codec, redelivered, delivery_tag=job.fence, **{ATTEMPT: attempt})
+
+
+def context_of(message: Any, accept: list[str]) -> Any:
+    """Returns the request that the task of this kombu message would see."""
+    message.accept = prepare_accept_content(accept)
+    args, kwargs, embedded = message.decode()
+    context = Context(
+        {**message.headers, **(embedded or {})},
+        args=args,
+        kwargs=kwargs,
+        called_directly=False,
+        delivery_info=message.delivery_info,
+        reply_to=message.properties.get("reply_to"),
+        correlation_id=message.properties.get("correlation_id"),
+    )
+    context.ignore_result = message.headers.get("ignore_result")
+    return context

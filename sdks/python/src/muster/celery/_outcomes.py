@@ -2,34 +2,39 @@
 
 Acknowledgements are of no use for this: by default Celery acknowledges a task before it runs, and never tells the
 transport why it failed. The callbacks of each request are wrapped instead, which also works with custom request
-classes and with any result backend.
+classes and with any result backend. Only a custom strategy that bypasses those callbacks finishes its jobs by
+acknowledging or rejecting their messages.
 """
 
 from __future__ import annotations
 
-import traceback
 from typing import Any
 
-from billiard.einfo import ExceptionWithTraceback
+from billiard.einfo import ExceptionInfo, ExceptionWithTraceback
 from celery import signals
-from celery.exceptions import Ignore, Retry, Terminated, WorkerLostError
+from celery.exceptions import Ignore, Reject, Retry, Terminated, TimeLimitExceeded, WorkerLostError
 from celery.utils.serialization import get_pickled_exception
 from celery.worker import state
+from kombu.exceptions import OperationalError
 from kombu.transport import virtual
 
-from ._leases import Lease, log
+from .._connection import Connection
+from ._leases import Lease
+from ._outages import handling_task, is_unavailable, log
+
+#: The errors with which the pool reports that a task lost its process.
+PROCESS_ERRORS = (WorkerLostError, Terminated, SystemExit, KeyboardInterrupt)
 
 
 class Message(virtual.Message):
-    def __init__(self, payload: dict[str, Any], channel: Any, lease: Lease) -> None:
+    def __init__(self, payload: dict[str, Any], channel: Any, lease: Lease, connection: Connection) -> None:
         super().__init__(payload, channel)
         self.lease = lease
+        self.connection = connection
         #: Whether the worker has created a request for this message.
         self.accepted = False
-
-
-def fail(lease: Lease, error: BaseException) -> None:
-    lease.fail(type(error).__name__, str(error), "".join(traceback.format_exception(error)))
+        #: Whether that request was passed to the pool, so that its callbacks decide the outcome.
+        self.tracked = False
 
 
 def settle_discarded(message: Message) -> None:
@@ -42,34 +47,62 @@ def settle_discarded(message: Message) -> None:
         message.lease.fail("DecodeError", "the worker cannot decode the message; see its log")
 
 
+def settle_acknowledged(message: Message) -> None:
+    if message.tracked:
+        return
+    if message.headers.get("id") in state.revoked:
+        message.lease.cancel()
+    else:
+        message.lease.succeed()
+
+
+def settle_rejected(message: Message, requeue: bool) -> None:
+    if message.tracked:
+        return
+    if requeue:
+        message.lease.hand_back()
+    else:
+        message.lease.fail("Reject", "the task's strategy rejected the message")
+
+
 class _Tracker:
-    def __init__(self, request: Any, lease: Lease) -> None:
+    def __init__(self, request: Any) -> None:
         self._request = request
-        self._lease = lease
+        self._lease: Lease = request.message.lease
+        self._timed_out_in_outage = False
         self._revoked, request.revoked = request.revoked, self.revoked
         self._on_success, request.on_success = request.on_success, self.on_success
         self._on_failure, request.on_failure = request.on_failure, self.on_failure
+        self._on_timeout, request.on_timeout = request.on_timeout, self.on_timeout
+        self._on_accepted, request.on_accepted = request.on_accepted, self.on_accepted
         self._reject, request.reject = request.reject, self.reject
 
     def revoked(self) -> bool:
         """Celery calls this just before it passes the task to the pool."""
-        lease = self._lease
-        lease.started = True
-        if lease.lost or lease.report.done():
-            lease.hand_back()
+        if not self._lease.start():
             state.task_ready(self._request)
             return True
-        if self._revoked():
-            lease.cancel()
-            return True
-        return False
+        with handling_task():
+            revoked = self._revoked()
+        if revoked:
+            self._lease.cancel()
+        return bool(revoked)
+
+    def on_accepted(self, *arguments: Any, **options: Any) -> None:
+        self._request.message.tracked = True
+        self._on_accepted(*arguments, **options)
 
     def reject(self, requeue: bool = False) -> None:
+        # Without `acks_late`, the message has been acknowledged and Celery ignores the rejection.
+        effective = not self._request.acknowledged
         self._reject(requeue=requeue)
-        if requeue:
+        if requeue and effective:
             self._lease.hand_back()
 
-    def on_success(self, outcome: tuple[bool, Any, float], **options: Any) -> None:
+    def on_success(self, outcome: tuple[bool, Any, float] | ExceptionInfo, **options: Any) -> None:
+        if isinstance(outcome, ExceptionInfo):
+            # The threads and solo pools report `SystemExit` in this way.
+            return self.on_failure(outcome)
         # The pool also reports a task's exception here, and Celery passes it on to `on_failure`.
         try:
             self._on_success(outcome, **options)
@@ -79,29 +112,51 @@ class _Tracker:
             else:
                 self._lease.succeed()
 
+    def on_timeout(self, soft: bool, timeout: float) -> None:
+        """For the hard time limit, the pool calls this after `on_failure`."""
+        if not self._timed_out_in_outage:
+            with handling_task():
+                self._on_timeout(soft, timeout)
+
     def on_failure(self, info: Any, *arguments: Any, **options: Any) -> None:
-        lease = self._lease
         error = info.exception
         if isinstance(error, ExceptionWithTraceback):
             error = error.exc
         error = get_pickled_exception(error)
-        process_lost = isinstance(error, WorkerLostError | Terminated | SystemExit | KeyboardInterrupt)
-        if process_lost and state.should_terminate is not None:
+        # Celery would store a failure and call the error callbacks, although the task is about to run again.
+        if self._run_again(error, raised_by_task=options.get("return_ok", False)):
             state.task_ready(self._request)
+            return
+        try:
+            with handling_task():
+                self._on_failure(info, *arguments, **options)
+        finally:
+            if isinstance(error, Retry | Ignore):
+                self._lease.succeed()
+            else:
+                self._lease.fail(type(error).__name__, _describe(error), info.traceback or "")
+
+    def _run_again(self, error: BaseException, raised_by_task: bool) -> bool:
+        """Finishes the attempt if the error is not the task's result."""
+        lease, name = self._lease, self._request.humaninfo()
+        process_lost = isinstance(error, PROCESS_ERRORS) and not raised_by_task
+        time_limit = isinstance(error, TimeLimitExceeded) and not raised_by_task
+        if process_lost and state.should_terminate is not None:
             lease.hand_back()
         elif process_lost and lease.job.attempt < lease.job.max_attempts:
-            # Celery would store a failure and call the error callbacks, although the task is about to run again.
-            log.error("Task %s lost its process and will run again: %s", self._request.humaninfo(), error)
-            state.task_ready(self._request)
-            lease.fail(type(error).__name__, str(error), retry=True)
+            log.error("Task %s lost its process and will run again: %s", name, error)
+            lease.fail(type(error).__name__, str(error), retry=True, crashed=True)
+        elif time_limit and is_unavailable(self._request.message.connection, lease.job.id):
+            log.warning("Task %s reached its time limit while the cluster was unavailable, and will run again", name)
+            self._timed_out_in_outage = True
+            lease.hand_back()
+        elif isinstance(error, Reject) and isinstance(error.reason, OperationalError) and not error.requeue:
+            # `retry()` raises this if it cannot send the retry, for example because the tenant's quota is full.
+            log.warning("Task %s cannot send its retry, and will run again: %s", name, error.reason)
+            lease.snooze("OperationalError", str(error.reason))
         else:
-            try:
-                self._on_failure(info, *arguments, **options)
-            finally:
-                if isinstance(error, Retry | Ignore):
-                    lease.succeed()
-                else:
-                    lease.fail(type(error).__name__, _describe(error), info.traceback or "")
+            return False
+        return True
 
 
 def _describe(error: BaseException) -> str:
@@ -114,7 +169,7 @@ def _describe(error: BaseException) -> str:
 def _on_received(request: Any, **_: Any) -> None:
     if isinstance(request.message, Message):
         request.message.accepted = True
-        _Tracker(request, request.message.lease)
+        _Tracker(request)
 
 
 def _on_unknown(message: Any, name: str, **_: Any) -> None:
@@ -124,7 +179,7 @@ def _on_unknown(message: Any, name: str, **_: Any) -> None:
 
 def _on_rejected(message: Any, exc: BaseException | None, **_: Any) -> None:
     if isinstance(message, Message) and exc is not None:
-        fail(message.lease, exc)
+        message.lease.fail_with(exc)
 
 
 signals.task_received.connect(_on_received)

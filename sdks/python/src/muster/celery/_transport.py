@@ -2,72 +2,47 @@
 
 from __future__ import annotations
 
-import collections
-import contextlib
-import os
 import warnings
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Any
 
 from celery import current_app
-from kombu.exceptions import OperationalError
+from celery.worker import consumer as celery_consumer
+from kombu import serialization
 from kombu.transport import virtual
-from kombu.utils import json
 
 from .. import __version__
 from .. import _values as check
-from .._errors import ClusterError, DecryptionError, InvalidArgument, MusterError
+from .._errors import InvalidArgument
 from .._ops import run
 from .._proto import jobs_pb2 as pb
-from . import _message, _outcomes
+from . import _ping
 from ._config import Config
-from ._leases import Fetcher, Lease
-
-
-class Unsupported(MusterError, NotImplementedError):
-    """The application uses a feature of Celery that the Muster transport does not provide."""
-
-    def __str__(self) -> str:
-        return f"the Muster transport does not support {self.args[0]}"
-
-
-@contextlib.contextmanager
-def _broker_errors() -> Iterator[None]:
-    # The client has already retried with the same job id. A retry by kombu could create a duplicate, so the error
-    # is not one of the transport's `connection_errors`.
-    try:
-        yield
-    except ClusterError as error:
-        raise OperationalError(str(error)) from error
+from ._consumer import Consumer
+from ._errors import Unsupported, broker_errors
+from ._outages import outlast_outage
+from ._publisher import publish
 
 
 class Channel(virtual.Channel):
     def __init__(self, connection: Transport, **options: Any) -> None:
         super().__init__(connection, **options)
         self._config = connection.config
-        self._receivers: dict[str, Callable[[Any], None]] = {}
-        self._inbox: collections.deque[Lease | Exception] = collections.deque()
-        self._fetcher: Fetcher | None = None
+        self._consumer: Consumer | None = None
+        self._pings: dict[str, _ping.Ping] = {}
 
     def basic_publish(self, message: dict[str, Any], exchange: str, routing_key: str, **_: Any) -> None:
         if "task" in message["headers"] and "id" in message["headers"]:
-            self._send_task(message, exchange, routing_key)
+            message["properties"]["delivery_info"].update(exchange=exchange, routing_key=routing_key)
+            publish(self, self._config, message, self._route(exchange, routing_key))
         elif exchange.endswith(".pidbox"):
-            self._revoke(message)
+            self._control(message, exchange)
         elif exchange and routing_key.startswith("task."):
             warnings.warn("Muster discards Celery's task events; use its dashboard and metrics", stacklevel=1)
+        elif message["properties"].keys() >= {"correlation_id", "reply_to"}:
+            raise Unsupported("task_protocol 1; remove that setting to use task_protocol 2")
         elif not (exchange and routing_key.startswith("worker.")):
-            raise Unsupported("messages other than tasks with task_protocol 2, such as the replies of rpc://")
-
-    def _send_task(self, message: dict[str, Any], exchange: str, routing_key: str) -> None:
-        message["properties"]["delivery_info"].update(exchange=exchange, routing_key=routing_key)
-        number = message["properties"]["priority"]
-        priority = self._config.priorities.get(number)
-        if number and priority is None:
-            warnings.warn(f"Muster ignores priority {number}; add it to the transport option priorities", stacklevel=1)
-        jobs = [_message.to_job(message, queue, priority) for queue in self._route(exchange, routing_key)]
-        with _broker_errors():
-            self._config.client.enqueue_many(jobs, atomic=True)
+            raise Unsupported("messages other than tasks, such as the replies of rpc://")
 
     def _route(self, exchange: str, routing_key: str) -> list[str]:
         if exchange:
@@ -81,10 +56,17 @@ class Channel(virtual.Channel):
             raise InvalidArgument("routing_key", f"task_queues binds no queue to {routing_key!r} on {exchange!r}")
         return queues
 
-    def _revoke(self, message: dict[str, Any]) -> None:
-        command = json.loads(message["body"])
-        if command["method"] != "revoke":
-            raise Unsupported(f"the remote control command {command['method']!r}")
+    def _control(self, message: dict[str, Any], exchange: str) -> None:
+        content_type = message["content-type"]
+        command = serialization.loads(message["body"], content_type, message["content-encoding"], [content_type])
+        if command["method"] == "ping":
+            _ping.send(self._config, command, exchange, content_type)
+        elif command["method"] == "revoke":
+            self._revoke(command)
+        else:
+            raise Unsupported(f"the remote control command {command['method']!r}; only ping and revoke are available")
+
+    def _revoke(self, command: dict[str, Any]) -> None:
         if command["arguments"].get("terminate") or command.get("reply_to") or command.get("destination"):
             raise Unsupported("revoke with terminate, reply or destination")
         ids = command["arguments"]["task_id"]
@@ -93,75 +75,70 @@ class Channel(virtual.Channel):
             self._cancel(pb.JobFilter(correlation_id=check.text("task_id", task_id, 1_000, 1)))
 
     def _purge(self, queue: str) -> int:
+        if queue.endswith(".pidbox"):
+            # Kombu deletes the reply queue of a ping, which has no jobs.
+            self._pings.pop(queue, None)
+            return 0
         waiting = [pb.JOB_STATE_SCHEDULED, pb.JOB_STATE_AVAILABLE, pb.JOB_STATE_RETRYING]
         return self._cancel(pb.JobFilter(queue=check.name("queue", queue), states=waiting))
 
     def _cancel(self, jobs: pb.JobFilter) -> int:
+        connection = self._config.client._connection
         request, count = pb.CancelJobsRequest(filter=jobs), 0
         while True:
-            with _broker_errors():
-                response = run(self._config.client._connection.call(request, pb.CancelJobsResponse))
+            with broker_errors():
+                response = outlast_outage(connection, lambda: run(connection.call(request, pb.CancelJobsResponse)))
             count += response.cancelled
             request.page_token = response.next_page_token
             if not request.page_token:
                 return count
 
-    def _get(self, queue: str, timeout: float | None = None) -> None:
-        raise Unsupported("reading messages outside a Celery worker")
+    def _get(self, queue: str, timeout: float | None = None) -> dict[str, Any]:
+        if queue not in self._pings:
+            raise Unsupported("reading messages outside a Celery worker")
+        return self._pings[queue].next_reply()
 
     def basic_consume(
         self, queue: str, no_ack: bool, callback: Callable[[Any], None], consumer_tag: str, **options: Any
     ) -> None:
-        hub = self.connection.hub
-        if hub is None:
-            raise Unsupported("the gevent and eventlet pools, event monitors, rpc:// or other kombu consumers")
-        self._receivers[check.name("queue", queue)] = callback
+        worker = _worker_of(callback)
+        if ping := _ping.take_sent(queue):
+            self._pings[queue] = ping
+        elif worker and not worker.hub:
+            raise Unsupported("the gevent and eventlet pools; use --pool prefork, threads or solo")
+        elif worker:
+            check.name("queue", queue)
+            self._consumer = self._consumer or Consumer(self, self._config, worker, self._active_queues)
+            self._consumer.receivers[queue] = callback
+        elif not self.connection.in_worker:
+            raise Unsupported("event monitors such as Flower, rpc:// or other kombu consumers")
         super().basic_consume(queue, no_ack, callback, consumer_tag, **options)
-        if self._fetcher is None:
-            # The pipe holds one byte per item in the inbox, which wakes the worker's event loop.
-            reader, writer = os.pipe()
-            self._reader, self._writer = open(reader, "rb", 0), open(writer, "wb", 0)  # noqa: SIM115
-            hub.add_reader(self._reader, self._receive)
-            qos = self.qos
-            self._fetcher = Fetcher(self._config, self._active_queues, lambda: qos.prefetch_count, self._post)
-
-    def _post(self, item: Lease | Exception) -> None:
-        self._inbox.append(item)
-        self._writer.write(b"\0")
-
-    def _receive(self) -> None:
-        self._reader.read(1)
-        lease = self._inbox.popleft()
-        if isinstance(lease, Exception):
-            raise lease
-        if lease.report.done():
-            return
-        try:
-            message = _outcomes.Message(_message.from_job(lease.job, lease.codec), self, lease)
-            self._receivers[lease.job.queue](message)
-            _outcomes.settle_discarded(message)
-        except DecryptionError as error:
-            # Another worker may have the key.
-            lease.fail(type(error).__name__, str(error), retry=not error.altered)
-        except Exception as error:
-            _outcomes.fail(lease, error)
 
     def basic_ack(self, delivery_tag: int, multiple: bool = False) -> None:
-        """Does nothing, because a job finishes with the outcome of its task."""
+        if self._consumer:
+            self._consumer.acknowledge(delivery_tag)
 
     def basic_reject(self, delivery_tag: int, requeue: bool = False) -> None:
-        """Does nothing, because a job finishes with the outcome of its task."""
+        if self._consumer:
+            self._consumer.reject(delivery_tag, requeue)
 
     def basic_cancel(self, consumer_tag: str) -> None:
         super().basic_cancel(consumer_tag)
-        if self._fetcher and not self._active_queues:
-            self._fetcher.stop()
+        if self._consumer and not self._active_queues:
+            self._consumer.fetcher.stop()
 
     def close(self) -> None:
         super().close()
-        fetcher, self._fetcher = self._fetcher, None
-        if fetcher:
-            fetcher.close()
+        consumer, self._consumer = self._consumer, None
+        if consumer:
+            consumer.fetcher.close()
+
+
+def _worker_of(callback: Callable[[Any], None]) -> Any:
+    """Returns Celery's consumer if this is the callback of its kombu consumer, which kombu does not pass on."""
+    handler = getattr(getattr(callback, "__self__", None), "on_decode_error", None)
+    owner = getattr(handler, "__self__", None)
+    return owner if isinstance(owner, celery_consumer.Consumer) else None
 
 
 class Transport(virtual.Transport):
@@ -169,13 +146,15 @@ class Transport(virtual.Transport):
     driver_type = driver_name = "muster"
     can_parse_url = True
     implements = virtual.Transport.implements.extend(asynchronous=True)
+    # Only the replies to a ping are polled by kombu.
+    polling_interval = 0.1
 
     def __init__(self, client: Any, **options: Any) -> None:
         super().__init__(client, **options)
         if str(client.hostname).startswith("muster"):
             raise InvalidArgument("broker_url", "not used; set address in broker_transport_options, or MUSTER_ADDRESS")
         self.config = Config(client.transport_options)
-        self.hub: Any = None
+        self.in_worker = False
 
     @property
     def default_connection_params(self) -> dict[str, Any]:
@@ -183,7 +162,11 @@ class Transport(virtual.Transport):
         return {}
 
     def register_with_event_loop(self, connection: Any, loop: Any) -> None:
-        self.hub = loop
+        self.in_worker = True
+
+    def drain_events(self, connection: Any, timeout: float | None = None) -> None:
+        # The timeout of a ping starts when the workers have had time to find it.
+        super().drain_events(connection, None if timeout is None else timeout + _ping.POLL_SECONDS)
 
     def as_uri(self, uri: str, include_password: bool = False, mask: str = "**") -> str:
         return f"muster+{self.config.client._connection.config.addresses[0]}"

@@ -1,0 +1,111 @@
+"""Connects the fetcher's thread to the main loop of a Celery worker."""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import concurrent.futures
+import os
+from collections.abc import Callable
+from typing import Any
+
+from celery import Task
+from celery.concurrency import prefork
+
+from .._errors import DecryptionError
+from . import _message, _outcomes, _ping
+from ._admission import Admission
+from ._config import Config
+from ._leases import Fetcher, Lease, Poller
+from ._outages import handling_task
+from ._reconciler import Reconciler, run_outcome_job
+
+
+class Consumer:
+    """`worker` is Celery's consumer, and `queues` is the channel's current list of queues."""
+
+    def __init__(self, channel: Any, config: Config, worker: Any, queues: list[str]) -> None:
+        self._channel = channel
+        self._config = config
+        self._worker = worker
+        self.receivers: dict[str, Callable[[Any], None]] = {}
+        #: The messages that a custom strategy has received and not yet acknowledged, by delivery tag.
+        self._unacknowledged: dict[int, _outcomes.Message] = {}
+        self._inbox: collections.deque[Callable[[], None]] = collections.deque()
+        # The pipe holds one byte per item in the inbox, which wakes the main loop.
+        reader, writer = os.pipe()
+        self._reader, self._writer = open(reader, "rb", 0), open(writer, "wb", 0)  # noqa: SIM115
+        worker.hub.add_reader(self._reader, self._run_posted)
+        qos = channel.qos
+        self.fetcher = Fetcher(
+            config,
+            queues,
+            prefetch=lambda: qos.prefetch_count,
+            deliver=lambda item: self._post(lambda: self._receive(item)),
+            separate_processes=isinstance(worker.pool, prefork.TaskPool),
+        )
+        self._admission = Admission(self.fetcher, lambda: worker.pool.num_processes, self._post, self._deliver)
+        pollers: list[Poller] = [Reconciler(config, queues, self.fetcher)]
+        if worker.app.conf.worker_enable_remote_control:
+            pollers.append(_ping.Responder(config, worker, self._round_trip))
+        self.fetcher.start(pollers)
+
+    def _post(self, callback: Callable[[], None]) -> None:
+        self._inbox.append(callback)
+        self._writer.write(b"\0")
+
+    def _run_posted(self) -> None:
+        self._reader.read(1)
+        self._inbox.popleft()()
+
+    async def _round_trip(self) -> None:
+        done: concurrent.futures.Future[None] = concurrent.futures.Future()
+        done.set_running_or_notify_cancel()
+        self._post(lambda: done.set_result(None))
+        await asyncio.wrap_future(done)
+
+    def _receive(self, item: Lease | Exception) -> None:
+        if isinstance(item, Exception):
+            raise item
+        if item.job.schema_version == _message.VERSION:
+            self._admission.add(item)
+        elif item.start():
+            with handling_task():
+                run_outcome_job(self._config, self._worker, self._channel, item)
+
+    def _deliver(self, lease: Lease) -> None:
+        try:
+            payload = _message.from_job(lease.job, lease.codec)
+            message = _outcomes.Message(payload, self._channel, lease, self._config.client._connection)
+            task = self._worker.app.tasks.get(message.headers.get("task"))
+            if task is not None and task.Strategy != Task.Strategy:
+                self._deliver_to_custom_strategy(message)
+            else:
+                with handling_task():
+                    self.receivers[lease.job.queue](message)
+                _outcomes.settle_discarded(message)
+        except DecryptionError as error:
+            # Another worker may have the key.
+            lease.fail(type(error).__name__, str(error), retry=not error.altered)
+        except Exception as error:
+            lease.fail_with(error)
+
+    def _deliver_to_custom_strategy(self, message: _outcomes.Message) -> None:
+        # Celery acknowledges a message that it cannot decode, which must not count as a success.
+        message.accept = self._worker.task_consumer.accept
+        message.decode()
+        lease = message.lease
+        lease.custom_strategy = True
+        # The strategy can run the task at any time and without notice, so the job cannot be withdrawn.
+        if lease.start():
+            self._unacknowledged[message.delivery_tag] = message
+            lease.report.add_done_callback(lambda _: self._unacknowledged.pop(message.delivery_tag, None))
+            self.receivers[lease.job.queue](message)
+
+    def acknowledge(self, delivery_tag: int) -> None:
+        if message := self._unacknowledged.get(delivery_tag):
+            _outcomes.settle_acknowledged(message)
+
+    def reject(self, delivery_tag: int, requeue: bool) -> None:
+        if message := self._unacknowledged.get(delivery_tag):
+            _outcomes.settle_rejected(message, requeue)

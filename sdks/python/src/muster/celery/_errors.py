@@ -1,0 +1,33 @@
+"""The transport's own exception, and the translation of the SDK's exceptions."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+
+from kombu.exceptions import OperationalError
+
+from .._errors import ClusterError, MusterError, OutcomeUnknown
+
+
+class Unsupported(MusterError, NotImplementedError):
+    """The application uses a feature of Celery that the Muster transport does not provide."""
+
+    def __str__(self) -> str:
+        return f"the Muster transport does not support {self.args[0]}"
+
+
+def explain(error: MusterError) -> str:
+    if isinstance(error, OutcomeUnknown):
+        # The error's own text describes only the last of several tries.
+        return f"{error.reason}: the cluster did not confirm the request, which may have taken effect"
+    return str(error)
+
+
+@contextlib.contextmanager
+def broker_errors() -> Iterator[None]:
+    # The client has already retried, so the error is not one of the transport's `connection_errors`.
+    try:
+        yield
+    except ClusterError as error:
+        raise OperationalError(explain(error)) from error

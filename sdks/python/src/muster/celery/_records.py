@@ -1,0 +1,81 @@
+"""Stores data in the job history, and reads the history as it grows.
+
+A *record* is a job that never runs and is cancelled immediately, so that the history retains its payload and metadata.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import AsyncIterator
+from typing import Any
+
+from .. import _values as check
+from .._connection import Connection
+from .._errors import ClusterError
+from .._ops import arun
+from .._options import NewJob, WaitFor
+from .._proto import jobs_pb2 as pb
+from ._config import Config
+from ._outages import outlast_outage
+
+#: The kind and the queue of records.
+RECORD = "celery.state"
+PAGE_SIZE = 1_000
+#: A feed skips older jobs. This is less than the 24 hours for which the cluster reserves an idempotency key.
+AGE_SECONDS_MAX = 23 * 3_600
+
+
+def new_record(key: str, data: bytes = b"", content_type: str | None = None, **metadata: str) -> NewJob[Any]:
+    return NewJob(
+        RECORD,
+        data,
+        content_type=content_type,
+        id=check.new_id(),
+        queue=RECORD,
+        metadata={"correlation_id": key, **metadata},
+        # This event is never published. If the process dies before it cancels the record, the record expires.
+        wait_for=WaitFor(RECORD, check.new_id(), timeout=10),
+    )
+
+
+def write(config: Config, record: NewJob[Any]) -> None:
+    connection = config.client._connection
+    handle = outlast_outage(connection, lambda: config.client.enqueue(record))
+    with contextlib.suppress(ClusterError):
+        outlast_outage(connection, handle.cancel)
+
+
+async def awrite(config: Config, record: NewJob[Any]) -> None:
+    await (await config.client.aenqueue(record)).acancel()
+
+
+class Feed:
+    """Reads the finished jobs that match a filter, starting `seconds` in the past.
+
+    The filter should have a single term. With several, a node can search the entire history for the next match.
+    """
+
+    def __init__(self, connection: Connection, seconds: float, **filter: Any) -> None:
+        self._connection = connection
+        self._filter = filter
+        self._since = time.time_ns() - int(seconds * 1e9)
+        #: The jobs that finished exactly at `_since` and have been read.
+        self._seen: set[str] = set()
+
+    async def read(self) -> AsyncIterator[list[pb.Job]]:
+        """Yields pages of the jobs that have finished since the last complete read, newest first."""
+        request = pb.ListJobsRequest(page_size=PAGE_SIZE, **self._filter)
+        request.ended_from.FromNanoseconds(max(self._since, time.time_ns() - AGE_SECONDS_MAX * 10**9))
+        newest, seen = self._since, set[str]()
+        while True:
+            response = await arun(self._connection.call(request, pb.ListJobsResponse))
+            for job in response.jobs:
+                newest = max(newest, job.ended_at.ToNanoseconds())
+                if job.ended_at.ToNanoseconds() == newest:
+                    seen.add(job.id)
+            yield [job for job in response.jobs if job.id not in self._seen]
+            request.page_token = response.next_page_token
+            if not request.page_token:
+                self._since, self._seen = newest, seen
+                return
