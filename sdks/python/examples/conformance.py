@@ -5,9 +5,12 @@ import contextlib
 import ctypes
 import json
 import os
+import shlex
 import sys
 import time
+import uuid
 from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime, timezone
 from typing import Any
 
 import muster
@@ -47,8 +50,9 @@ def follow(job: muster.Context, instructions: list[dict[str, Any]]) -> object:
                 while not os.path.exists(value):
                     time.sleep(0.02)
             case "block":
-                while not os.path.exists(value):
-                    ctypes.PyDLL(None).usleep(500_000)  # PyDLL does not release the GIL.
+                # PyDLL does not release the GIL. The loop also ends if this process is killed.
+                script = f"while [ ! -e {shlex.quote(value)} ] && kill -0 {os.getpid()}; do sleep 0.05; done"
+                ctypes.PyDLL(None).system(script.encode())
             case "sleep":
                 time.sleep(value / 1000)
             case "heartbeat":
@@ -88,7 +92,14 @@ def handle(job: muster.Context) -> object:
         instructions, payload = json.loads(job.payload)["instructions"], None
     except (ValueError, KeyError, TypeError):
         instructions, payload = [], base64.b64encode(job.payload).decode()
-    emit("started", fence=str(job.fence), time_left=job.time_left, checkpoint=job.resume(None), payload=payload)
+    emit(
+        "started",
+        fence=str(job.fence),
+        pid=os.getpid(),
+        time_left=job.time_left,
+        checkpoint=job.resume(None),
+        payload=payload,
+    )
     try:
         return follow(job, instructions)
     finally:
@@ -101,6 +112,8 @@ def work() -> None:
         concurrency=int(os.environ["CONFORMANCE_SLOTS"]),
         prefetch=int(os.environ["CONFORMANCE_PREFETCH"]),
         drain=int(os.environ["CONFORMANCE_DRAIN"]),
+        stop_grace=float(os.environ["CONFORMANCE_GRACE"]),
+        health_address=os.environ.get("CONFORMANCE_HEALTH") or None,
         capture_logs=False,
     )
     try:
@@ -128,5 +141,25 @@ def produce() -> None:
             call.result()
 
 
+def options() -> None:
+    every_job: list[muster.Options] = [
+        {"key": "key", "tenant": "acme", "queue": "mail", "version": 2, "priority": "high", "delay": 1},
+        {"run_at": datetime(2030, 1, 1, tzinfo=timezone.utc), "max_attempts": 2, "max_crashes": 2},
+        {"timeout": 60, "heartbeat_timeout": 10, "expires_in": 600, "deadline": 900},
+        {"labels": {"gpu": "yes"}, "preferred_labels": {"zone": "a"}, "slots": 2},
+        {"metadata": {"source": "test"}, "tags": ["tag"], "limit_keys": {"service": 2}, "cost": 2},
+        {"ordering_key": "order", "strict_order": True, "on_cancel": noop.prepare(), "batch": uuid.uuid4()},
+        {"wait_for": muster.WaitFor("paid", "order", timeout=60, run_on_timeout=True, only_new=True)},
+        {"unique": muster.Unique("doc", until="started", on_conflict="debounce", max_wait=60)},
+        {"unique": muster.Unique("doc", hold_for=60)},
+        {"backoff": muster.Backoff.fixed(1)},
+        {"backoff": muster.Backoff.linear(1, 2)},
+        {"backoff": muster.Backoff.exponential(1, 2, 10)},
+        {"backoff": muster.Backoff.list([1, 2])},
+    ]
+    for job_options in every_job:
+        noop.using(**job_options).enqueue()
+
+
 if __name__ == "__main__":
-    {"work": work, "produce": produce}[sys.argv[1]]()
+    {"work": work, "produce": produce, "options": options}[sys.argv[1]]()

@@ -43,6 +43,16 @@ def is_alive(pid):
         return False
 
 
+def started(directory, count=1):
+    """Waits until this many handlers have started, and returns their process ids in that order."""
+    eventually(lambda: len(list(directory.glob("started-*"))) >= count)
+    return [int(file.read_text()) for file in sorted(directory.glob("started-*"), key=lambda file: int(file.name[8:]))]
+
+
+def outcomes(handle):
+    return [attempt.outcome for attempt in handle.get().history]
+
+
 def environment(**variables):
     inherited = {name: value for name, value in os.environ.items() if not name.startswith("MUSTER_")}
     return {**inherited, "PYTHONPATH": f"{SOURCE}{os.pathsep}{TESTS}", **variables}

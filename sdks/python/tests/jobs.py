@@ -5,8 +5,11 @@ import ctypes
 import enum
 import logging
 import os
+import signal
 import subprocess
 import sys
+import threading
+import time
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
@@ -162,6 +165,72 @@ def runaway(directory: str):
 @app.job("crash", max_attempts=1)
 def crash():
     os._exit(7)
+
+
+@app.job("hang", max_attempts=1)
+def hang(directory: str):
+    announce(directory)
+    threading.Event().wait()
+
+
+@app.job("block-loop")
+async def block_loop(directory: str):
+    announce(directory)
+    eventually(Path(directory, "release").exists)
+
+
+@app.job("block-loop-later")
+async def block_loop_later() -> int:
+    asyncio.get_running_loop().call_soon(threading.Event().wait)
+    return os.getpid()
+
+
+@app.job("ping")
+async def ping() -> int:
+    return os.getpid()
+
+
+leaked = []
+
+
+@app.job("leak")
+def leak(mebibytes: int) -> int:
+    leaked.append(b"x" * (mebibytes << 20))
+    return os.getpid()
+
+
+def interrupt_sleep():
+    signal.signal(signal.SIGALRM, signal.default_int_handler)
+    try:
+        signal.setitimer(signal.ITIMER_REAL, 0.01)
+        time.sleep(3600)
+    except KeyboardInterrupt:
+        return os.getpid()
+
+
+@app.job("alarm", isolate=True, max_attempts=1)
+def alarm() -> int:
+    return asyncio.run(asyncio.sleep(0, interrupt_sleep()))
+
+
+@app.job("async-alarm", isolate=True, max_attempts=1)
+async def async_alarm() -> int:
+    return interrupt_sleep()
+
+
+@app.job("orphan", max_attempts=1)
+def orphan() -> int:
+    """Returns the supervisor's process id once a process whose parent has exited is gone from the process table."""
+    pid = int(subprocess.check_output(["sh", "-c", "sleep 0.1 > /dev/null & echo $!"]))
+
+    def is_reaped():
+        try:
+            os.kill(pid, 0)
+        except ProcessLookupError:
+            return True
+
+    eventually(is_reaped)
+    return os.getppid()
 
 
 @app.raw_handler("reverse")

@@ -2,19 +2,9 @@
 
 import jobs
 import pytest
-from harness import TIMEOUT, WorkerProcess, eventually, is_alive
+from harness import TIMEOUT, WorkerProcess, eventually, is_alive, outcomes, started
 
 import muster
-
-
-def started(directory, count=1):
-    """Waits until this many handlers have started, and returns their process ids in that order."""
-    eventually(lambda: len(list(directory.glob("started-*"))) >= count)
-    return [int(file.read_text()) for file in sorted(directory.glob("started-*"), key=lambda file: int(file.name[8:]))]
-
-
-def outcomes(handle):
-    return [attempt.outcome for attempt in handle.get().history]
 
 
 def test_sigterm_finishes_running_jobs_and_hands_back_unstarted_ones(start_worker, queue, tmp_path):
@@ -61,7 +51,8 @@ def test_isolated_handler_and_its_subprocess_are_killed_when_the_lease_ends(star
     eventually(lambda: not any(map(is_alive, pids)))
     timed_out = jobs.runaway.using(queue=queue, timeout="500ms").enqueue(str(tmp_path))
     timed_out.wait(TIMEOUT)
-    assert outcomes(timed_out) == ["timed_out"]
+    # The job is handed back if it would time out while the replacement process is starting.
+    assert [outcome for outcome in outcomes(timed_out) if outcome != "handed_back"] == ["timed_out"]
     # The only slot is free again.
     assert jobs.add.using(queue=queue).enqueue(a=1).result(TIMEOUT) == 2
 
@@ -105,6 +96,8 @@ def test_worker_exits_when_the_cluster_rejects_it(start_worker):
     [
         ("missing:app", "-c1", "error: cannot import missing"),
         ("jobs:log", "-c1", "error: jobs:log is not a muster.App"),
+        ("jobs:app", "--health-address=8080", "error: health_address: expected HOST:PORT"),
+        ("jobs:app", "--max-memory-per-process=512", "error: max_memory_per_process: expected a size of at least 1MiB"),
         ("jobs:app", "-c0", "error: concurrency: expected an integer between 1 and 10000, got 0"),
     ],
 )

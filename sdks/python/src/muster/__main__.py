@@ -7,6 +7,7 @@ import sys
 
 from . import MusterError, Worker, __version__
 from ._worker.loader import load_app
+from ._worker.options import add_process_options
 from ._worker.worker import LOG_LEVELS
 
 
@@ -44,6 +45,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--exit-when-drained", action="store_true", help="exit when an operator has drained the worker and it is idle")
     add("--no-capture-logs", dest="capture_logs", action="store_false", help="do not store log records with jobs")
     add("--log-level", choices=LOG_LEVELS, help="applies unless the application configures logging (default: info)")
+    add_process_options(work)
     return parser
 
 

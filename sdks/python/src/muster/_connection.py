@@ -25,7 +25,7 @@ M = TypeVar("M", bound=Message)
 
 _READS = ("Get", "List", "Wait", "Explain", "Preview", "CreateWatchToken")
 # These requests identify their own retries, by job id or fence. Other changes carry a request id.
-_SELF_IDENTIFYING = ("Enqueue", "KeepStep", "ExtendBatch", "FetchJobs", "Heartbeat", "ReportAttempt")
+_SELF_IDENTIFYING = ("Enqueue", "KeepStep", "ConfirmStart", "ExtendBatch", "FetchJobs", "Heartbeat", "ReportAttempt")
 # A large request gets more time: resending it too early would congest the link that it is waiting for.
 _SLOWEST_BYTES_PER_SECOND = 400_000
 # Channels inherited through fork. Closing them would disturb the parent's connections, so they are never released.

@@ -31,6 +31,7 @@ PAIRS_BYTES_MAX = 1_024
 
 _UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3_600, "d": DAY}
 _PART = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h|d) ?", re.ASCII)
+_SIZE = re.compile(r"(\d{1,15}(?:\.\d+)?) ?(?:([KMGT])(i?))?B?", re.ASCII | re.IGNORECASE)
 _NAME = re.compile(r"[A-Za-z0-9._-]{1,128}")
 
 
@@ -78,6 +79,17 @@ def integer(field: str, value: int, low: int, high: int) -> int:
     if not isinstance(value, int) or isinstance(value, bool) or not low <= value <= high:
         raise invalid(field, value, f"an integer between {low} and {high}")
     return value
+
+
+def size(field: str, value: int | str, low: int) -> int:
+    """Converts a number of bytes, or text such as `"512MiB"` or `"2GB"`."""
+    result = value
+    if isinstance(value, str) and (match := _SIZE.fullmatch(value)):
+        number, prefix, binary = match.groups()
+        result = int(float(number) * (1_024 if binary else 1_000) ** " KMGT".index((prefix or " ").upper()))
+    if not isinstance(result, int) or result < low:
+        raise invalid(field, value, f"a size of at least {low >> 20}MiB, such as '512MiB' or '2GB'")
+    return result
 
 
 def flag(field: str, value: bool) -> bool:

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import functools
 import logging
 import signal
 import time
 from collections import OrderedDict
+from collections.abc import Iterable
 
 from .._app import App
+from .._errors import ClusterError
 from .._execute import job_error
 from .._notes import Notes
 from .._proto import jobs_pb2
 from .._proto import workers_pb2 as pb
+from .attempt import Attempt
+from .confirmer import Confirmation, Confirmer
 from .processes import Process, Processes
 from .runner import SHUTDOWN
 
@@ -27,32 +32,17 @@ _SUSPECT_PROCESSES_MAX = 8
 _CANCEL, _LEASE_LOST = pb.StopAttempt.REASON_CANCEL, pb.StopAttempt.REASON_LEASE_LOST
 
 
-class Attempt:
-    __slots__ = ("arrived_at", "fence", "id", "job", "notes", "process", "report", "session", "slots", "stop")
-
-    def __init__(self, job: pb.LeasedJob, session: object, now: float) -> None:
-        self.job = job
-        self.id = job.id
-        self.fence = job.fence
-        self.slots = job.slots or 1
-        self.session = session
-        self.arrived_at = now
-        self.process: Process | None = None
-        self.stop: pb.StopAttempt.Reason | None = None
-        self.notes: Notes | None = None
-        self.report: pb.AttemptReport | None = None
-
-
 class Pool:
     """Knows nothing about streams. All tables are keyed by fence unless noted."""
 
-    def __init__(self, app: App, concurrency: int, prefetch: int, processes: Processes) -> None:
+    def __init__(self, app: App, concurrency: int, prefetch: int, processes: Processes, confirmer: Confirmer) -> None:
         self._app = app
         self._processes = processes
+        self._confirmer = confirmer
         self._concurrency = concurrency
         self._busy = 0
-        #: Slots that no waiting or running attempt occupies.
-        self.free = concurrency + prefetch
+        # Slots that no waiting or running attempt occupies.
+        self._free = concurrency + prefetch
         # Attempts whose end the cluster has not acknowledged, and the latest one of each job id.
         self._leases: dict[int, Attempt] = {}
         self._latest: dict[str, Attempt] = {}
@@ -66,6 +56,25 @@ class Pool:
         # Ids of jobs that were running in a shared process when it crashed.
         self._suspects: OrderedDict[str, None] = OrderedDict()
         self._running_suspects: set[int] = set()
+        # Attempts that have a slot, and continue as soon as their process is ready.
+        self._reserved: dict[int, Attempt] = {}
+        # Attempts that must run alone in this worker, from their arrival until their reports are acknowledged.
+        self._exclusive: list[Attempt] = []
+        #: Attempts whose handler is still running, each with the time at which it lost its lease.
+        self.abandoned: dict[Attempt, float] = {}
+
+    @property
+    def wanted(self) -> int:
+        """The number of slots for which the worker wants jobs."""
+        return self._free if not self._exclusive and self._processes.is_available else 0
+
+    def attempts_in(self, process: Process) -> list[Attempt]:
+        return [self._running[fence] for fence in process.fences]
+
+    def has_isolated_handler(self, attempt: Attempt) -> bool:
+        handler = self._app._find_handler(attempt.job.kind, attempt.job.schema_version)
+        # Without a handler, the attempt only fails. There may be no shared process for that.
+        return handler is None or handler.isolate
 
     def is_idle(self) -> bool:
         """Returns whether every lease has a report."""
@@ -133,7 +142,9 @@ class Pool:
             if earlier and earlier.report is None:
                 self._lose(earlier)
             self._leases[attempt.fence] = self._waiting[attempt.fence] = self._latest[attempt.id] = attempt
-            self.free -= attempt.slots
+            self._free -= attempt.slots
+            if job.isolation == pb.ISOLATION_WORKER:
+                self._exclusive.append(attempt)
         for ack in frame.acks:
             acknowledged = self._leases.get(ack.fence)
             if acknowledged and acknowledged.report is not None:
@@ -154,33 +165,94 @@ class Pool:
 
     def start_waiting(self) -> None:
         """Starts attempts in order while slots are free. A job never runs twice at the same time."""
+        if self._exclusive:
+            self._exclusive = [
+                attempt
+                for attempt in self._exclusive
+                if attempt.fence in self._leases or attempt.fence in self._running
+            ]
+        if self._waiting:
+            if self._processes.is_blocked:
+                self._hand_back(self._waiting.values())
+            else:
+                self._start_in_order(self._next_exclusive() if self._exclusive else self._waiting.values())
+        if self._reserved:
+            self._send_reserved()
+
+    def _next_exclusive(self) -> list[Attempt]:
+        """Hands back the other waiting attempts, and returns the exclusive attempt that may start now, if any."""
+        self._hand_back(attempt for attempt in self._waiting.values() if attempt.job.isolation != pb.ISOLATION_WORKER)
+        # If the attempt kills the worker, a job whose report has not been acknowledged would be blamed too.
+        alone = not self._running and len(self._leases) == len(self._waiting)
+        return list(self._waiting.values())[:1] if alone else []
+
+    def _start_in_order(self, attempts: Iterable[Attempt]) -> None:
         started, now = [], time.monotonic()
-        for attempt in self._waiting.values():
+        for attempt in attempts:
             if attempt.id in self._running_jobs:
                 continue
             if self._busy and self._busy + attempt.slots > self._concurrency:
                 break
-            started.append(attempt.fence)
-            self._start(attempt, now)
+            if process := self._select_process(attempt):
+                started.append(attempt.fence)
+                self._start(attempt, process, now)
         for fence in started:
             del self._waiting[fence]
 
-    def _start(self, attempt: Attempt, now: float) -> None:
-        job = attempt.job
-        handler = self._app._find_handler(job.kind, job.schema_version)
-        isolated = handler is not None and handler.isolate
-        if not isolated and attempt.id in self._suspects and len(self._running_suspects) < _SUSPECT_PROCESSES_MAX:
-            isolated = True
+    def _select_process(self, attempt: Attempt) -> Process | None:
+        if self.has_isolated_handler(attempt):
+            return self._processes.select(isolated=True)
+        must_isolate = attempt.job.isolation == pb.ISOLATION_PROCESS
+        if (must_isolate or attempt.id in self._suspects) and len(self._running_suspects) < _SUSPECT_PROCESSES_MAX:
             self._running_suspects.add(attempt.fence)
-        waited = now - attempt.arrived_at
-        if waited > 0.01 and job.HasField("time_left"):
-            job.time_left.FromNanoseconds(max(0, job.time_left.ToNanoseconds() - int(waited * 1e9)))
-        attempt.process = process = self._processes.select(isolated)
-        process.fences.add(attempt.fence)
-        process.outgoing.jobs.append(job)
+            return self._processes.select(isolated=True)
+        return None if must_isolate else self._processes.select(isolated=False)
+
+    def _start(self, attempt: Attempt, process: Process, now: float) -> None:
+        attempt.process = process
+        self._processes.assign(process, attempt.fence)
         self._running[attempt.fence] = attempt
         self._running_jobs.add(attempt.id)
         self._busy += attempt.slots
+        if attempt.job.suspect or not process.ready:
+            self._reserved[attempt.fence] = attempt
+        else:
+            self._send(attempt, process, now)
+
+    @staticmethod
+    def _send(attempt: Attempt, process: Process, now: float) -> None:
+        job, waited = attempt.job, now - attempt.arrived_at
+        if waited > 0.01 and job.HasField("time_left"):
+            job.time_left.FromNanoseconds(max(0, job.time_left.ToNanoseconds() - int(waited * 1e9)))
+            attempt.arrived_at = now
+        attempt.number = process.sent = process.sent + 1
+        process.outgoing.jobs.append(job)
+
+    def _send_reserved(self) -> None:
+        for attempt in list(self._reserved.values()):
+            if attempt.process and attempt.process.ready:
+                del self._reserved[attempt.fence]
+                if attempt.job.suspect:
+                    on_done = functools.partial(self._on_confirmation, attempt)
+                    attempt.confirmation = self._confirmer.confirm(attempt.job, on_done)
+                else:
+                    self._send(attempt, attempt.process, time.monotonic())
+
+    def _on_confirmation(self, attempt: Attempt, confirmation: Confirmation) -> None:
+        if self._running.get(attempt.fence) is not attempt:
+            return
+        assert attempt.process is not None
+        if isinstance(confirmation, ClusterError) and confirmation.reason == "LEASE_LOST":
+            self._lose(attempt)
+        elif isinstance(confirmation, Exception):
+            log.error("Cannot confirm the start of job %s; handing it back: %s", attempt, confirmation)
+            self._stop(attempt, SHUTDOWN)
+        else:
+            attempt.arrived_at = time.monotonic()
+            attempt.job.ClearField("time_left")
+            if confirmation.HasField("time_left"):
+                attempt.job.time_left.CopyFrom(confirmation.time_left)
+            self._send(attempt, attempt.process, attempt.arrived_at)
 
     def on_process_frame(self, process: Process, frame: pb.WorkerFrame) -> None:
         for note in frame.notes:
@@ -190,42 +262,54 @@ class Pool:
                 attempt.notes.merge(note)
                 self._noted[note.fence] = attempt
         for report in frame.reports:
-            self._finish(self._running[report.fence], report)
+            # A withdrawn attempt may have been handed back already.
+            if report.fence in process.fences:
+                self._finish(self._running[report.fence], report)
 
     def on_process_exit(self, process: Process, status: int) -> None:
-        """Fails the attempt that crashed the process. If several were running, it is not known which one did."""
-        attempts = [self._running[fence] for fence in process.fences]
-        cause = (
+        """Reports the attempts that had started as crashed, and hands back the others."""
+        attempts = self.attempts_in(process)
+        started = {attempt for attempt in attempts if attempt.has_started}
+        cause = process.cause or (
             f"was killed by signal {-status} ({signal.strsignal(-status)})"
             if status < 0
             else f"exited with status {status}"
         )
-        if not process.killed:
-            log.error("Handler process %d %s while running %d jobs", process.pid, cause, len(attempts))
+        if process.cause or not (process.killed or process.exit_by):
+            log.error("Handler process %d %s while running %d jobs", process.pid, cause, len(started))
         for attempt in attempts:
-            report = pb.AttemptReport(job_id=attempt.id, fence=attempt.fence)
-            if len(attempts) == 1 and process.ready:
-                codec = self._app._connection.codec(attempt.job.tenant, attempt.job.kind)
-                error = job_error("ProcessCrashed", codec.encrypt_text(f"the handler's process {cause}"))
-                report.failed.error.CopyFrom(error)
+            job, report = attempt.job, pb.AttemptReport(job_id=attempt.id, fence=attempt.fence)
+            # A cluster that has not been upgraded counts a crash as a failure, which would kill a job on its last
+            # attempt even if another job caused it. The job is handed back instead, and then runs in isolation.
+            spared = len(started) > 1 and not job.suspect and job.attempt >= job.max_attempts > 0
+            if attempt in started and not spared:
+                message = self._app._connection.codec(job.tenant, job.kind).encrypt_text(
+                    f"the handler's process {cause}"
+                )
+                report.failed.CopyFrom(pb.Failed(error=job_error("ProcessCrashed", message), crashed=True))
             else:
-                # Each job is handed back uncounted and then runs in isolation, where only the culprit fails.
                 report.preempted.SetInParent()
-            if not process.isolated:
+            if attempt in started and not process.isolated:
                 self._suspects[attempt.id] = None
                 if len(self._suspects) > _SUSPECTS_MAX:
                     self._suspects.popitem(last=False)
             self._finish(attempt, report)
 
     def _finish(self, attempt: Attempt, report: pb.AttemptReport) -> None:
-        """Frees the slots of an attempt whose handler has stopped."""
+        """Frees the slots of an attempt whose handler has stopped, or will never start."""
         assert attempt.process is not None
         attempt.process.fences.discard(attempt.fence)
         del self._running[attempt.fence]
         self._running_jobs.discard(attempt.id)
         self._running_suspects.discard(attempt.fence)
+        if self.abandoned:
+            self.abandoned.pop(attempt, None)
+        if not attempt.number:
+            self._reserved.pop(attempt.fence, None)
+            if attempt.confirmation:
+                attempt.confirmation.cancel()
         self._busy -= attempt.slots
-        self.free += attempt.slots
+        self._free += attempt.slots
         if attempt.fence in self._leases and attempt.report is None:
             if attempt.stop is not None and not report.HasField("succeeded"):
                 self._report_stopped(attempt)
@@ -245,12 +329,16 @@ class Pool:
         attempt.stop = reason
         if attempt.process is None:
             del self._waiting[attempt.fence]
-            self.free += attempt.slots
+            self._free += attempt.slots
             if reason != _LEASE_LOST:
                 self._report_stopped(attempt)
+        elif not attempt.number:
+            self._finish(attempt, pb.AttemptReport())
         elif reason == _LEASE_LOST and attempt.process.isolated:
             attempt.process.kill()
         else:
+            if reason == _LEASE_LOST:
+                self.abandoned[attempt] = time.monotonic()
             attempt.process.outgoing.stops.add(job_id=attempt.id, fence=attempt.fence, reason=reason)
 
     def _lose(self, attempt: Attempt) -> None:
@@ -274,13 +362,24 @@ class Pool:
             if attempt.session is session:
                 self._lose(attempt)
 
-    def hand_back_waiting(self) -> None:
-        for attempt in list(self._waiting.values()):
+    def _hand_back(self, attempts: Iterable[Attempt]) -> None:
+        for attempt in list(attempts):
             self._stop(attempt, SHUTDOWN)
 
+    def hand_back_waiting(self) -> None:
+        """Hands back the attempts that have not been sent to a process."""
+        self._hand_back(attempt for attempt in self._unreported() if not attempt.number)
+
+    def hand_back_expiring(self, now: float) -> None:
+        """Hands back waiting attempts before they time out. The timeout of an unconfirmed suspect costs it nothing."""
+        unsent = (*self._waiting.values(), *self._reserved.values())
+        self._hand_back(attempt for attempt in unsent if not attempt.job.suspect and attempt.is_expiring(now))
+
+    def hand_back_withdrawn(self, attempt: Attempt) -> None:
+        self._finish(attempt, pb.AttemptReport(job_id=attempt.id, fence=attempt.fence, preempted={}))
+
     def signal_shutdown(self) -> None:
-        for attempt in self._unreported():
-            self._stop(attempt, SHUTDOWN)
+        self._hand_back(self._unreported())
 
     def hand_back_all(self) -> None:
         """Kills the processes that still run handlers first, so that no job runs here and elsewhere at once."""

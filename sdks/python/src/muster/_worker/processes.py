@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import abc
 import contextlib
+import logging
 import multiprocessing
 import os
 import queue
@@ -11,16 +12,30 @@ import signal
 import threading
 import time
 from collections.abc import Callable
+from dataclasses import dataclass
 from multiprocessing.connection import wait
 from typing import TypeAlias
 
 from .._proto import workers_pb2 as pb
-from . import runner
+from . import child
+from .board import Board
+from .system import resident_bytes
+
+log = logging.getLogger("muster")
 
 #: Schedules `function(*arguments)` on the supervisor's main loop, from any thread.
 Post: TypeAlias = Callable[..., None]
 
-_EXIT_SECONDS = 2
+#: The time that a process has to close its resources.
+EXIT_SECONDS = 2
+
+
+@dataclass(frozen=True)
+class Limits:
+    """A process that reaches one of these limits is replaced."""
+
+    jobs: int | None = None
+    memory: int | None = None
 
 
 class Process(abc.ABC):
@@ -31,8 +46,31 @@ class Process(abc.ABC):
         self.isolated = isolated
         self.ready = False
         self.killed = False
+        #: Why the supervisor killed the process, if its attempts count as crashed.
+        self.cause: str | None = None
+        #: Whether the process takes no more jobs, and exits when its attempts have finished.
+        self.retired = False
+        self.exit_by: float | None = None
         self.fences: set[int] = set()
         self.outgoing = pb.NodeFrame()
+        self.board = Board()
+        #: The number of attempts that were assigned to the process, and the number that were sent to it.
+        self.assigned = self.sent = 0
+        # The watchdog's observations.
+        self.beats = 0
+        self.silence = 0.0
+        self.blocked = False
+        self.withdrawn: int | None = None
+
+    def withdraw(self) -> None:
+        """Prevents the jobs that were sent so far from starting."""
+        self.withdrawn = self.sent
+        self.board.withdraw(self.sent)
+
+    def kill(self, cause: str | None = None) -> None:
+        """Kills the process and the subprocesses that its handlers started."""
+        self.killed, self.cause = True, self.cause or cause
+        self._kill()
 
     def flush(self) -> None:
         if self.outgoing.jobs or self.outgoing.stops:
@@ -49,7 +87,7 @@ class Process(abc.ABC):
     def request_exit(self) -> None: ...
 
     @abc.abstractmethod
-    def kill(self) -> None: ...
+    def _kill(self) -> None: ...
 
     @abc.abstractmethod
     def join(self, timeout: float) -> None: ...
@@ -63,7 +101,9 @@ class ChildProcess(Process):
         # gRPC's threads and the application's connections would not survive a fork, so processes are spawned.
         spawn = multiprocessing.get_context("spawn")
         self._pipe, remote = spawn.Pipe()
-        self._process = spawn.Process(target=runner.main, args=(remote, *arguments), name="muster-handlers")
+        self._process = spawn.Process(
+            target=child.main, args=(remote, self.board, isolated, *arguments), name="muster-handlers"
+        )
         self._process.start()
         remote.close()
         self.pid = self._process.pid or 0
@@ -107,9 +147,7 @@ class ChildProcess(Process):
     def request_exit(self) -> None:
         self._messages.put(b"")
 
-    def kill(self) -> None:
-        """Kills the process and the subprocesses that its handlers started."""
-        self.killed = True
+    def _kill(self) -> None:
         if self._reader.is_alive():
             self._signal()
 
@@ -132,26 +170,77 @@ class Processes:
         create: Callable[[bool, Processes], Process],
         on_frame: Callable[[Process, pb.WorkerFrame], None],
         on_exit: Callable[[Process, int], None],
+        limits: Limits,
     ) -> None:
         self._create = create
         self.on_frame = on_frame
         self._on_exit = on_exit
+        self._limits = limits
+        self._shared = 0
+        self._spare_isolated = False
         self.all: list[Process] = []
+
+    def maintain(self, shared: int, isolated: bool) -> None:
+        """Keeps this many shared processes running, and optionally at least one isolated process."""
+        self._shared, self._spare_isolated = shared, isolated
+        self.replenish()
+
+    def replenish(self) -> None:
+        active = [process.isolated for process in self.all if not process.retired and not process.killed]
+        for _ in range(self._shared - active.count(False)):
+            self.start(isolated=False)
+        if self._spare_isolated and True not in active:
+            self.start(isolated=True)
+
+    @property
+    def is_blocked(self) -> bool:
+        """Whether there are shared processes, and all of them are blocked."""
+        blocked = False
+        for process in self.all:
+            if not process.isolated and not process.retired:
+                if not process.blocked:
+                    return False
+                blocked = True
+        return blocked
+
+    @property
+    def is_available(self) -> bool:
+        """Whether a job could start now. This is false while the only shared process is being replaced."""
+        return not self._shared or self.select(isolated=False) is not None
 
     def start(self, isolated: bool) -> Process:
         self.all.append(self._create(isolated, self))
         return self.all[-1]
 
-    def select(self, isolated: bool) -> Process:
-        """Returns the least busy shared process, or an idle isolated one. Starts a process if there is none."""
+    def select(self, isolated: bool) -> Process | None:
+        """Returns an idle isolated process, which is started if necessary, or the least busy shared one, if any."""
         best = None
         for process in self.all:
-            usable = process.isolated == isolated and not process.killed and not (isolated and process.fences)
+            if process.isolated != isolated or process.killed or process.retired:
+                continue
+            usable = not process.fences if isolated else process.ready and not process.blocked
             if usable and (
                 best is None or (not process.ready, len(process.fences)) < (not best.ready, len(best.fences))
             ):
                 best = process
-        return best or self.start(isolated)
+        return best or (self.start(isolated) if isolated else None)
+
+    def assign(self, process: Process, fence: int) -> None:
+        process.fences.add(fence)
+        process.assigned += 1
+        if process.assigned == self._limits.jobs:
+            self.retire(process, f"it has received {process.assigned} jobs")
+
+    def check_memory(self, process: Process) -> None:
+        # A process that has run no job would only be replaced with one of the same size.
+        limit = self._limits.memory
+        if limit and process.assigned and not process.retired and (size := resident_bytes(process.pid)) > limit:
+            self.retire(process, f"it uses {size >> 20} MiB of memory")
+
+    def retire(self, process: Process, reason: str) -> None:
+        log.info("Replacing handler process %d, because %s", process.pid, reason)
+        process.retired = True
+        self.replenish()
 
     def exited(self, process: Process) -> None:
         self.all.remove(process)
@@ -168,9 +257,9 @@ class Processes:
                 process.kill()
             else:
                 process.request_exit()
-        deadline = time.monotonic() + _EXIT_SECONDS
+        deadline = time.monotonic() + EXIT_SECONDS
         for process in self.all:
             process.join(deadline - time.monotonic())
         for process in self.all:
             process.kill()
-            process.join(_EXIT_SECONDS)
+            process.join(EXIT_SECONDS)

@@ -16,9 +16,13 @@ from .._app import App
 from .._errors import ClusterError, WorkerError
 from .._proto import workers_pb2 as pb
 from .._status import Failure, silent
+from .board import BEAT_SECONDS
+from .confirmer import Confirmer
 from .pool import Pool
-from .processes import ChildProcess, Process, Processes
+from .processes import ChildProcess, Limits, Process, Processes
 from .session import Session, open_session
+from .system import Reaper
+from .watchdog import Watchdog
 
 log = logging.getLogger("muster")
 
@@ -26,6 +30,7 @@ log = logging.getLogger("muster")
 _STOP_SECONDS = 0.5
 _BYE_SECONDS = 2
 _AVOID_DRAINED_NODE_SECONDS = 5
+_STALLED_SECONDS = 30
 
 
 class Phase(enum.Enum):
@@ -41,7 +46,9 @@ class Plan:
     hello: pb.WorkerHello
     prefetch: int
     processes: int
+    limits: Limits
     drain: float
+    stop_grace: float
     exit_when_drained: bool
     log_level: str
     capture_logs: bool
@@ -55,7 +62,11 @@ class Supervisor:
         self._plan = plan
         self._events = events
         self._processes = self._create_processes()
-        self._pool = Pool(app, plan.hello.slots, plan.prefetch, self._processes)
+        self._confirmer = Confirmer(app._connection, self._post)
+        self._pool = Pool(app, plan.hello.slots, plan.prefetch, self._processes, self._confirmer)
+        self._watchdog = Watchdog(self._pool, self._processes, plan.stop_grace)
+        self._reaper = Reaper()
+        self._check_at = time.monotonic()
         # The session that receives jobs is one of the open sessions. The others are on drained nodes.
         self._current: Session | None = None
         self._sessions: list[Session] = []
@@ -71,7 +82,7 @@ class Supervisor:
     def _create_processes(self) -> Processes:
         arguments = (self._plan.target, self._plan.log_level, self._plan.capture_logs)
         create = functools.partial(ChildProcess, arguments, self._post)
-        return Processes(create, self._on_process_frame, self._on_process_exit)
+        return Processes(create, self._on_process_frame, self._on_process_exit, self._plan.limits)
 
     def _post(self, function: Callable[..., None], *arguments: Any) -> None:
         self._events.put((function, *arguments))
@@ -79,19 +90,33 @@ class Supervisor:
     def run(self) -> None:
         try:
             isolation = {handler.isolate for handler in self._app._handlers.values()}
-            for _ in range(self._plan.processes if False in isolation else 0):
-                self._processes.start(isolated=False)
-            if True in isolation:
-                self._processes.start(isolated=True)
+            self._processes.maintain(self._plan.processes if False in isolation else 0, True in isolation)
             while self._step(time.monotonic()):
                 self._handle_events()
         finally:
             self._done.set()
             for session in self._sessions:
                 session.close()
+            self._confirmer.close()
             self._processes.close()
         if self._error:
             raise self._error
+
+    def why_not_live(self) -> str | None:
+        """Any thread may call this. A worker recovers from blocked handlers and cluster outages without a restart."""
+        stalled = time.monotonic() - self._check_at
+        return f"the supervisor has not run for {stalled:.0f} s" if stalled > _STALLED_SECONDS else None
+
+    def why_not_ready(self) -> str | None:
+        """Any thread may call this."""
+        problems = {
+            "the worker is shutting down": self._phase is not Phase.WORKING,
+            "the handler processes are starting": not self._started,
+            "an operator has drained the worker": self._drained,
+            "the handlers' event loop or interpreter is blocked": self._processes.is_blocked,
+            "the worker has no session with the cluster": self._current is None,
+        }
+        return self.why_not_live() or next((problem for problem, applies in problems.items() if applies), None)
 
     def _handle_events(self) -> None:
         """Waits for an event or timer, then handles all pending events, so that their effects share frames."""
@@ -105,7 +130,7 @@ class Supervisor:
             function(*arguments)
 
     def _next_timer(self) -> float:
-        timers = [self._phase_ends, *self._expiring.values()]
+        timers = [self._check_at, self._phase_ends, *self._expiring.values()]
         for session in self._sessions:
             timers.append(session.leases_until)
             if session.writable and not session.said_bye:
@@ -123,6 +148,9 @@ class Supervisor:
             if now >= until:
                 del self._expiring[session]
                 self._pool.expire(session)
+        if now >= self._check_at:
+            self._check_at = now + BEAT_SECONDS
+            self._check_processes(now)
         self._advance_shutdown(now)
         if self._phase is Phase.LEAVING and (
             now >= self._phase_ends or (self._pool.is_settled() and not self._sessions)
@@ -142,6 +170,10 @@ class Supervisor:
                 self._send(session, now)
         return True
 
+    def _check_processes(self, now: float) -> None:
+        self._watchdog.check(now)
+        self._reaper.reap([process.pid for process in self._processes.all])
+
     def _carrier(self) -> Session | None:
         """Returns the session for reports and notes. The cluster accepts them through any session."""
         return self._current or next((session for session in self._sessions if not session.said_bye), None)
@@ -149,7 +181,7 @@ class Supervisor:
     def _send(self, session: Session, now: float) -> None:
         current = session is self._current
         quiet = not current or self._drained or self._phase is not Phase.WORKING
-        frame = pb.WorkerFrame(quiet=quiet, credits=0 if quiet else max(0, self._pool.free - session.credits))
+        frame = pb.WorkerFrame(quiet=quiet, credits=0 if quiet else max(0, self._pool.wanted - session.credits))
         due = self._pool.next_send()
         if session is self._carrier() and due is not None and now >= due:
             self._pool.fill(frame, now)
@@ -225,6 +257,7 @@ class Supervisor:
         self._expiring[session] = 0 if failure and failure.from_cluster else session.leases_until
 
     def _on_process_frame(self, process: Process, frame: pb.WorkerFrame) -> None:
+        self._processes.check_memory(process)
         self._pool.on_process_frame(process, frame)
 
     def _on_process_exit(self, process: Process, status: int) -> None:
@@ -236,8 +269,8 @@ class Supervisor:
                 f"a handler process exited with status {status} while loading {self._plan.target}"
             )
             self._on_stop()
-        elif not process.isolated or not any(other.isolated for other in self._processes.all):
-            self._processes.start(process.isolated)
+        else:
+            self._processes.replenish()
 
     def _on_stop(self) -> None:
         if self._phase is Phase.WORKING:
@@ -251,6 +284,7 @@ class Supervisor:
 
     def _enter(self, phase: Phase, seconds: float) -> None:
         self._phase, self._phase_ends = phase, time.monotonic() + seconds
+        self._processes.maintain(0, False)
 
     def _advance_shutdown(self, now: float) -> None:
         if self._phase is Phase.WORKING:

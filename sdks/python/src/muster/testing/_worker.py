@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 import queue
 import threading
@@ -27,7 +26,7 @@ class _Threads(Process):
         super().__init__(isolated=False)
         self._post = post
         self._owner = owner
-        self._runner = Runner(app, lambda frame: post(self._on_frame, frame))
+        self._runner = Runner(app, self.board, lambda frame: post(self._on_frame, frame))
         self.error: BaseException | None = None
         self._thread = threading.Thread(target=self._run, name="muster-handlers", daemon=True)
         self._thread.start()
@@ -37,7 +36,7 @@ class _Threads(Process):
         capture.addFilter(lambda _: (context := CURRENT.get()) is not None and context._sink is self._runner.outbox)
         logging.getLogger().addHandler(capture)
         try:
-            asyncio.run(self._runner.serve(lambda: self._post(setattr, self, "ready", True)))
+            self._runner.run(lambda: self._post(setattr, self, "ready", True))
         except BaseException as error:
             self.error = error
         finally:
@@ -59,8 +58,7 @@ class _Threads(Process):
     def request_exit(self) -> None:
         self._runner.close()
 
-    def kill(self) -> None:
-        self.killed = True
+    def _kill(self) -> None:
         self._runner.close()
 
     def join(self, timeout: float) -> None:
@@ -120,11 +118,14 @@ class LocalWorker(Supervisor):
             self._handlers = _Threads(self._app, self._post, owner)
             return self._handlers
 
-        return _SingleProcess(create, self._on_process_frame, self._on_process_exit)
+        return _SingleProcess(create, self._on_process_frame, self._on_process_exit, self._plan.limits)
 
     def _on_session_open(self, session: Any) -> None:
         super()._on_session_open(session)
         self._settled.set()
+
+    def _check_processes(self, now: float) -> None:
+        """Does nothing, because threads cannot be replaced, and a debugger or the simulated clock would mislead it."""
 
     def _apply_schedules(self) -> None:
         """Does nothing, because `Server.work` applies them before the test can move the clock."""

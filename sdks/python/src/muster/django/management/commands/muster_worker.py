@@ -11,6 +11,7 @@ from django.core.management.base import BaseCommand, CommandError
 from django.tasks import DEFAULT_TASK_BACKEND_ALIAS, task_backends
 
 from muster import MusterError, Worker
+from muster._worker.options import PROCESS_OPTIONS, add_process_options
 from muster.django import Backend, _worker
 
 
@@ -27,6 +28,7 @@ class Command(BaseCommand):
         add("--build", metavar="ID", help="the build id of this worker, for rollouts (default: MUSTER_BUILD)")
         add("--drain", default="25s", metavar="DURATION", help="time to finish tasks after SIGTERM (default: 25s)")
         add("--session-ttl", default="10s", metavar="DURATION", help="silence that ends the session (default: 10s)")
+        add_process_options(parser)
 
     def handle(self, *_: Any, **options: Any) -> None:
         alias = options["backend"]
@@ -44,6 +46,7 @@ class Command(BaseCommand):
                 queues=queues,
                 log_level=("warning", "info", "debug", "debug")[options["verbosity"]],
                 **{name: options[name] for name in ("concurrency", "processes", "build", "drain", "session_ttl")},
+                **{name: options[name] for name in PROCESS_OPTIONS if name in options},
             ).run()
         except (MusterError, ImproperlyConfigured) as error:
             raise CommandError(str(error)) from None

@@ -1,0 +1,59 @@
+"""Calls `ConfirmStart` for suspects: jobs whose earlier attempt was lost with its worker or process."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from typing import TypeAlias
+
+from .._connection import Connection
+from .._errors import ClusterError
+from .._ops import arun
+from .._proto import workers_pb2 as pb
+from .processes import Post
+
+Confirmation: TypeAlias = pb.ConfirmStartResponse | Exception
+
+_TEMPORARY = ("UNAVAILABLE", "DEADLINE_EXCEEDED", "RESOURCE_EXHAUSTED", "ABORTED")
+_RETRY_SECONDS = 0.5
+
+
+class Confirmer:
+    """The calls run concurrently on an event loop, whose thread starts with the first suspect."""
+
+    def __init__(self, connection: Connection, post: Post) -> None:
+        self._connection = connection
+        self._post = post
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._closed: Future[None] = Future()
+
+    def confirm(self, job: pb.LeasedJob, on_done: Callable[[Confirmation], None]) -> Future[None]:
+        """Retries temporary errors until the returned future is cancelled. `on_done` runs on the main loop."""
+        if self._loop is None:
+            started: Future[asyncio.AbstractEventLoop] = Future()
+            threading.Thread(target=lambda: asyncio.run(self._serve(started)), daemon=True).start()
+            self._loop = started.result()
+        request = pb.ConfirmStartRequest(job_id=job.id, fence=job.fence)
+        return asyncio.run_coroutine_threadsafe(self._call(request, job.tenant, on_done), self._loop)
+
+    def close(self) -> None:
+        self._closed.set_result(None)
+
+    async def _serve(self, started: Future[asyncio.AbstractEventLoop]) -> None:
+        started.set_result(asyncio.get_running_loop())
+        await asyncio.wrap_future(self._closed)
+
+    async def _call(self, request: pb.ConfirmStartRequest, tenant: str, on_done: Callable[..., None]) -> None:
+        while True:
+            try:
+                response = await arun(self._connection.call(request, pb.ConfirmStartResponse, tenant))
+            except Exception as error:
+                if isinstance(error, ClusterError) and (
+                    error.code in _TEMPORARY or error.reason == "CONNECTION_BROKEN"
+                ):
+                    await asyncio.sleep(max(error.retry_after or 0, _RETRY_SECONDS))
+                    continue
+                return self._post(on_done, error)
+            return self._post(on_done, response)

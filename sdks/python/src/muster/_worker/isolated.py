@@ -1,0 +1,58 @@
+"""A handler process that runs one attempt at a time."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import threading
+from collections.abc import Callable
+
+from .runner import Runner, Work
+
+
+class IsolatedRunner(Runner):
+    """Runs every handler on the main thread, because only that thread can call `signal.signal`.
+
+    While the main thread runs sync handlers, another thread runs the event loop.
+    """
+
+    # Whether the main thread takes its work from the queue. Only the thread that dispatches uses this.
+    _synchronous = False
+
+    def run(self, on_ready: Callable[[], None]) -> None:
+        loop = asyncio.new_event_loop()
+        serving = loop.create_task(self.serve(on_ready))
+        serving.add_done_callback(lambda _: loop.stop())
+        loop.run_forever()
+        while not serving.done():
+            helper = threading.Thread(target=loop.run_forever, name="muster-loop", daemon=True)
+            helper.start()
+            while (work := self._queue.get()) and not work[0].is_async:
+                contextvars.Context().run(self._run_blocking, *work)
+            loop.call_soon_threadsafe(loop.stop)
+            helper.join()
+            if work:
+                self._start_tasks([work])
+            else:
+                super().close()
+            loop.run_forever()
+        serving.result()
+
+    def close(self) -> None:
+        if self._synchronous:
+            self._queue.put(None)
+        else:
+            super().close()
+
+    def _submit(self, blocking: list[Work], coroutines: list[Work]) -> None:
+        for work in blocking:
+            if not self._synchronous:
+                self._synchronous = True
+                self._loop.call_soon_threadsafe(self._loop.stop)
+            self._queue.put(work)
+        for work in coroutines:
+            if self._synchronous:
+                self._synchronous = False
+                self._queue.put(work)
+            else:
+                self._loop.call_soon_threadsafe(self._start_tasks, [work])

@@ -1,0 +1,48 @@
+"""Functions that depend on the operating system."""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import os
+import sys
+from collections.abc import Container
+
+_PR_SET_PDEATHSIG = 1
+
+
+def signal_on_parent_exit(number: int) -> None:
+    """On Linux, makes the kernel send this signal when the parent process exits, even while the GIL is held."""
+    if sys.platform == "linux":
+        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, number)
+
+
+def resident_bytes(pid: int) -> int:
+    """Returns the resident memory of a Linux process, or 0 if it has exited."""
+    try:
+        with open(f"/proc/{pid}/statm", "rb", buffering=0) as file:
+            return int(file.read().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+    except OSError:
+        return 0
+
+
+class Reaper:
+    """As PID 1, as in a container, a process inherits all orphans. They remain as zombies unless it reaps them."""
+
+    def __init__(self) -> None:
+        self._spared = 0
+
+    def reap(self, children: Container[int]) -> None:
+        """Reaps exited processes other than `children`, whose exit status another caller needs."""
+        if os.getpid() != 1:
+            return
+        with contextlib.suppress(ChildProcessError, ProcessLookupError):
+            while (exited := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)) is not None:
+                pid = exited.si_pid
+                if pid in children:
+                    return
+                # The application may have started this process, and has until the next call to read its status.
+                if pid != self._spared and os.getpgid(pid) == os.getpgrp():
+                    self._spared = pid
+                    return
+                os.waitpid(pid, os.WNOHANG)

@@ -1,0 +1,61 @@
+"""With default options, only the job that harms its worker ends dead."""
+
+import contextlib
+import os
+import random
+import time
+from pathlib import Path
+
+import pytest
+from crash_jobs import app, block_loop, healthy, healthy_async, hold_gil, kill_worker, segfault
+from harness import SOURCE, TIMEOUT, WorkerProcess
+
+PATH = f"{SOURCE}{os.pathsep}{Path(__file__).parent}"
+
+
+def run_until_finished(cluster, queue, directory, handles):
+    """Runs a worker and restarts it whenever it exits, as a process manager would."""
+    deadline = time.monotonic() + 4 * TIMEOUT
+    unfinished, finished = list(handles), []
+    with contextlib.ExitStack() as stack:
+        worker = None
+        while unfinished:
+            assert time.monotonic() < deadline, f"{len(unfinished)} jobs did not finish"
+            if worker is None or worker.process.poll() is not None:
+                worker = WorkerProcess(
+                    directory, "-q", queue, target="crash_jobs:app", MUSTER_ADDRESS=cluster.address, PYTHONPATH=PATH
+                )
+                stack.enter_context(worker)
+            with contextlib.suppress(TimeoutError):
+                finished.append(unfinished[0].wait(1))
+                del unfinished[0]
+    return finished
+
+
+@pytest.mark.parametrize(
+    ("culprit", "culprits", "error"),
+    [
+        (segfault, 1, "killed by signal 11"),
+        (block_loop, 1, "was blocked"),
+        (hold_gil, 1, "was blocked"),
+        (kill_worker, 1, "worker was lost"),
+        (segfault, 4, "killed by signal 11"),
+        (kill_worker, 4, "worker was lost"),
+    ],
+    ids=lambda value: getattr(value, "kind", None),
+)
+def test_only_the_culprits_die(cluster, queue, tmp_path, culprit, culprits, error):
+    app.configure(address=cluster.address, timeout=TIMEOUT, attempt_timeout=TIMEOUT)
+    rng = random.Random(1)
+    jobs = [
+        rng.choice([healthy, healthy_async]).using(queue=queue).prepare(rng.uniform(0, 0.6))
+        for _ in range(100 * culprits)
+    ]
+    for index in range(culprits):
+        jobs.insert(100 * index + 20, culprit.using(queue=queue).prepare())
+    finished = run_until_finished(cluster, queue, tmp_path, app.enqueue_many(jobs))
+    unsuccessful = [job for job in finished if job.state != "succeeded"]
+    assert [(job.kind, job.state) for job in unsuccessful] == [(culprit.kind, "dead")] * culprits
+    assert all(error in job.error.message for job in unsuccessful), [job.error for job in unsuccessful]
+    # The test is meaningful only if the culprit interrupted healthy jobs.
+    assert any(job.history[0].outcome == "crashed" for job in finished if job.state == "succeeded")

@@ -1,0 +1,110 @@
+"""A worker replaces its handler processes, and behaves under a process manager."""
+
+import socket
+import sys
+
+import jobs
+from harness import TIMEOUT, WorkerProcess, eventually, is_alive, outcomes, started
+
+import muster
+
+
+def test_process_with_an_abandoned_handler_is_replaced_after_its_other_jobs(start_worker, queue, tmp_path):
+    worker = start_worker("--concurrency=3", "--stop-grace=0s")
+    neighbour = jobs.block.using(queue=queue).enqueue(str(tmp_path))
+    abandoned = jobs.hang.using(queue=queue).enqueue(str(tmp_path))
+    [old] = set(started(tmp_path, 2))
+    abandoned.cancel(grace=0)
+    worker.wait_for_log(f"after they lost their leases: {abandoned.id} (hang)")
+    assert jobs.ping.using(queue=queue).enqueue().result(TIMEOUT) != old
+    assert is_alive(old)
+    (tmp_path / "release").touch()
+    neighbour.wait(TIMEOUT)
+    assert outcomes(neighbour) == ["succeeded"]
+    eventually(lambda: not is_alive(old))
+    # The abandoned handler's slot is free again.
+    assert jobs.add.using(queue=queue, slots=3).enqueue(a=1).result(TIMEOUT) == 2
+
+
+def test_jobs_avoid_a_blocked_process_whose_handler_then_succeeds(start_worker, queue, tmp_path):
+    worker = start_worker("--processes=2")
+    blocking = jobs.block_loop.using(queue=queue).enqueue(str(tmp_path))
+    [blocked] = started(tmp_path)
+    pings = [jobs.ping.using(queue=queue, max_attempts=1).enqueue() for _ in range(10)]
+    assert blocked not in {handle.result(TIMEOUT) for handle in pings}
+    worker.wait_for_log(f"is blocked while running {blocking.id} (block-loop)")
+    (tmp_path / "release").touch()
+    blocking.wait(TIMEOUT)
+    assert outcomes(blocking) == ["succeeded"]
+
+
+def test_process_that_is_blocked_without_a_job_is_replaced(start_worker, queue):
+    start_worker("--stop-grace=0s")
+    blocked = jobs.block_loop_later.using(queue=queue).enqueue().result(TIMEOUT)
+    assert jobs.ping.using(queue=queue, max_attempts=1).enqueue().result(TIMEOUT) != blocked
+    eventually(lambda: not is_alive(blocked))
+
+
+def test_process_is_replaced_after_a_number_of_jobs(start_worker, queue, tmp_path):
+    worker = start_worker("--max-jobs-per-process=3")
+    running = jobs.block.using(queue=queue).enqueue(str(tmp_path))
+    [first] = started(tmp_path)
+    pids = [jobs.ping.using(queue=queue).enqueue().result(TIMEOUT) for _ in range(4)]
+    assert pids[0] == pids[1] == first != pids[2] == pids[3]
+    (tmp_path / "release").touch()
+    running.wait(TIMEOUT)
+    assert outcomes(running) == ["succeeded"]
+    worker.wait_for_log("resource closed")
+    eventually(lambda: not is_alive(first))
+
+
+def test_process_is_replaced_when_it_uses_too_much_memory(start_worker, queue):
+    start_worker("--max-memory-per-process=200MiB")
+    pids = [jobs.leak.using(queue=queue).enqueue(size).result(TIMEOUT) for size in (1, 200, 1)]
+    assert pids[0] == pids[1] != pids[2]
+    eventually(lambda: not is_alive(pids[0]))
+
+
+def test_isolated_handlers_can_handle_signals(start_worker, queue):
+    worker = start_worker()
+    sequence = (jobs.alarm, jobs.alarm, jobs.async_alarm, jobs.async_alarm, jobs.alarm)
+    assert len({job.using(queue=queue).enqueue().result(TIMEOUT) for job in sequence}) == 1
+    worker.terminate()
+    assert worker.wait() == 0
+    assert worker.log().count("resource closed") == 2
+
+
+def test_worker_reaps_orphans_as_pid_1(app, cluster, queue, tmp_path):
+    namespace = ["--map-root-user", "--pid", "--kill-child", sys.executable, "-m", "muster", "work", "jobs:app"]
+    with WorkerProcess(
+        tmp_path, "-q", queue, python="unshare", program=namespace, MUSTER_ADDRESS=cluster.address
+    ) as worker:
+        worker.wait_for_log("Connected")
+        assert jobs.orphan.using(queue=queue).enqueue().result(TIMEOUT) == 1
+
+
+def test_health_address_in_use(start_worker):
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        address = f"127.0.0.1:{taken.getsockname()[1]}"
+        worker = start_worker(f"--health-address={address}")
+        assert worker.wait() == 1
+    assert worker.log().startswith(f"error: health_address: cannot listen on {address}")
+
+
+def test_reload_survives_a_syntax_error_and_adds_kinds(app, start_worker, queue, tmp_path):
+    def define(kind, body="return os.getppid()"):
+        temporary = tmp_path / "edited.tmp"
+        temporary.write_text(f"import os, muster\napp = muster.App()\n@app.job({kind!r})\ndef job(): {body}\n")
+        temporary.rename(tmp_path / "edited.py")
+
+    define("first")
+    worker = start_worker("--reload", target="edited:app", PYTHONDONTWRITEBYTECODE="1")
+    first = app.enqueue(muster.NewJob("first", queue=queue)).result(TIMEOUT)
+    define("second", "return (")
+    worker.wait_for_log("waiting for a change")
+    assert not is_alive(first)
+    define("second")
+    second = app.enqueue(muster.NewJob("second", queue=queue)).result(TIMEOUT)
+    worker.terminate()
+    assert worker.wait() == 0
+    assert not is_alive(second)
