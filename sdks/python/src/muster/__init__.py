@@ -44,7 +44,7 @@ from ._values import Duration
 from ._worker.worker import Worker
 from ._workflow import Workflow
 
-__version__ = "0.3.0"
+__version__ = "0.4.0"
 
 __all__ = [
     "App",
