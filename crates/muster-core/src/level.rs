@@ -1,13 +1,13 @@
 //! Feature levels. The log, not the binary's version, determines which behaviour is active.
 //!
-//! A binary supports all levels up to [`LEVEL_MAX`]. New behaviour checks `core.level()`, and
+//! A binary supports all levels up to [`LEVEL_MAX`]. New behaviour checks `core.has(feature)`, and
 //! [`crate::Command::SetLevel`] activates it at the same log index on all replicas. The caller must never apply an
 //! entry of an unsupported level.
 
 /// The level of a log that never set one.
 pub const LEVEL_MIN: u32 = 1;
-/// The highest level that this program understands.
-pub const LEVEL_MAX: u32 = THIRD_RELEASE;
+/// The highest level that this binary supports.
+pub const LEVEL_MAX: u32 = FOURTH_RELEASE;
 
 /// From this level on the state hash covers what callers are told, too: replicas that answer differently differ.
 pub(crate) const ANSWERS_IN_HASH: u32 = 2;
@@ -21,6 +21,25 @@ pub const SECOND_RELEASE: u32 = 3;
 /// release 0.2 cannot read is written before this level is active.
 pub const THIRD_RELEASE: u32 = 4;
 
+/// The rules of release 0.4.
+const FOURTH_RELEASE: u32 = 5;
+
+/// A replicated behaviour that becomes active at a feature level.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Feature {
+    /// A job that was lost with its worker becomes a suspect, and is charged for later losses only if it had started.
+    Suspects,
+}
+
+impl Feature {
+    /// The lowest level at which the feature is active.
+    pub const fn level(self) -> u32 {
+        match self {
+            Self::Suspects => FOURTH_RELEASE,
+        }
+    }
+}
+
 /// Describes what a level introduced.
 pub fn level_means(level: u32) -> &'static str {
     match level {
@@ -28,6 +47,7 @@ pub fn level_means(level: u32) -> &'static str {
         ANSWERS_IN_HASH => "the state hash includes responses to clients",
         SECOND_RELEASE => "the behaviour of release 0.2",
         THIRD_RELEASE => "the behaviour of release 0.3",
+        FOURTH_RELEASE => "the behaviour of release 0.4",
         _ => "not supported by this version",
     }
 }

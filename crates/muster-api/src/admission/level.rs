@@ -1,6 +1,6 @@
-//! Requests that need the feature level of release 0.3.
+//! Rejects requests that need a higher feature level.
 
-use muster_core::{Backoff, Core, JobSpec, Name, THIRD_RELEASE, WorkflowJob};
+use muster_core::{Backoff, Core, Feature, JobSpec, Name, THIRD_RELEASE, WorkflowJob};
 use muster_proto::v1;
 use tokio::time::Instant;
 
@@ -12,12 +12,21 @@ use crate::errors::{Error, Violation};
 impl Api {
     /// Rejects the use of `field` unless the cluster has been upgraded, because release 0.2 could not read the command.
     pub(crate) async fn require_upgrade(&self, field: &str, deadline: Instant) -> Result<(), Error> {
+        self.require_level(THIRD_RELEASE, field, deadline).await
+    }
+
+    /// Rejects the use of `field` unless the feature is active, because an older node could not read the command.
+    pub(crate) async fn require_feature(&self, feature: Feature, field: &str, deadline: Instant) -> Result<(), Error> {
+        self.require_level(feature.level(), field, deadline).await
+    }
+
+    async fn require_level(&self, level: u32, field: &str, deadline: Instant) -> Result<(), Error> {
         // A new cluster goes straight to its highest level.
         self.await_second_release(deadline).await;
-        if self.raft().read(Core::level) < THIRD_RELEASE {
+        if self.raft().read(Core::level) < level {
             self.linearize(deadline).await?;
         }
-        if self.raft().read(Core::level) < THIRD_RELEASE {
+        if self.raft().read(Core::level) < level {
             let allowed = "no value until `muster cluster upgrade` has been run";
             return Err(Violation::new(Reason::OutOfRange, field, "given", allowed).into());
         }

@@ -3,7 +3,7 @@
 use crate::command::Command;
 use crate::core::Core;
 use crate::hash::Effect;
-use crate::level::{ANSWERS_IN_HASH, LEVEL_MAX, LEVEL_MIN, SECOND_RELEASE};
+use crate::level::{ANSWERS_IN_HASH, Feature, LEVEL_MAX, LEVEL_MIN, SECOND_RELEASE};
 use crate::reply::{Refusal, Reply, ReportReply};
 use crate::stored_text::worded;
 
@@ -22,6 +22,11 @@ impl Core {
     /// The feature level in force.
     pub fn level(&self) -> u32 {
         self.meta.level.max(LEVEL_MIN)
+    }
+
+    /// Whether the feature is active at the current level.
+    pub fn has(&self, feature: Feature) -> bool {
+        self.level() >= feature.level()
     }
 
     /// Refuses what older replicas do not know.
