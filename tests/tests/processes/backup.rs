@@ -404,24 +404,24 @@ struct Moto {
 }
 
 impl Moto {
-    /// `None`: it is not installed.
-    async fn start(dir: &Path) -> Option<Self> {
+    async fn start(dir: &Path) -> Self {
         let port = muster_tests::free_ports(1)[0].to_string();
         let log = std::fs::File::create(dir.join("moto.log")).unwrap();
         let child = Command::new("moto_server")
             .args(["-H", "127.0.0.1", "-p", &port])
+            .env("AWS_EC2_METADATA_DISABLED", "true")
             .stdin(std::process::Stdio::null())
             .stdout(log.try_clone().unwrap())
             .stderr(log)
             .kill_on_drop(true)
-            .spawn();
-        let Ok(child) = child else { return None };
+            .spawn()
+            .expect("this test needs moto_server, which scripts/test installs");
         let endpoint = format!("http://127.0.0.1:{port}");
         eventually("the S3 server listens", LONG, || async {
             tokio::net::TcpStream::connect(format!("127.0.0.1:{port}")).await.ok()
         })
         .await;
-        Some(Self { child, endpoint })
+        Self { child, endpoint }
     }
 
     fn environment(&self) -> Vec<(&'static str, &str)> {
@@ -431,6 +431,7 @@ impl Moto {
             ("AWS_REGION", "us-east-1"),
             ("AWS_ACCESS_KEY_ID", "test"),
             ("AWS_SECRET_ACCESS_KEY", "test"),
+            ("AWS_EC2_METADATA_DISABLED", "true"),
         ]
     }
 
@@ -453,10 +454,7 @@ impl Moto {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_object_store_that_speaks_s3_will_do() {
     let scratch = tempfile::tempdir().unwrap();
-    let Some(mut moto) = Moto::start(scratch.path()).await else {
-        eprintln!("SKIPPED: moto_server is not installed (pip install 'moto[server]'); no backup was made to S3");
-        return;
-    };
+    let mut moto = Moto::start(scratch.path()).await;
     moto.bucket("backups").await;
     let (_dir, table, mut old) = cluster(Some("s3://backups/some/prefix"), "").await;
     let environment = moto.environment();
@@ -510,7 +508,7 @@ async fn an_object_store_that_speaks_s3_will_do() {
     .await
     .json();
     assert_eq!(pruned["kept"].as_array().unwrap().len(), 1);
-    // Without credentials the node says so and serves all the same.
+    // If the object store is unreachable, the node reports the error and continues to serve.
     moto.child.kill().await.unwrap();
     client.enqueue_raw(job("more"), Enqueue::new()).await.unwrap();
     eventually("the failure is told", LONG, || async {

@@ -20,10 +20,9 @@ struct Small {
 }
 
 impl Small {
-    async fn start() -> Option<Self> {
+    async fn start() -> Self {
         if let Some(need) = SmallDisk::lacking() {
-            eprintln!("skipped: needs {need}");
-            return None;
+            panic!("this test needs {need}");
         }
         let mut cluster = Cluster::prepare(TABLES);
         let disks = cluster
@@ -33,7 +32,7 @@ impl Small {
             .collect();
         cluster.start_all();
         cluster.leader().await;
-        Some(Self { cluster, disks })
+        Self { cluster, disks }
     }
 
     fn fill(&self, ids: &[u64]) {
@@ -75,7 +74,7 @@ async fn enqueue(client: &Client, deadline: Duration) -> muster_client::Result<J
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_disk_of_one_node_stops_nobody() {
-    let Some(mut small) = Small::start().await else { return };
+    let mut small = Small::start().await;
     let client = small.cluster.client().await;
     let mut ids = vec![enqueue(&client, LONG).await.unwrap()];
     for leads in [true, false] {
@@ -109,7 +108,7 @@ async fn a_full_disk_of_one_node_stops_nobody() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn full_disks_of_a_majority_refuse_writes_serve_reads_and_recover() {
-    let Some(mut small) = Small::start().await else { return };
+    let mut small = Small::start().await;
     let client = small.cluster.client().await;
     let mut ids = Vec::new();
     for round in 0..3 {

@@ -179,8 +179,7 @@ fn shown(said: &str) -> (String, String) {
 #[tokio::test]
 async fn three_machines_are_a_cluster_and_a_fourth_joins() {
     if let Some(need) = lacking() {
-        eprintln!("skipped: needs {need}");
-        return;
+        panic!("this test needs {need}");
     }
     let mut machines = Machines::new();
     fs::write(machines.path(1, "cluster.toml"), config().replace("[tls]\n", "")).expect("a file");

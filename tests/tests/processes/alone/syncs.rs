@@ -26,23 +26,20 @@ struct Bench {
 }
 
 impl Bench {
-    fn new() -> Option<Self> {
+    fn new() -> Self {
         let dir = tempfile::Builder::new().prefix("muster-test-").tempdir().unwrap();
-        let Some(shim) = sync_shim(dir.path()) else {
-            eprintln!("skipped: needs cc, a C compiler");
-            return None;
-        };
+        let shim = sync_shim(dir.path()).expect("this test needs cc, a C compiler");
         let mut cluster = Cluster::prepare_in(dir.path(), &NodePorts::choose(1), TABLES, |_| Vec::new());
         let (log, armed) = (dir.path().join("syncs"), dir.path().join("armed"));
         cluster.set_environment(1, "LD_PRELOAD", shim.to_str().unwrap());
         cluster.set_environment(1, "SYNC_LOG", log.to_str().unwrap());
         cluster.set_environment(1, "SYNC_ARMED", armed.to_str().unwrap());
-        Some(Self {
+        Self {
             cluster,
             log,
             armed,
             _dir: dir,
-        })
+        }
     }
 
     fn start(&mut self, fail: &str) {
@@ -115,7 +112,7 @@ fn load(client: &Client) -> (Told, tokio::task::JoinHandle<()>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_kind_of_sync_fails_once_under_load() {
-    let Some(mut bench) = Bench::new() else { return };
+    let mut bench = Bench::new();
     // What there is to sync while a node runs.
     bench.start("");
     bench.cluster.leader().await;
@@ -171,7 +168,7 @@ async fn every_kind_of_sync_fails_once_under_load() {
 
 /// Fails the N-th sync of a start, for the N of `pick`.
 async fn failing_starts(pick: impl Fn(usize) -> bool) {
-    let Some(mut bench) = Bench::new() else { return };
+    let mut bench = Bench::new();
     bench.start("");
     bench.cluster.leader().await;
     let client = bench.cluster.client().await;
@@ -217,10 +214,7 @@ async fn all_syncs_of_a_start_fail_in_turn() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_refill_goes_on_after_any_failed_sync() {
     let dir = tempfile::Builder::new().prefix("muster-test-").tempdir().unwrap();
-    let Some(shim) = sync_shim(dir.path()) else {
-        eprintln!("skipped: needs cc, a C compiler");
-        return;
-    };
+    let shim = sync_shim(dir.path()).expect("this test needs cc, a C compiler");
     let mut cluster = Cluster::start_with(TABLES).await;
     let client = cluster.client().await;
     let (told, loading) = load(&client);
