@@ -262,6 +262,7 @@ async fn start(options: &Options, path: &Path, history: &Path) -> (Arc<World>, A
         exceptions: Mutex::default(),
         data: tokio::sync::Mutex::default(),
         peak_memory: AtomicU64::default(),
+        paused: false.into(),
         next_id: AtomicU64::new(nodes.len() as u64 + 1),
     });
     (world, injector, applied)

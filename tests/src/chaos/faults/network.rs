@@ -1,6 +1,6 @@
 //! Faults that cut, hold, delay or throttle links between nodes.
 
-use std::sync::atomic::AtomicU32;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use rand::Rng;
@@ -18,6 +18,9 @@ use crate::chaos::net::{Mode, Net};
 const LEADER: u32 = 60;
 /// Bytes a second of a slow link: 10 Mbit.
 const SLOW: u64 = 1_250_000;
+/// The time in which a cluster with slow links must accept a call once no further fault starts. It covers the rest of the
+/// current faults, an election, and resending the largest job.
+const SLOW_RECOVERY: Duration = Duration::from_mins(2);
 /// Connections that say nothing.
 const IDLE: usize = 1_000;
 /// A link taken down or up when it flaps.
@@ -101,8 +104,8 @@ pub(super) async fn inject(injector: &Injector, fault: Fault, rng: &mut StdRng) 
     }
 }
 
-/// Slows all links for so long that a job of the largest size can go over two of them, one after the other. It took effect if one was
-/// accepted; and whatever else happens, something must be.
+/// Slows all links for long enough that a job of the maximum size can cross two of them in sequence. The fault took effect if
+/// such a job was accepted.
 async fn slow_links(injector: &Injector, rng: &mut StdRng) -> Effect {
     let (world, net) = (&injector.world, &injector.net);
     let mut pairs = Net::between(&net.ids(), &net.ids());
@@ -121,16 +124,33 @@ async fn slow_links(injector: &Injector, rng: &mut StdRng) -> Effect {
         () = load::enqueue_large(world, rng.random_range(0..1_000), &accepted) => {}
         () = tokio::time::sleep(time) => {}
     }
-    net.set(&pairs, Mode::default());
-    if world.calls.acknowledged() == before {
-        let complaint = format!("nothing was accepted while links were slow, for {time:?}");
+    if world.calls.acknowledged() == before && !accepts_calls_without_other_faults(injector).await {
+        let complaint =
+            format!("nothing was accepted while links were slow, even in {SLOW_RECOVERY:?} without new faults");
         world.complaints.add(complaint);
     }
+    net.set(&pairs, Mode::default());
     let accepted = accepted.into_inner();
     Effect {
         target: format!("all links for {time:?}, {accepted} large jobs"),
         took_effect: accepted > 0,
     }
+}
+
+/// Starts no further fault until the cluster accepts a call. Every change of leader restarts the transfer of a large log
+/// entry, so a cluster with slow links cannot be required to make progress while its leaders are being killed.
+async fn accepts_calls_without_other_faults(injector: &Injector) -> bool {
+    let calls = &injector.world.calls;
+    let before = calls.acknowledged();
+    injector.paused.store(true, Ordering::Relaxed);
+    let accepted = tokio::time::timeout(SLOW_RECOVERY, async {
+        while calls.acknowledged() == before {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    })
+    .await;
+    injector.paused.store(false, Ordering::Relaxed);
+    accepted.is_ok()
 }
 
 /// Opens connections to a node, says nothing on them, and closes them after a while. It took effect if all could be opened; the node must

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -45,6 +45,8 @@ pub(crate) struct Injector {
     pub(crate) next_id: AtomicU64,
     /// The highest resident memory of any node so far, in bytes.
     pub(crate) peak_memory: AtomicU64,
+    /// While this is set, no further fault starts.
+    pub(crate) paused: AtomicBool,
 }
 
 /// Counts of faults: injected, took effect.
@@ -82,6 +84,9 @@ impl Injector {
                 break;
             }
             while running.try_join_next().is_some() {}
+            if self.paused.load(Ordering::Relaxed) {
+                continue;
+            }
             let drawn = {
                 let mut busy = busy.lock().unwrap_or_else(PoisonError::into_inner);
                 let drawn = deck.draw(&mut rng, |sort| busy.contains(&sort));
