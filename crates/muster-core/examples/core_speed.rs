@@ -92,6 +92,7 @@ impl Load {
             },
             ttl: 10_000,
             proposed_after: self.index,
+            confirms_starts: false,
         }))
     }
 

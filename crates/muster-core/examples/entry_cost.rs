@@ -147,6 +147,7 @@ impl Log {
             class,
             ttl: 10_000,
             proposed_after: self.index,
+            confirms_starts: false,
         };
         self.apply(vec![Command::OpenSession(spec.into()), report(session, None)]);
     }

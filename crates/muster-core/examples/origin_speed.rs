@@ -75,6 +75,7 @@ impl Log {
             class,
             ttl: 10_000,
             proposed_after: 0,
+            confirms_starts: false,
         };
         let changes = TenantChanges {
             schedules_max: Some(1_000_000),

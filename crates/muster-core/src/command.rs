@@ -404,6 +404,12 @@ pub enum AttemptOutcome {
         /// Under ids that were minted for this report. They get the tenant of the job, and its batch unless they name one.
         children: Vec<JobSpec>,
     },
+    /// The process that ran the handler exited or was killed, possibly because of another job. Counts as a crash and makes
+    /// the job a suspect. Requires [`crate::Feature::Suspects`].
+    Crashed {
+        /// What happened to the process.
+        error: JobError,
+    },
 }
 
 /// A worker's session as it is replicated.
@@ -422,6 +428,8 @@ pub struct SessionSpec {
     /// Index up to which the node had applied when it proposed this: an open that arrives for a session already
     /// closed is refused, since sessions are never reused.
     pub proposed_after: LogIndex,
+    /// Whether the worker confirms the start of every suspect. Requires [`crate::Feature::Suspects`].
+    pub confirms_starts: bool,
 }
 
 /// What a fleet of like workers subscribes to. Interned: sessions with equal classes share one.

@@ -145,7 +145,7 @@ impl AttemptOutcome {
         BASE + match self {
             Self::SucceededWith { result, children } => result.len() + children.iter().map(spec_bytes).sum::<usize>(),
             Self::Succeeded { result } => result.len(),
-            Self::Failed { error, .. } => error.bytes(),
+            Self::Failed { error, .. } | Self::Crashed { error } => error.bytes(),
             Self::Snoozed { why, .. } | Self::Throttled { why, .. } => why.details.len(),
             Self::Preempted | Self::Cancelled => 0,
         }

@@ -46,6 +46,7 @@ pub(crate) fn report(outcome: &AttemptOutcome) -> u64 {
         AttemptOutcome::Cancelled => 5,
         AttemptOutcome::Snoozed { delay, why } => failure(6, why, *delay),
         AttemptOutcome::Throttled { key, retry_after, why } => failure(7, why, *retry_after) ^ text(key),
+        AttemptOutcome::Crashed { error } => failure(8, error, 0),
     };
     digest.max(1)
 }
@@ -125,6 +126,8 @@ pub(crate) enum Effect {
     RolloutSet,
     DebugSet,
     SettingsSet,
+    Suspected,
+    StartConfirmed,
 }
 
 impl Effects {

@@ -17,6 +17,7 @@ use crate::notes::{AttemptLog, Progress};
 use crate::query::Acceptance;
 use crate::shared::Shared;
 use crate::step::Step;
+use crate::suspect::Suspect;
 use crate::unique::Unique;
 use crate::workflow::WorkflowJob;
 
@@ -486,6 +487,8 @@ pub struct JobRow {
     pub sole_build: Option<Name>,
     /// The id of the rollout that marked it as a canary job; 0 for a stable job.
     pub canary: LogIndex,
+    /// Set once an attempt has been lost with its worker or its handler's process.
+    pub suspect: Option<Suspect>,
 }
 
 /// Attempts that ended without a result: the worker handed the job back, put it off, or vanished.

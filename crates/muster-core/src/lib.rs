@@ -70,6 +70,7 @@ mod small_map;
 mod stats;
 mod step;
 mod stored_text;
+mod suspect;
 mod table;
 mod tenancy;
 mod tenant;
@@ -119,7 +120,7 @@ pub use crate::history::{
 pub use crate::identity::{Grant, IdentityCommand, KeyId, KeyRow, Right, Role};
 pub use crate::ids::*;
 pub use crate::job::*;
-pub use crate::level::{LEVEL_MAX, LEVEL_MIN, SECOND_RELEASE, THIRD_RELEASE, level_means};
+pub use crate::level::{Feature, LEVEL_MAX, LEVEL_MIN, SECOND_RELEASE, THIRD_RELEASE, level_means};
 pub use crate::limit::*;
 pub use crate::lineage::REPLAY_KEY;
 pub use crate::long::{Detachment, LeaseCommand, LeaseRow, OUTAGE_GRACE, poller_id};
@@ -150,6 +151,7 @@ pub use crate::stats::{
     RecentStats, Resolution, Series, StatsRow, StatsScope, TENANT_SERIES_MAX,
 };
 pub use crate::step::{STEP_NAME_MAX, STEPS_BYTES_MAX, STEPS_MAX, Step, StepReport};
+pub use crate::suspect::{Precaution, Suspect};
 pub use crate::tenancy::{PurgeReceipt, TenancyCommand};
 pub use crate::unique::{OnConflict, Unique, UniqueRow, Until};
 pub use crate::view::load::{LaneLimit, LaneLoad};

@@ -10,6 +10,7 @@ use crate::ids::{JobId, LeaseId, LogIndex, Millis, SessionId, TenantId, Timestam
 use crate::job::{JobError, JobRow, JobSpec, JobState, Lease, Returned, Start};
 use crate::query::Acceptance;
 use crate::step::Step;
+use crate::suspect::Suspect;
 use crate::timer::{Timer, What};
 
 #[derive(Debug)]
@@ -81,6 +82,7 @@ pub(crate) struct ColdFields {
     pub(crate) awaits_key: bool,
     /// The id of the rollout that marked it as a canary job; 0 for a stable job.
     pub(crate) canary: LogIndex,
+    pub(crate) suspect: Option<Suspect>,
 }
 
 impl Run {
@@ -219,6 +221,7 @@ impl Job {
             sole_worker: None,
             sole_build: None,
             canary: rare.canary,
+            suspect: rare.suspect,
         }
     }
 }

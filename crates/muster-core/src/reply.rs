@@ -20,6 +20,7 @@ use crate::notes::NoteReply;
 use crate::quota::Excess;
 use crate::schedule::{ScheduleId, TickRecord};
 use crate::step::Step;
+use crate::suspect::Precaution;
 use crate::tenancy::PurgeReceipt;
 use crate::workflow::ParentEnd;
 
@@ -110,6 +111,11 @@ pub enum Reply {
     Fetched {
         /// The session holds its leases on every node that has applied this entry.
         index: LogIndex,
+    },
+    /// The reply to `LeaseCommand::ConfirmStart`.
+    StartConfirmed {
+        /// When the attempt times out; 0 means never.
+        deadline: Timestamp,
     },
 }
 
@@ -508,4 +514,6 @@ pub struct Assignment {
     pub steps: Vec<Step>,
     /// How the parents of a job of a workflow ended.
     pub parents: Vec<ParentEnd>,
+    /// What the worker must do before it runs the job. `None` unless the job is a suspect.
+    pub precaution: Option<Precaution>,
 }

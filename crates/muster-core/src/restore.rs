@@ -318,6 +318,7 @@ impl Core {
             steps: row.steps,
             awaits_key: row.awaits_key,
             canary: row.canary,
+            suspect: row.suspect,
         };
         let rare = (rare != ColdFields::default()).then(|| Box::new(rare));
         let lane = self.lane_number(tenant, &row.spec, row.canary);

@@ -238,6 +238,7 @@ pub(crate) fn hello(session: u128, proposed_after: u64) -> SessionSpec {
         },
         ttl: 10_000,
         proposed_after,
+        confirms_starts: false,
     }
 }
 

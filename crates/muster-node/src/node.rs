@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use muster_core::{
-    Assignment, AttemptReport, Command, JobFilter, JobId, Millis, Note, NoteReply, Reply, ReportReply, SessionId,
-    SessionSpec, TenantId,
+    Assignment, AttemptReport, Command, Feature, JobFilter, JobId, Millis, Note, NoteReply, Reply, ReportReply,
+    SessionId, SessionSpec, TenantId,
 };
 use muster_failpoint::failpoint;
 use muster_raft::{ProposeError, Raft};
@@ -288,6 +288,7 @@ pub(crate) async fn open_session(
         class: hello.class,
         ttl: hello.ttl,
         proposed_after,
+        confirms_starts: hello.confirms_starts && context.has_level(Feature::Suspects.level()),
     }));
     // Should the outcome stay unknown, nobody vouches for the session and the leader ends it after its TTL.
     failpoint!("session.open.before");

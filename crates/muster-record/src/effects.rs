@@ -29,6 +29,7 @@ pub fn how(outcome: &AttemptOutcome) -> How {
         AttemptOutcome::Snoozed { .. } => How::Snoozed,
         AttemptOutcome::Cancelled => How::Cancelled,
         AttemptOutcome::Throttled { .. } => How::Throttled,
+        AttemptOutcome::Crashed { .. } => How::Crashed,
     }
 }
 
@@ -82,11 +83,8 @@ pub fn effects(
         let fetch = fetch_of(command).filter(|_| !events.is_empty());
         if let Some((spec, _)) = fetch {
             let (session, total) = (spec.session.into(), spec.class.slots.into());
-            let accepts = Box::new(spec.class.clone());
-            effects.extend([
-                Effect::SessionOpened { session, accepts },
-                Effect::Credits { session, total },
-            ]);
+            session_opened(&mut effects, spec);
+            effects.push(Effect::Credits { session, total });
         }
         let first = effects.len();
         for event in events {
@@ -235,6 +233,12 @@ impl Cause {
     }
 }
 
+fn session_opened(effects: &mut Vec<Effect>, spec: &SessionSpec) {
+    let (session, accepts) = (spec.session.into(), Box::new(spec.class.clone()));
+    effects.push(Effect::SessionOpened { session, accepts });
+    effects.extend(spec.confirms_starts.then_some(Effect::ConfirmsStarts { session }));
+}
+
 fn tenant_set(effects: &mut Vec<Effect>, name: &Name, settings: &TenantSettings) {
     effects.push(Effect::Quota {
         tenant: name.clone(),
@@ -333,10 +337,7 @@ fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, command: &Command
             kind: kind.clone(),
             paused: *paused,
         }),
-        (Command::OpenSession(spec), Reply::Done) => effects.push(Effect::SessionOpened {
-            session: spec.session.into(),
-            accepts: Box::new(spec.class.clone()),
-        }),
+        (Command::OpenSession(spec), Reply::Done) => session_opened(effects, spec),
         (Command::QuietSession { session }, Reply::Done) => effects.push(Effect::SessionQuiet {
             session: (*session).into(),
         }),
@@ -364,6 +365,11 @@ fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, command: &Command
         }),
         (Command::Lease(command), Reply::Done) if **command == LeaseCommand::ExtendAfterOutage => {
             effects.push(Effect::LeasesExtended);
+        }
+        (Command::Lease(command), Reply::StartConfirmed { .. }) => {
+            if let LeaseCommand::ConfirmStart { job, .. } = **command {
+                effects.push(Effect::StartConfirmed { job: job.into() });
+            }
         }
         (Command::Rollout(command), Reply::Done) => effects.push(rollouts_and_alerts::rollout(command)),
         (Command::Batch(command), Reply::Done) => effects.extend(batches_and_events::batch_asked(command)),
@@ -447,6 +453,8 @@ fn granted(effects: &mut Vec<Effect>, assignment: &Assignment) {
         attempt: assignment.attempt,
         session: assignment.session.into(),
     });
+    let job = assignment.spec.id.into();
+    effects.extend(assignment.precaution.map(|_| Effect::Suspect { job }));
 }
 
 /// Records a job that a client enqueued. The command does not contain the defaults that the job received.
@@ -572,11 +580,18 @@ fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &Event, caus
     match event {
         Event::Assigned(assignment) => granted(effects, assignment),
         Event::LeaseRevoked { job, lease, .. } => {
-            // Time ends a lease in three ways, and only the job's past tells which.
-            let end = rows.of(*job).and_then(|row| Some(row.past.last()?.end));
+            // One command can end a lease in several ways, and only the stored attempt shows which.
+            let end = rows.of(*job).and_then(|row| {
+                let attempt = row.past.kept.iter().rfind(|attempt| attempt.lease == *lease)?;
+                Some(attempt.end)
+            });
             let (job, fence) = ((*job).into(), lease.fence());
             let why = match (cause.why, end) {
                 _ if lease.index > cause.received => How::Preempted,
+                (How::TimedOut | How::Crashed, Some(AttemptEnd::WorkerLeft)) => {
+                    effects.push(Effect::NotCharged { job });
+                    How::Preempted
+                }
                 (How::TimedOut, Some(AttemptEnd::GraceOver)) => How::Cancelled,
                 (How::TimedOut, Some(AttemptEnd::Crashed)) => {
                     effects.push(Effect::Silent { job });

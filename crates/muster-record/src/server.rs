@@ -334,6 +334,26 @@ pub enum Effect {
         /// Whether the alert fires; otherwise it resolves.
         firing: bool,
     },
+    /// The worker of a session that was just opened confirms the starts of suspects.
+    ConfirmsStarts {
+        /// The session.
+        session: Id,
+    },
+    /// The lease that was just granted marks its job as a suspect.
+    Suspect {
+        /// The job.
+        job: Id,
+    },
+    /// A worker confirmed the start of a job's current attempt.
+    StartConfirmed {
+        /// The job.
+        job: Id,
+    },
+    /// A lost worker or a timeout was not charged to this job. Precedes its `Revoked`.
+    NotCharged {
+        /// The job.
+        job: Id,
+    },
     /// The node's own count of a tenant's live jobs after this entry.
     Counted {
         /// The tenant.

@@ -17,7 +17,7 @@ use crate::codec::*;
 use crate::identity::{self, FORMAT, Identity};
 use crate::log::fixture as log_fixture;
 use crate::state::{Posting, generation, pack};
-use crate::{lease_samples, operations_samples, samples};
+use crate::{lease_samples, operations_samples, samples, suspect_samples};
 
 fn check<T: PartialEq + Debug>(name: &str, value: &T, encoded: &[u8], decode: impl Fn(&[u8]) -> T) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -155,6 +155,23 @@ fn old_bytes_are_read_and_written_alike() {
     }
 }
 
+#[test]
+fn the_encoding_of_suspects_is_stable() {
+    let batch = suspect_samples::batch();
+    check("batch-suspects-2", &batch, &encode_batch(&batch).unwrap(), |bytes| {
+        decode_batch(bytes).unwrap()
+    });
+    let replies = suspect_samples::replies();
+    let encoded = encode_replies(&replies).unwrap();
+    check("replies-suspects-2", &replies, &encoded, |bytes| {
+        decode_replies(bytes).unwrap()
+    });
+    let job = suspect_samples::job();
+    check("job-suspect-2", &job, &encode_job(&job).unwrap(), |bytes| {
+        decode_job(bytes).unwrap()
+    });
+}
+
 /// What release 0.1 stored means what it meant. Fields that were added since are zero there and take no room, so the bytes that this program
 /// would write for the same value never change, and their hashes stand in a file.
 #[test]
@@ -261,6 +278,7 @@ fn the_samples_have_every_command_and_reply() {
         Reply::WorkflowRetried { .. } => 19,
         Reply::Published(_) => 20,
         Reply::Fetched { .. } => 21,
+        Reply::StartConfirmed { .. } => 22,
     };
     let complete = |numbers: BTreeSet<usize>| numbers.iter().copied().eq(0..numbers.len());
     let commands = [
@@ -272,10 +290,10 @@ fn the_samples_have_every_command_and_reply() {
     .concat();
     let commands: BTreeSet<_> = commands.iter().map(command).collect();
     assert!(complete(commands.clone()) && commands.len() == 46, "{commands:?}");
-    let replies: BTreeSet<_> = [samples::replies(), lease_samples::replies()]
+    let replies: BTreeSet<_> = [samples::replies(), lease_samples::replies(), suspect_samples::replies()]
         .concat()
         .iter()
         .map(reply)
         .collect();
-    assert!(complete(replies.clone()) && replies.len() == 22, "{replies:?}");
+    assert!(complete(replies.clone()) && replies.len() == 23, "{replies:?}");
 }

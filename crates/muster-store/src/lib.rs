@@ -37,6 +37,8 @@ mod refill;
 mod space;
 mod state;
 mod store;
+#[cfg(test)]
+mod suspect_samples;
 
 #[cfg(test)]
 mod batch_samples;

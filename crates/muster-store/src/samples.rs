@@ -189,6 +189,7 @@ pub(crate) fn job(number: u64, index: u64) -> JobRow {
         sole_worker: Some(("web-7".into(), 2)),
         sole_build: None,
         canary: 0,
+        suspect: None,
     }
 }
 
@@ -269,6 +270,7 @@ pub(crate) fn session() -> SessionSpec {
         },
         ttl: 10_000,
         proposed_after: 40,
+        confirms_starts: false,
     }
 }
 

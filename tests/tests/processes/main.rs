@@ -40,6 +40,7 @@ mod scheduling;
 mod stale;
 mod stats;
 mod story;
+mod suspects;
 mod telemetry;
 mod tenants;
 mod test_server;

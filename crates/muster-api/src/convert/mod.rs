@@ -576,6 +576,13 @@ pub(crate) fn leased(assignment: &muster_core::Assignment, now: Timestamp) -> v1
         parents: assignment.parents.iter().map(parent).collect(),
         batch: id(spec.batch().map(|place| place.batch)),
         event: events::received(spec, true).map(Box::new),
+        suspect: assignment.precaution.is_some(),
+        isolation: match assignment.precaution {
+            None | Some(muster_core::Precaution::Confirm) => v1::Isolation::Unspecified,
+            Some(muster_core::Precaution::OwnProcess) => v1::Isolation::Process,
+            Some(muster_core::Precaution::Alone) => v1::Isolation::Worker,
+        }
+        .into(),
     }
 }
 
@@ -741,6 +748,7 @@ mod tests {
                 steps: Vec::new(),
                 parents: Vec::new(),
                 spec: std::sync::Arc::new(validate::job_spec(job, &mut context).expect("valid")),
+                precaution: None,
             };
             // In a frame of jobs its tag and length come before it.
             let frame = v1::NodeFrame {

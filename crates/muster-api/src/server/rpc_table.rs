@@ -96,6 +96,7 @@ verbs! {
         call heartbeat(HeartbeatRequest) -> HeartbeatResponse;
         call list_workers(ListWorkersRequest) -> ListWorkersResponse;
         call keep_step(KeepStepRequest) -> KeepStepResponse;
+        call confirm_start(ConfirmStartRequest) -> ConfirmStartResponse;
         call report_attempt(ReportAttemptRequest) -> ReportAttemptResponse;
         call drain_worker(DrainWorkerRequest) -> DrainWorkerResponse;
         [

@@ -47,6 +47,7 @@ pub(crate) fn hello(hello: v1::WorkerHello, tenant: &Name) -> Result<SessionHell
             u32::MAX,
             WORKER_MESSAGE_BYTES_DEFAULT,
         )? as usize),
+        confirms_starts: hello.confirms_starts,
     })
 }
 
@@ -67,6 +68,7 @@ pub(crate) fn fetch(request: v1::FetchJobsRequest, tenant: &Name) -> Result<Sess
         labels: request.labels,
         slots,
         message_bytes_max: MESSAGE_BYTES_MAX as u32,
+        confirms_starts: request.confirms_starts,
         ..v1::WorkerHello::default()
     };
     hello(worker, tenant).map_err(|violation| Violation {
@@ -261,6 +263,9 @@ fn outcome(outcome: Option<v1::attempt_report::Outcome>) -> Result<AttemptOutcom
                 result: Bytes::copy_from_slice(&succeeded.result),
             }
         }
+        Some(Outcome::Failed(failed)) if failed.crashed => AttemptOutcome::Crashed {
+            error: job_error(failed.error),
+        },
         Some(Outcome::Failed(failed)) => failed_outcome(failed),
         Some(Outcome::Preempted(_)) => AttemptOutcome::Preempted,
         Some(Outcome::Snoozed(snoozed)) => AttemptOutcome::Snoozed {

@@ -430,6 +430,7 @@ impl WorkerBuilder {
             session_ttl: Some(length("session_ttl", self.ttl)?),
             slots: self.concurrency,
             message_bytes_max: MESSAGE_MAX as u32,
+            confirms_starts: false,
         };
         Ok(Worker {
             client: self.client,

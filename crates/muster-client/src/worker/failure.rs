@@ -148,6 +148,7 @@ impl JobError {
             error: error.clone(),
             not_retryable,
             retry_after,
+            crashed: false,
         };
         match self.fate {
             Disposition::Permanent => Outcome::Failed(failed(true, None)),

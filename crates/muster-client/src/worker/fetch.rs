@@ -101,6 +101,7 @@ impl Client {
             wait: optional("wait", wanted.wait)?,
             lease_for: optional("lease_for", wanted.lease_for)?,
             name: wanted.name.clone(),
+            confirms_starts: false,
         };
         // The jobs have to be given out and to travel, too.
         let time = wanted

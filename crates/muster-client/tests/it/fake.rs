@@ -662,6 +662,13 @@ impl WorkerService for Service {
         Err(Status::unimplemented("not scripted"))
     }
 
+    async fn confirm_start(
+        &self,
+        _: Request<v1::ConfirmStartRequest>,
+    ) -> Result<Response<v1::ConfirmStartResponse>, Status> {
+        Err(Status::unimplemented("not scripted"))
+    }
+
     type WorkStream = Frames<v1::WorkResponse>;
 
     async fn heartbeat(&self, _: Request<v1::HeartbeatRequest>) -> Result<Response<v1::HeartbeatResponse>, Status> {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::session::{crashed, node_lost, waiting};
+use super::session::{node_lost, waiting, worker_lost};
 use crate::attempt::AttemptEnd;
 use crate::backoff;
 use crate::command::{AttemptOutcome, AttemptReport};
@@ -29,18 +29,34 @@ pub(super) enum Ending {
     Throttled(Name, Millis, JobError),
     /// Its handler stopped, or so it says.
     Cancelled,
-    Crashed,
-    /// The node that held its session failed.
-    NodeLost(NodeId),
+    Crashed(Crash),
     /// The grace of a cancel is over.
     GraceOver,
+}
+
+/// The cause of an attempt that counts as a crash.
+pub(super) enum Crash {
+    /// The worker's session was lost, or its fetched lease expired.
+    WorkerLost {
+        /// Whether the worker ran no other job.
+        alone: bool,
+    },
+    /// The worker reported that the handler's process was lost.
+    ProcessLost(JobError),
+    /// The node that held the worker's session failed.
+    NodeLost(NodeId),
+    /// The heartbeat timeout passed while the worker was still connected.
+    HeartbeatMissed,
 }
 
 impl Ending {
     /// Truncates the error, which stays in memory while the job waits for its next attempt.
     fn shorten_error(&mut self) {
         const BYTES_MAX: usize = 128;
-        if let Self::Failed { error, .. } | Self::Snoozed(_, error) | Self::Throttled(_, _, error) = self
+        if let Self::Failed { error, .. }
+        | Self::Snoozed(_, error)
+        | Self::Throttled(_, _, error)
+        | Self::Crashed(Crash::ProcessLost(error)) = self
             && error.message.len() + error.details.len() > BYTES_MAX
         {
             error.details = Name::default();
@@ -61,8 +77,11 @@ impl Ending {
             Self::Throttled(_, _, why) => (AttemptEnd::Throttled, why.clone()),
             Self::Cancelled if cancel_asked => (AttemptEnd::Cancelled, JobError::default()),
             Self::Cancelled => (AttemptEnd::Failed, unasked()),
-            Self::Crashed => (AttemptEnd::Crashed, JobError::default()),
-            Self::NodeLost(node) => (AttemptEnd::Crashed, node_lost(*node)),
+            Self::Crashed(Crash::WorkerLost { .. } | Crash::HeartbeatMissed) => {
+                (AttemptEnd::Crashed, JobError::default())
+            }
+            Self::Crashed(Crash::ProcessLost(error)) => (AttemptEnd::Crashed, error.clone()),
+            Self::Crashed(Crash::NodeLost(node)) => (AttemptEnd::Crashed, node_lost(*node)),
             Self::GraceOver => (AttemptEnd::GraceOver, JobError::default()),
         }
     }
@@ -96,6 +115,7 @@ impl From<AttemptOutcome> for Ending {
             AttemptOutcome::Snoozed { delay, why } => Self::Snoozed(delay, why),
             AttemptOutcome::Throttled { key, retry_after, why } => Self::Throttled(key, retry_after, why),
             AttemptOutcome::Cancelled => Self::Cancelled,
+            AttemptOutcome::Crashed { error } => Self::Crashed(Crash::ProcessLost(error)),
         }
     }
 }
@@ -208,8 +228,7 @@ impl Core {
                 self.end_job(number, state, Bytes::new(), None);
                 state
             }
-            Ending::Crashed => self.crashed(number, None),
-            Ending::NodeLost(node) => self.crashed(number, Some(node)),
+            Ending::Crashed(crash) => self.crashed(number, crash),
             Ending::Preempted => self.preempted(number),
             Ending::Snoozed(delay, why) => self.snoozed(number, delay, why),
             Ending::Throttled(key, retry_after, why) => self.throttled(number, &key, retry_after, why),
@@ -236,19 +255,30 @@ impl Core {
         self.after_failure(number, spent, wait)
     }
 
-    fn crashed(&mut self, number: u32, failed_node: Option<NodeId>) -> JobState {
+    fn crashed(&mut self, number: u32, crash: Crash) -> JobState {
         let job = &mut self.jobs[number];
         job.crashes = job.crashes.saturating_add(1);
         let crashes = job.crashes;
         let spent = crashes >= job.spec.options.max_crashes;
         let lane = job.lane;
-        // Once may be the machine's fault; from then on the job is suspected.
+        // The first crash may be the machine's fault, so only later ones delay the job.
         let wait = if crashes == 1 { 0 } else { self.backoff(number, crashes) };
         let tenant = self.dispatch.lanes()[lane].tenant;
         self.tenants[tenant as usize].row.totals.crashes += 1;
         self.chart(tenant, |counts| counts.failed += 1);
         self.mark_tenant(tenant);
-        let error = failed_node.map_or_else(|| crashed(self, crashes), node_lost);
+        let error = match crash {
+            Crash::WorkerLost { alone } => {
+                self.mark_suspect(number, true);
+                worker_lost(self, crashes, alone)
+            }
+            Crash::ProcessLost(error) => {
+                self.mark_suspect(number, false);
+                error
+            }
+            Crash::NodeLost(node) => node_lost(node),
+            Crash::HeartbeatMissed => worker_lost(self, crashes, false),
+        };
         self.set_error(number, error.clone());
         if self.level() < SECOND_RELEASE {
             return self.after_failure(number, spent, wait);

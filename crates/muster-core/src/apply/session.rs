@@ -9,7 +9,7 @@ use crate::reply::{Event, Refusal, Reply};
 use crate::row::{ClosedSession, SessionRow};
 use crate::stored_text::worded;
 
-use super::report::Ending;
+use super::report::{Crash, Ending};
 
 /// Closed sessions remembered.
 const CLOSED_MAX: usize = 1024;
@@ -118,11 +118,14 @@ impl Core {
                 lease,
             });
             let ending = match end {
+                _ if self.has_not_started(job) => Ending::Preempted,
                 End::Closed => Ending::Preempted,
                 End::WorkerLost { delivered } if lease.index > delivered => Ending::Preempted,
-                End::Lost | End::WorkerLost { .. } => Ending::Crashed,
+                End::Lost | End::WorkerLost { .. } => Ending::Crashed(Crash::WorkerLost {
+                    alone: self.runs_alone(job),
+                }),
                 End::NodeLost { received } if lease.index > received => Ending::Preempted,
-                End::NodeLost { .. } => Ending::NodeLost(self.sessions[number].row.spec.node),
+                End::NodeLost { .. } => Ending::Crashed(Crash::NodeLost(self.sessions[number].row.spec.node)),
             };
             self.end_attempt(job, ending, None);
         }
@@ -169,16 +172,19 @@ impl Core {
     }
 }
 
-/// What is kept with a job whose worker vanished too often.
-pub(super) fn crashed(core: &Core, crashes: u32) -> JobError {
+/// The error of a job whose worker was lost. `alone` is true if the worker ran no other job at the time.
+pub(super) fn worker_lost(core: &Core, crashes: u32, alone: bool) -> JobError {
+    let mut message = worded!(
+        core,
+        "the worker vanished during {crashes} attempts",
+        "the worker was lost during {crashes} attempts"
+    );
+    if alone {
+        message.push_str(", and ran no other job during the last one");
+    }
     JobError {
         class: "crashed".into(),
-        message: worded!(
-            core,
-            "the worker vanished during {crashes} attempts",
-            "the worker was lost during {crashes} attempts"
-        )
-        .into(),
+        message: message.into(),
         details: "".into(),
     }
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::report::Ending;
+use super::report::{Crash, Ending};
 use crate::core::Core;
 use crate::job::{JobError, JobState};
 use crate::reply::{Event, Reply};
@@ -77,8 +77,20 @@ impl Core {
             self.end_attempt(number, Ending::GraceOver, None);
             return;
         }
+        if self.has_not_started(number) {
+            self.end_attempt(number, Ending::Preempted, None);
+            return;
+        }
         if silent {
-            self.end_attempt(number, Ending::Crashed, None);
+            let is_fetched = job.run.as_ref().is_some_and(|run| self.is_detached(run.holder));
+            let crash = if is_fetched {
+                Crash::WorkerLost {
+                    alone: self.runs_alone(number),
+                }
+            } else {
+                Crash::HeartbeatMissed
+            };
+            self.end_attempt(number, Ending::Crashed(crash), None);
             return;
         }
         let message = worded!(

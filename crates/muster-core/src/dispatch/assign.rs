@@ -249,6 +249,7 @@ impl Core {
             checkpoint: rare.map_or_else(Bytes::new, |_| self.notes.checkpoint(job.spec.id)),
             steps: rare.map(|rare| rare.steps.clone()).unwrap_or_default(),
             parents: self.parents_of(&job.spec),
+            precaution: job.precaution(),
         })
     }
 }

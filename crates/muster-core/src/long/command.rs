@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::command::{Command, SessionSpec};
-use crate::ids::{LogIndex, Millis, SessionId};
+use crate::ids::{JobId, LeaseId, LogIndex, Millis, Name, SessionId};
 
 /// Commands about leases, from `THIRD_RELEASE` on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +36,16 @@ pub enum LeaseCommand {
         session: SessionId,
         /// The last log entry whose leases were sent to the worker. Later leases do not count as crashes.
         delivered: LogIndex,
+    },
+    /// Records that a worker is about to run a suspect. Proposed by the API. A duplicate changes nothing. Rejected if the
+    /// lease is no longer valid. Requires [`crate::Feature::Suspects`].
+    ConfirmStart {
+        /// The caller's tenant.
+        tenant: Name,
+        /// The job.
+        job: JobId,
+        /// The lease of the attempt.
+        lease: LeaseId,
     },
 }
 

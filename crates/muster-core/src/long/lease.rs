@@ -6,7 +6,7 @@ use super::row::LeaseRow;
 use crate::apply::out_of_range;
 use crate::core::Core;
 use crate::hash::Effect;
-use crate::ids::{JobId, LeaseId, Millis, SessionId, Timestamp};
+use crate::ids::{JobId, LeaseId, Millis, Name, SessionId, Timestamp};
 use crate::job::{JobError, JobState};
 use crate::level::SECOND_RELEASE;
 use crate::ranges::{DETACHED_MAX, LEASE_FOR};
@@ -28,6 +28,17 @@ pub struct Detachment {
 }
 
 impl Core {
+    /// The number of the tenant's job that runs under `lease`. Another tenant's job is reported as a lost lease.
+    pub(crate) fn leased_job(&self, tenant: &Name, job: JobId, lease: LeaseId) -> Result<u32, Refusal> {
+        let owner = self.tenant_number(tenant)?;
+        let is_held = |number: &u32| {
+            let job = &self.jobs[*number];
+            job.run.as_ref().is_some_and(|run| run.lease == lease) && self.dispatch.lanes()[job.lane].tenant == owner
+        };
+        let number = self.live_number(job).filter(is_held);
+        number.ok_or(Refusal::LeaseLost { job, lease })
+    }
+
     /// The lease of an attempt that begins.
     pub(crate) fn begin_lease(&mut self, number: u32) {
         let silence = self.jobs[number].spec.heartbeat_timeout();

@@ -87,6 +87,7 @@ impl Core {
             LeaseCommand::LoseWorker { session, delivered } => {
                 return Ok(self.end_session(session, End::WorkerLost { delivered }));
             }
+            LeaseCommand::ConfirmStart { tenant, job, lease } => return self.confirm_start(&tenant, job, lease),
         }
         Ok(Reply::Done)
     }

@@ -15,14 +15,16 @@ impl Core {
         running.sort_by_cached_key(|number| self.jobs[*number].spec.id);
         for number in running {
             self.extend_lease(number);
-            self.postpone_timeout(number);
+            let timeout = self.jobs[number].spec.options.attempt_timeout;
+            self.postpone_timeout(number, timeout.min(OUTAGE_GRACE));
             self.postpone_cancel(number, self.meta.now + OUTAGE_GRACE);
         }
     }
 
-    fn postpone_timeout(&mut self, number: u32) {
+    /// Gives a running attempt at least `time_left` before it times out.
+    pub(crate) fn postpone_timeout(&mut self, number: u32, time_left: Millis) {
         let job = &mut self.jobs[number];
-        let earliest = self.meta.now + job.spec.options.attempt_timeout.min(OUTAGE_GRACE);
+        let earliest = self.meta.now.saturating_add(time_left);
         let timer = job.timer(number);
         let Some(run) = job.run.as_mut().filter(|run| (1..earliest).contains(&run.deadline)) else {
             return;

@@ -11,17 +11,9 @@ use crate::reply::{Refusal, Reply};
 impl Core {
     pub(crate) fn keep_step(&mut self, report: StepReport) -> Result<Reply, Refusal> {
         self.needs_level(SECOND_RELEASE)?;
-        let owner = self.tenant_number(&report.tenant)?;
-        let lost = || Refusal::LeaseLost {
-            job: report.job,
-            lease: report.lease,
-        };
-        let number = self.live_number(report.job).ok_or_else(lost)?;
+        let number = self.leased_job(&report.tenant, report.job, report.lease)?;
         let job = &self.jobs[number];
-        let holds = job.run.as_ref().is_some_and(|run| run.lease == report.lease);
-        if !holds || self.dispatch.lanes()[job.lane].tenant != owner {
-            return Err(lost());
-        }
+        let owner = self.dispatch.lanes()[job.lane].tenant;
         let steps = job.rare.as_ref().map_or(&[][..], |rare| &rare.steps);
         if let Some(known) = steps.iter().find(|known| known.name == report.step.name) {
             // A repeat, since the answer was lost.

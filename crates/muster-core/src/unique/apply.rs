@@ -237,7 +237,9 @@ impl Core {
         let job = &mut self.jobs[number];
         (job.attempts, job.failures, job.crashes) = (0, 0, 0);
         if job.rare.is_some() {
-            self.change_rare(number, |rare| (rare.error, rare.returned) = (None, None));
+            self.change_rare(number, |rare| {
+                (rare.error, rare.returned, rare.suspect) = (None, None, None);
+            });
         }
     }
 
@@ -363,6 +365,7 @@ impl Core {
             sole_worker: None,
             sole_build: None,
             canary: 0,
+            suspect: None,
         };
         self.entry.events.push(Event::CallMerged(Arc::new(row)));
     }

@@ -60,6 +60,7 @@ impl Bench {
             },
             ttl: 10_000,
             proposed_after: 0,
+            confirms_starts: false,
         })));
         bench.apply(commands);
         bench

@@ -23,6 +23,7 @@ pub fn plain_session(session: SessionId, slots: u32) -> SessionSpec {
         },
         ttl: 10_000,
         proposed_after: 0,
+        confirms_starts: false,
     }
 }
 

@@ -454,6 +454,7 @@ impl Resolver {
                     class: class(*number),
                     ttl: 10_000,
                     proposed_after: model.index,
+                    confirms_starts: false,
                 }))
             }
             Act::Report { session, ends, credits } => {

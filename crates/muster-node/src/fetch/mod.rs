@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_core::{
-    Assignment, AttemptReport, Command, LeaseCommand, Millis, Refusal, Reply, ReportReply, SessionId, SessionSpec,
-    THIRD_RELEASE, poller_id,
+    Assignment, AttemptReport, Command, Feature, LeaseCommand, Millis, Refusal, Reply, ReportReply, SessionId,
+    SessionSpec, THIRD_RELEASE, poller_id,
 };
 use muster_raft::ProposeError;
 use tokio::time::Instant;
@@ -91,6 +91,7 @@ async fn lease(context: &Arc<Context>, worker: &SessionHello, lease_for: Millis)
         class: worker.class.clone(),
         ttl: worker.ttl,
         proposed_after: *applied.borrow(),
+        confirms_starts: worker.confirms_starts && context.has_level(Feature::Suspects.level()),
     };
     let too_late = || {
         let reason = "the fetch was not confirmed in time; its jobs become available again".to_owned();

@@ -194,6 +194,7 @@ async fn open(context: Arc<Context>, definition: WorkerDefinition, worker: Actor
             class: definition.class.clone(),
             ttl: TTL.as_millis() as u64,
             message_bytes_max: usize::MAX,
+            confirms_starts: false,
         };
         match open_local_session(&context, hello).await {
             Ok(handle) => {

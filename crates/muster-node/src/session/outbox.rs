@@ -303,6 +303,7 @@ mod tests {
             checkpoint: Bytes::new(),
             steps: Vec::new(),
             parents: Vec::new(),
+            precaution: None,
         }
     }
 

@@ -111,5 +111,6 @@ fn assignment(row: &JobRow, node: muster_core::NodeId) -> Option<Assignment> {
         checkpoint: Bytes::new(),
         steps: row.steps.clone(),
         parents: Vec::new(),
+        precaution: row.precaution(),
     })
 }

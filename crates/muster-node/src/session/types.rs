@@ -13,6 +13,8 @@ pub struct SessionHello {
     pub ttl: Millis,
     /// The largest message that it takes, in bytes. An attempt of a larger job fails without being sent.
     pub message_bytes_max: usize,
+    /// Whether the worker confirms the start of every suspect.
+    pub confirms_starts: bool,
 }
 
 /// What a worker has to say. An empty one is a sign of life.

@@ -16,6 +16,7 @@ fn hello() -> SessionHello {
         class: class("work"),
         ttl: 10_000,
         message_bytes_max: usize::MAX,
+        confirms_starts: false,
     }
 }
 

@@ -75,6 +75,7 @@ async fn the_leader_gives_up_sessions_of_a_silent_node() {
         class: class("work"),
         ttl: 1_000,
         proposed_after: stand.with(|core| core.meta().applied),
+        confirms_starts: false,
     })));
     assert_eq!(stand.sessions(), [elsewhere]);
     let opened = Instant::now();
@@ -118,6 +119,7 @@ async fn sessions_left_over_from_the_last_run_are_given_up_at_start() {
         class: class("work"),
         ttl: 600_000,
         proposed_after: 0,
+        confirms_starts: false,
     })));
     let node = crate::Node::start_over(
         crate::testing::options(),

@@ -97,6 +97,7 @@ impl Node {
             },
             ttl: 60_000,
             proposed_after: self.point().index,
+            confirms_starts: false,
         };
         assert_eq!(self.propose(Command::OpenSession(Box::new(spec))).await, Reply::Done);
         self.report(session, Vec::new(), credits).await;

@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use crate::check::Findings;
 use crate::check::clock::Clock;
+use crate::check::i49_suspects::Unconfirmed;
 use crate::facts::{Entry, Facts, Fast, Line};
 use crate::history::{Effect, How, Id, JobState};
 
@@ -85,9 +86,13 @@ impl Running {
 
 fn from_inside(facts: &Facts, findings: &mut Findings) {
     let clock = Clock::of(facts);
-    let mut running = Running::default();
+    let (mut running, mut unconfirmed) = (Running::default(), Unconfirmed::default());
     for (index, entry) in &facts.entries {
         for effect in &entry.effects {
+            if let Some(job) = unconfirmed.follow(effect) {
+                running.ends(job);
+                running.begins(job, entry.now, entry.line);
+            }
             match effect {
                 Effect::Accepted(job) => {
                     running.timeouts.insert(job.job, job.attempt_timeout);

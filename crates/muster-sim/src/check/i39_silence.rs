@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::check::Findings;
 use crate::check::clock::Clock;
+use crate::check::i49_suspects::Unconfirmed;
 use crate::facts::Facts;
 use crate::history::{Effect, Id, ReportVerdict};
 
@@ -31,8 +32,12 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     let clock = Clock::of(facts);
     let mut timeouts: BTreeMap<Id, u64> = BTreeMap::new();
     let mut leases: BTreeMap<Id, Lease> = BTreeMap::new();
+    let mut unconfirmed = Unconfirmed::default();
     for (index, entry) in &facts.entries {
         for effect in &entry.effects {
+            if let Some(job) = unconfirmed.follow(effect) {
+                leases.entry(job).and_modify(|lease| lease.heard_at = entry.now);
+            }
             match effect {
                 Effect::Accepted(job) if job.heartbeat_timeout > 0 => {
                     timeouts.insert(job.job, job.heartbeat_timeout);

@@ -54,6 +54,7 @@ mod i45_outage;
 mod i46_rollouts;
 mod i47_usage;
 mod i48_alerts;
+mod i49_suspects;
 mod lifecycle;
 mod order;
 mod recount;
@@ -137,6 +138,7 @@ pub const ALL: &[Checker] = &[
     checker("I46", "a rolled-back build starts no job", i46_rollouts::check),
     checker("I47", "metered usage equals the history", i47_usage::check),
     checker("I48", "alerts fire and resolve alternately", i48_alerts::check),
+    checker("I49", "only started suspects are charged", i49_suspects::check),
 ];
 
 /// Judges a history by all checkers.

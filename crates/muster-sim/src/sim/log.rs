@@ -425,6 +425,10 @@ impl World<'_> {
                 let open = reply == Reply::Done;
                 self.send_worker(worker, Act::Opened(session, open));
             }
+            Origin::Confirm { worker, fence } => {
+                let accepted = matches!(reply, Reply::StartConfirmed { .. });
+                self.send_worker(worker, Act::Confirmed(fence, accepted));
+            }
             Origin::Nobody => {}
         }
     }

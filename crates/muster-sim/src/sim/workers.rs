@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use muster_core::{
-    Assignment, AttemptOutcome, AttemptReport, Command, Detachment, JobError, JobId, KindVersions, LeaseId, Name,
-    SessionId, SessionSpec, WorkerClass,
+    Assignment, AttemptOutcome, AttemptReport, Command, Detachment, JobError, JobId, KindVersions, LeaseCommand,
+    LeaseId, Name, SessionId, SessionSpec, WorkerClass,
 };
 
 use crate::history::{Answered, BUILD_LABEL, Ended, FaultKind, Micros, Record, Started, Wrote, how};
@@ -51,6 +51,8 @@ pub(crate) struct Worker {
     opened: bool,
     credit_total: u64,
     runs: BTreeMap<u64, Run>,
+    /// Suspects whose start has not been confirmed yet, by fencing token.
+    suspects: BTreeMap<u64, Box<Assignment>>,
 }
 
 /// What a worker does, or what reaches it.
@@ -62,6 +64,10 @@ pub(crate) enum Act {
     Opened(SessionId, bool),
     /// A job is handed over.
     Start(Box<Assignment>),
+    /// The worker sends or resends the confirmation of a suspect's start.
+    Confirm(u64),
+    /// The confirmation was accepted or rejected.
+    Confirmed(u64, bool),
     /// The handler says something, and again after so long.
     Say(u64, Micros),
     /// The handler returns, in this life.
@@ -101,6 +107,7 @@ impl World<'_> {
                 opened: false,
                 credit_total: 0,
                 runs: BTreeMap::new(),
+                suspects: BTreeMap::new(),
             });
             self.after(1_000, What::Work(number, Act::Connect(0)));
         }
@@ -138,7 +145,9 @@ impl World<'_> {
         match act {
             Act::Connect(of) if of == life => self.connect(number),
             Act::Opened(session, open) if worker.session == Some(session) => self.opened(number, open),
-            Act::Start(assignment) if worker.session == Some(assignment.session) => self.start(number, &assignment),
+            Act::Start(assignment) if worker.session == Some(assignment.session) => self.receive(number, assignment),
+            Act::Confirm(fence) => self.confirm(number, fence),
+            Act::Confirmed(fence, accepted) => self.confirmed(number, fence, accepted),
             Act::Say(fence, every) => self.say(number, fence, every),
             Act::Done(of, fence) if of == life => self.done(number, fence, None),
             Act::Send(of, fence) if of == life => self.send_report(number, fence),
@@ -175,6 +184,7 @@ impl World<'_> {
             class: worker.class.clone(),
             ttl: TTL_MS,
             proposed_after: self.nodes[gateway].applied(),
+            confirms_starts: confirms_starts(number),
         };
         self.worker_of.insert(session, number);
         let origin = Origin::Open {
@@ -226,8 +236,42 @@ impl World<'_> {
         let worker = &mut self.workers[number];
         worker.session = None;
         worker.opened = false;
+        worker.suspects.clear();
         let life = worker.life;
         self.after(10_000, What::Work(number, Act::Connect(life)));
+    }
+
+    /// Starts a job, unless it is a suspect. A suspect first waits, as if for the worker's other jobs.
+    fn receive(&mut self, number: usize, assignment: Box<Assignment>) {
+        if assignment.precaution.is_none() || !confirms_starts(number) {
+            return self.start(number, &assignment);
+        }
+        let fence = assignment.lease.fence();
+        self.workers[number].suspects.insert(fence, assignment);
+        let wait = self.rng.between(0, 400_000);
+        self.after(wait, What::Work(number, Act::Confirm(fence)));
+    }
+
+    fn confirm(&mut self, worker: usize, fence: u64) {
+        let Some(suspect) = self.workers[worker].suspects.get(&fence) else {
+            return;
+        };
+        let command = LeaseCommand::ConfirmStart {
+            tenant: suspect.spec.tenant.clone(),
+            job: suspect.spec.id,
+            lease: suspect.lease,
+        };
+        let gateway = self.workers[worker].gateway;
+        self.propose(gateway, command.into(), Origin::Confirm { worker, fence });
+        self.after(REPORT_PATIENCE, What::Work(worker, Act::Confirm(fence)));
+    }
+
+    fn confirmed(&mut self, number: usize, fence: u64, accepted: bool) {
+        match self.workers[number].suspects.remove(&fence) {
+            Some(suspect) if accepted => self.start(number, &suspect),
+            Some(suspect) => self.free_slots(number, suspect.spec.options.slots.into()),
+            None => {}
+        }
     }
 
     fn start(&mut self, number: usize, assignment: &Assignment) {
@@ -505,6 +549,7 @@ impl World<'_> {
         worker.session = None;
         worker.opened = false;
         worker.runs.clear();
+        worker.suspects.clear();
         worker.life += 1;
         std::mem::replace(&mut worker.up, false)
     }
@@ -553,6 +598,11 @@ impl World<'_> {
         let runs = self.workers.iter().flat_map(|worker| worker.runs.values());
         runs.map(|run| run.began).min()
     }
+}
+
+/// Whether a worker confirms the starts of suspects. The others model clients of release 0.3.
+fn confirms_starts(number: usize) -> bool {
+    number % 3 != 2
 }
 
 /// What each worker takes: most take all, some a part.
@@ -607,8 +657,11 @@ fn outcome(rng: &mut Rng, run: &Run) -> AttemptOutcome {
             result: Bytes::new(),
             children: PROFILE.children(&run.tenant, EPOCH_MS + run.began / 1_000, rng),
         },
-        5..74 => AttemptOutcome::Succeeded {
+        5..72 => AttemptOutcome::Succeeded {
             result: Bytes::from_static(b"fine"),
+        },
+        72..74 => AttemptOutcome::Crashed {
+            error: JobError::default(),
         },
         74..88 => failed(true, 0),
         88..91 => failed(true, rng.between(1, 300)),

@@ -37,6 +37,8 @@ pub(crate) enum Origin {
     Report { worker: usize, job: JobId, fence: u64 },
     /// A worker that opens a session.
     Open { worker: usize, session: SessionId },
+    /// A worker's confirmation that a suspect starts.
+    Confirm { worker: usize, fence: u64 },
     /// Nobody.
     Nobody,
 }

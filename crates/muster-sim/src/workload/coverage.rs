@@ -60,6 +60,7 @@ const EFFECTS: &[(&str, Caused)] = &[
     }),
     ("run-now", |it| matches!(it, Effect::RanNow { .. })),
     ("step", |it| matches!(it, Effect::StepKept { .. })),
+    ("confirmed start", |it| matches!(it, Effect::StartConfirmed { .. })),
     ("throttling", |it| matches!(it, Effect::Throttled { .. })),
     ("timeout", |it| matches!(it, Effect::Revoked { why: How::TimedOut, .. })),
     ("worker drain", |it| matches!(it, Effect::WorkerDrained { .. })),

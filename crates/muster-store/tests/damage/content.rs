@@ -133,6 +133,7 @@ impl Builder<'_> {
                 class,
                 ttl: 10_000,
                 proposed_after: 0,
+                confirms_starts: false,
             })),
         ]);
     }

@@ -113,6 +113,7 @@ pub(super) fn report(job: Id, fence: u64, how: How) -> v1::AttemptReport {
             retry_after: (after > 0)
                 .then(|| Duration::from_millis(after).try_into().ok())
                 .flatten(),
+            crashed: false,
         })
     };
     let outcome = match how {

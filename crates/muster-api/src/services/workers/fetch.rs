@@ -75,7 +75,7 @@ impl Api {
     ) -> Result<v1::ReportAttemptResponse, Error> {
         let children = request.report.as_mut().and_then(children::take);
         let mut report = validate::ended_attempt(request.report)?;
-        self.remove_unsupported_details(std::slice::from_mut(&mut report));
+        self.adapt_reports_to_level(std::slice::from_mut(&mut report));
         if let Some(children) = children {
             let added = self
                 .add_children(&caller.access, &mut report, children, caller.deadline)

@@ -5,8 +5,9 @@ pub(crate) mod fetch;
 pub(crate) mod heartbeat;
 pub(crate) mod steps;
 pub(crate) mod stream;
+pub(crate) mod suspects;
 
-use muster_core::{AttemptOutcome, AttemptReport, Core, THIRD_RELEASE};
+use muster_core::{AttemptOutcome, AttemptReport, Core, Feature, THIRD_RELEASE};
 
 use crate::api::Api;
 
@@ -16,10 +17,20 @@ fn has_error(report: &AttemptReport) -> bool {
 }
 
 impl Api {
-    /// During a rolling upgrade, stack traces are dropped instead of rejected, so that the report itself is not lost.
-    fn remove_unsupported_details(&self, reports: &mut [AttemptReport]) {
-        if self.raft().read(Core::level) < THIRD_RELEASE {
-            for report in reports {
+    /// Rewrites reports that older nodes could not read. They are not rejected, because that would lose the outcome.
+    fn adapt_reports_to_level(&self, reports: &mut [AttemptReport]) {
+        let level = self.raft().read(Core::level);
+        for report in reports {
+            if let AttemptOutcome::Crashed { error } = &mut report.outcome
+                && level < Feature::Suspects.level()
+            {
+                report.outcome = AttemptOutcome::Failed {
+                    error: std::mem::take(error),
+                    retryable: true,
+                    retry_after: 0,
+                };
+            }
+            if level < THIRD_RELEASE {
                 report.outcome.remove_details();
             }
         }

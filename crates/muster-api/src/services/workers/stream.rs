@@ -170,7 +170,7 @@ async fn read(
         };
         if input.reports.iter().any(has_error) {
             let Some(api) = api.upgrade() else { return };
-            api.remove_unsupported_details(&mut input.reports);
+            api.adapt_reports_to_level(&mut input.reports);
         }
         if !children.is_empty() {
             let Some(api) = api.upgrade() else { return };

@@ -823,6 +823,7 @@ impl Model {
                 let given = *retry_after;
                 (How::Failed, (given != 0).then_some((given, given)))
             }
+            AttemptOutcome::Crashed { .. } => (How::Crashed, None),
             AttemptOutcome::Preempted => (How::Uncounted, None),
             AttemptOutcome::Snoozed { delay, .. } => (How::Uncounted, Some(self.put_off(at, *delay))),
             AttemptOutcome::Throttled { key, retry_after, .. } => {

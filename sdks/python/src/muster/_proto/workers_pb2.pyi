@@ -12,6 +12,15 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class Isolation(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    ISOLATION_UNSPECIFIED: _ClassVar[Isolation]
+    ISOLATION_PROCESS: _ClassVar[Isolation]
+    ISOLATION_WORKER: _ClassVar[Isolation]
+ISOLATION_UNSPECIFIED: Isolation
+ISOLATION_PROCESS: Isolation
+ISOLATION_WORKER: Isolation
+
 class WorkRequest(_message.Message):
     __slots__ = ("hello", "work")
     HELLO_FIELD_NUMBER: _ClassVar[int]
@@ -21,7 +30,7 @@ class WorkRequest(_message.Message):
     def __init__(self, hello: _Optional[_Union[WorkerHello, _Mapping]] = ..., work: _Optional[_Union[WorkerFrame, _Mapping]] = ...) -> None: ...
 
 class WorkerHello(_message.Message):
-    __slots__ = ("name", "tenants", "queues", "kinds", "labels", "session_ttl", "slots", "message_bytes_max")
+    __slots__ = ("name", "tenants", "queues", "kinds", "labels", "session_ttl", "slots", "message_bytes_max", "confirms_starts")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -37,6 +46,7 @@ class WorkerHello(_message.Message):
     SESSION_TTL_FIELD_NUMBER: _ClassVar[int]
     SLOTS_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_BYTES_MAX_FIELD_NUMBER: _ClassVar[int]
+    CONFIRMS_STARTS_FIELD_NUMBER: _ClassVar[int]
     name: str
     tenants: _containers.RepeatedScalarFieldContainer[str]
     queues: _containers.RepeatedScalarFieldContainer[str]
@@ -45,7 +55,8 @@ class WorkerHello(_message.Message):
     session_ttl: _duration_pb2.Duration
     slots: int
     message_bytes_max: int
-    def __init__(self, name: _Optional[str] = ..., tenants: _Optional[_Iterable[str]] = ..., queues: _Optional[_Iterable[str]] = ..., kinds: _Optional[_Iterable[_Union[WorkerKind, _Mapping]]] = ..., labels: _Optional[_Mapping[str, str]] = ..., session_ttl: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., slots: _Optional[int] = ..., message_bytes_max: _Optional[int] = ...) -> None: ...
+    confirms_starts: bool
+    def __init__(self, name: _Optional[str] = ..., tenants: _Optional[_Iterable[str]] = ..., queues: _Optional[_Iterable[str]] = ..., kinds: _Optional[_Iterable[_Union[WorkerKind, _Mapping]]] = ..., labels: _Optional[_Mapping[str, str]] = ..., session_ttl: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., slots: _Optional[int] = ..., message_bytes_max: _Optional[int] = ..., confirms_starts: bool = ...) -> None: ...
 
 class WorkerKind(_message.Message):
     __slots__ = ("kind", "min_version", "max_version")
@@ -132,14 +143,16 @@ class Succeeded(_message.Message):
     def __init__(self, result: _Optional[bytes] = ..., result_json: _Optional[_Union[_struct_pb2.Value, _Mapping]] = ..., children: _Optional[_Iterable[_Union[_jobs_pb2.JobSpec, _Mapping]]] = ...) -> None: ...
 
 class Failed(_message.Message):
-    __slots__ = ("error", "not_retryable", "retry_after")
+    __slots__ = ("error", "not_retryable", "retry_after", "crashed")
     ERROR_FIELD_NUMBER: _ClassVar[int]
     NOT_RETRYABLE_FIELD_NUMBER: _ClassVar[int]
     RETRY_AFTER_FIELD_NUMBER: _ClassVar[int]
+    CRASHED_FIELD_NUMBER: _ClassVar[int]
     error: _jobs_pb2.JobError
     not_retryable: bool
     retry_after: _duration_pb2.Duration
-    def __init__(self, error: _Optional[_Union[_jobs_pb2.JobError, _Mapping]] = ..., not_retryable: bool = ..., retry_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    crashed: bool
+    def __init__(self, error: _Optional[_Union[_jobs_pb2.JobError, _Mapping]] = ..., not_retryable: bool = ..., retry_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., crashed: bool = ...) -> None: ...
 
 class Preempted(_message.Message):
     __slots__ = ()
@@ -200,7 +213,7 @@ class NodeFrame(_message.Message):
     def __init__(self, jobs: _Optional[_Iterable[_Union[LeasedJob, _Mapping]]] = ..., acks: _Optional[_Iterable[_Union[ReportAck, _Mapping]]] = ..., stops: _Optional[_Iterable[_Union[StopAttempt, _Mapping]]] = ..., go_elsewhere: bool = ..., drained: bool = ...) -> None: ...
 
 class LeasedJob(_message.Message):
-    __slots__ = ("id", "tenant", "queue", "kind", "schema_version", "payload", "metadata", "fence", "attempt", "deadline", "available_at", "max_attempts", "limit_keys", "ordering_key", "sequence", "slots", "time_left", "checkpoint", "checkpoint_json", "steps", "heartbeat_timeout", "parents", "batch", "event")
+    __slots__ = ("id", "tenant", "queue", "kind", "schema_version", "payload", "metadata", "fence", "attempt", "deadline", "available_at", "max_attempts", "limit_keys", "ordering_key", "sequence", "slots", "time_left", "checkpoint", "checkpoint_json", "steps", "heartbeat_timeout", "parents", "batch", "event", "suspect", "isolation")
     class MetadataEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -232,6 +245,8 @@ class LeasedJob(_message.Message):
     PARENTS_FIELD_NUMBER: _ClassVar[int]
     BATCH_FIELD_NUMBER: _ClassVar[int]
     EVENT_FIELD_NUMBER: _ClassVar[int]
+    SUSPECT_FIELD_NUMBER: _ClassVar[int]
+    ISOLATION_FIELD_NUMBER: _ClassVar[int]
     id: str
     tenant: str
     queue: str
@@ -256,7 +271,9 @@ class LeasedJob(_message.Message):
     parents: _containers.RepeatedCompositeFieldContainer[_workflows_pb2.ParentResult]
     batch: str
     event: _jobs_pb2.ReceivedEvent
-    def __init__(self, id: _Optional[str] = ..., tenant: _Optional[str] = ..., queue: _Optional[str] = ..., kind: _Optional[str] = ..., schema_version: _Optional[int] = ..., payload: _Optional[_Union[_jobs_pb2.Payload, _Mapping]] = ..., metadata: _Optional[_Mapping[str, str]] = ..., fence: _Optional[int] = ..., attempt: _Optional[int] = ..., deadline: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., available_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., max_attempts: _Optional[int] = ..., limit_keys: _Optional[_Iterable[str]] = ..., ordering_key: _Optional[str] = ..., sequence: _Optional[int] = ..., slots: _Optional[int] = ..., time_left: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., checkpoint: _Optional[bytes] = ..., checkpoint_json: _Optional[_Union[_struct_pb2.Value, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[_jobs_pb2.Step, _Mapping]]] = ..., heartbeat_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., parents: _Optional[_Iterable[_Union[_workflows_pb2.ParentResult, _Mapping]]] = ..., batch: _Optional[str] = ..., event: _Optional[_Union[_jobs_pb2.ReceivedEvent, _Mapping]] = ...) -> None: ...
+    suspect: bool
+    isolation: Isolation
+    def __init__(self, id: _Optional[str] = ..., tenant: _Optional[str] = ..., queue: _Optional[str] = ..., kind: _Optional[str] = ..., schema_version: _Optional[int] = ..., payload: _Optional[_Union[_jobs_pb2.Payload, _Mapping]] = ..., metadata: _Optional[_Mapping[str, str]] = ..., fence: _Optional[int] = ..., attempt: _Optional[int] = ..., deadline: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., available_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., max_attempts: _Optional[int] = ..., limit_keys: _Optional[_Iterable[str]] = ..., ordering_key: _Optional[str] = ..., sequence: _Optional[int] = ..., slots: _Optional[int] = ..., time_left: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., checkpoint: _Optional[bytes] = ..., checkpoint_json: _Optional[_Union[_struct_pb2.Value, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[_jobs_pb2.Step, _Mapping]]] = ..., heartbeat_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., parents: _Optional[_Iterable[_Union[_workflows_pb2.ParentResult, _Mapping]]] = ..., batch: _Optional[str] = ..., event: _Optional[_Union[_jobs_pb2.ReceivedEvent, _Mapping]] = ..., suspect: bool = ..., isolation: _Optional[_Union[Isolation, str]] = ...) -> None: ...
 
 class ReportAck(_message.Message):
     __slots__ = ("job_id", "fence", "result", "state")
@@ -297,7 +314,7 @@ class StopAttempt(_message.Message):
     def __init__(self, job_id: _Optional[str] = ..., fence: _Optional[int] = ..., reason: _Optional[_Union[StopAttempt.Reason, str]] = ...) -> None: ...
 
 class FetchJobsRequest(_message.Message):
-    __slots__ = ("kinds", "queues", "labels", "slots", "wait", "lease_for", "name")
+    __slots__ = ("kinds", "queues", "labels", "slots", "wait", "lease_for", "name", "confirms_starts")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -312,6 +329,7 @@ class FetchJobsRequest(_message.Message):
     WAIT_FIELD_NUMBER: _ClassVar[int]
     LEASE_FOR_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
+    CONFIRMS_STARTS_FIELD_NUMBER: _ClassVar[int]
     kinds: _containers.RepeatedCompositeFieldContainer[WorkerKind]
     queues: _containers.RepeatedScalarFieldContainer[str]
     labels: _containers.ScalarMap[str, str]
@@ -319,7 +337,8 @@ class FetchJobsRequest(_message.Message):
     wait: _duration_pb2.Duration
     lease_for: _duration_pb2.Duration
     name: str
-    def __init__(self, kinds: _Optional[_Iterable[_Union[WorkerKind, _Mapping]]] = ..., queues: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., slots: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., lease_for: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., name: _Optional[str] = ...) -> None: ...
+    confirms_starts: bool
+    def __init__(self, kinds: _Optional[_Iterable[_Union[WorkerKind, _Mapping]]] = ..., queues: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., slots: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., lease_for: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., name: _Optional[str] = ..., confirms_starts: bool = ...) -> None: ...
 
 class FetchJobsResponse(_message.Message):
     __slots__ = ("jobs",)
@@ -352,6 +371,20 @@ class KeepStepRequest(_message.Message):
 class KeepStepResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
+
+class ConfirmStartRequest(_message.Message):
+    __slots__ = ("job_id", "fence")
+    JOB_ID_FIELD_NUMBER: _ClassVar[int]
+    FENCE_FIELD_NUMBER: _ClassVar[int]
+    job_id: str
+    fence: int
+    def __init__(self, job_id: _Optional[str] = ..., fence: _Optional[int] = ...) -> None: ...
+
+class ConfirmStartResponse(_message.Message):
+    __slots__ = ("time_left",)
+    TIME_LEFT_FIELD_NUMBER: _ClassVar[int]
+    time_left: _duration_pb2.Duration
+    def __init__(self, time_left: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class ListWorkersRequest(_message.Message):
     __slots__ = ("consistency",)

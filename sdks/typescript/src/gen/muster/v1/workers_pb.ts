@@ -17,7 +17,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file muster/v1/workers.proto.
  */
 export const file_muster_v1_workers: GenFile = /*@__PURE__*/
-  fileDesc("ChdtdXN0ZXIvdjEvd29ya2Vycy5wcm90bxIJbXVzdGVyLnYxImcKC1dvcmtSZXF1ZXN0EicKBWhlbGxvGAEgASgLMhYubXVzdGVyLnYxLldvcmtlckhlbGxvSAASJgoEd29yaxgCIAEoCzIWLm11c3Rlci52MS5Xb3JrZXJGcmFtZUgAQgcKBWZyYW1lIp8CCgtXb3JrZXJIZWxsbxIMCgRuYW1lGAEgASgJEg8KB3RlbmFudHMYAiADKAkSDgoGcXVldWVzGAMgAygJEiQKBWtpbmRzGAQgAygLMhUubXVzdGVyLnYxLldvcmtlcktpbmQSMgoGbGFiZWxzGAUgAygLMiIubXVzdGVyLnYxLldvcmtlckhlbGxvLkxhYmVsc0VudHJ5Ei4KC3Nlc3Npb25fdHRsGAYgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg0KBXNsb3RzGAcgASgNEhkKEW1lc3NhZ2VfYnl0ZXNfbWF4GAggASgNGi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiRAoKV29ya2VyS2luZBIMCgRraW5kGAEgASgJEhMKC21pbl92ZXJzaW9uGAIgASgNEhMKC21heF92ZXJzaW9uGAMgASgNIogBCgtXb3JrZXJGcmFtZRIpCgdyZXBvcnRzGAEgAygLMhgubXVzdGVyLnYxLkF0dGVtcHRSZXBvcnQSDwoHY3JlZGl0cxgCIAEoDRINCgVxdWlldBgDIAEoCBILCgNieWUYBCABKAgSIQoFbm90ZXMYBSADKAsyEi5tdXN0ZXIudjEuSm9iTm90ZSLIAQoHSm9iTm90ZRIOCgZqb2JfaWQYASABKAkSDQoFZmVuY2UYAiABKAQSFwoKY2hlY2twb2ludBgDIAEoDEgAiAEBEiUKCHByb2dyZXNzGAQgASgLMhMubXVzdGVyLnYxLlByb2dyZXNzEi8KD2NoZWNrcG9pbnRfanNvbhgFIAEoCzIWLmdvb2dsZS5wcm90b2J1Zi5WYWx1ZRIeCgNsb2cYSyABKAsyES5tdXN0ZXIudjEuSm9iTG9nQg0KC19jaGVja3BvaW50IjQKEEhlYXJ0YmVhdFJlcXVlc3QSIAoEbm90ZRgBIAEoCzISLm11c3Rlci52MS5Kb2JOb3RlIlcKEUhlYXJ0YmVhdFJlc3BvbnNlEhQKDGNhbmNlbF9hc2tlZBgBIAEoCBIsCgl0aW1lX2xlZnQYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24iuAIKDUF0dGVtcHRSZXBvcnQSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEEikKCXN1Y2NlZWRlZBgDIAEoCzIULm11c3Rlci52MS5TdWNjZWVkZWRIABIjCgZmYWlsZWQYBCABKAsyES5tdXN0ZXIudjEuRmFpbGVkSAASKQoJcHJlZW1wdGVkGAUgASgLMhQubXVzdGVyLnYxLlByZWVtcHRlZEgAEiUKB3Nub296ZWQYBiABKAsyEi5tdXN0ZXIudjEuU25vb3plZEgAEjAKCWNhbmNlbGxlZBgHIAEoCzIbLm11c3Rlci52MS5BdHRlbXB0Q2FuY2VsbGVkSAASKQoJdGhyb3R0bGVkGAggASgLMhQubXVzdGVyLnYxLlRocm90dGxlZEgAQgkKB291dGNvbWUibgoJU3VjY2VlZGVkEg4KBnJlc3VsdBgBIAEoDBIrCgtyZXN1bHRfanNvbhgCIAEoCzIWLmdvb2dsZS5wcm90b2J1Zi5WYWx1ZRIkCghjaGlsZHJlbhgDIAMoCzISLm11c3Rlci52MS5Kb2JTcGVjInMKBkZhaWxlZBIiCgVlcnJvchgBIAEoCzITLm11c3Rlci52MS5Kb2JFcnJvchIVCg1ub3RfcmV0cnlhYmxlGAIgASgIEi4KC3JldHJ5X2FmdGVyGAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIgsKCVByZWVtcHRlZCJXCgdTbm9vemVkEigKBWRlbGF5GAEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEiIKBWVycm9yGAIgASgLMhMubXVzdGVyLnYxLkpvYkVycm9yIhIKEEF0dGVtcHRDYW5jZWxsZWQibAoJVGhyb3R0bGVkEgsKA2tleRgBIAEoCRIuCgtyZXRyeV9hZnRlchgCIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIiCgVlcnJvchgDIAEoCzITLm11c3Rlci52MS5Kb2JFcnJvciJqCgxXb3JrUmVzcG9uc2USKwoHd2VsY29tZRgBIAEoCzIYLm11c3Rlci52MS5Xb3JrZXJXZWxjb21lSAASJAoEd29yaxgCIAEoCzIULm11c3Rlci52MS5Ob2RlRnJhbWVIAEIHCgVmcmFtZSJkCg1Xb3JrZXJXZWxjb21lEhIKCnNlc3Npb25faWQYASABKAkSDwoHbm9kZV9pZBgCIAEoBBIuCgtzZXNzaW9uX3R0bBgDIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiKhAQoJTm9kZUZyYW1lEiIKBGpvYnMYASADKAsyFC5tdXN0ZXIudjEuTGVhc2VkSm9iEiIKBGFja3MYAiADKAsyFC5tdXN0ZXIudjEuUmVwb3J0QWNrEiUKBXN0b3BzGAMgAygLMhYubXVzdGVyLnYxLlN0b3BBdHRlbXB0EhQKDGdvX2Vsc2V3aGVyZRgEIAEoCBIPCgdkcmFpbmVkGAUgASgIIvQFCglMZWFzZWRKb2ISCgoCaWQYASABKAkSDgoGdGVuYW50GAIgASgJEg0KBXF1ZXVlGAMgASgJEgwKBGtpbmQYBCABKAkSFgoOc2NoZW1hX3ZlcnNpb24YBSABKA0SIwoHcGF5bG9hZBgGIAEoCzISLm11c3Rlci52MS5QYXlsb2FkEjQKCG1ldGFkYXRhGAcgAygLMiIubXVzdGVyLnYxLkxlYXNlZEpvYi5NZXRhZGF0YUVudHJ5Eg0KBWZlbmNlGAggASgEEg8KB2F0dGVtcHQYCSABKA0SLAoIZGVhZGxpbmUYCiABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEjAKDGF2YWlsYWJsZV9hdBgLIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASFAoMbWF4X2F0dGVtcHRzGAwgASgNEhIKCmxpbWl0X2tleXMYDSADKAkSFAoMb3JkZXJpbmdfa2V5GA4gASgJEhAKCHNlcXVlbmNlGA8gASgEEg0KBXNsb3RzGBAgASgNEiwKCXRpbWVfbGVmdBgRIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhISCgpjaGVja3BvaW50GBIgASgMEi8KD2NoZWNrcG9pbnRfanNvbhgTIAEoCzIWLmdvb2dsZS5wcm90b2J1Zi5WYWx1ZRIeCgVzdGVwcxgUIAMoCzIPLm11c3Rlci52MS5TdGVwEjQKEWhlYXJ0YmVhdF90aW1lb3V0GDwgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEigKB3BhcmVudHMYUCADKAsyFy5tdXN0ZXIudjEuUGFyZW50UmVzdWx0Eg0KBWJhdGNoGFogASgJEicKBWV2ZW50GFsgASgLMhgubXVzdGVyLnYxLlJlY2VpdmVkRXZlbnQaLwoNTWV0YWRhdGFFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIskBCglSZXBvcnRBY2sSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEEisKBnJlc3VsdBgDIAEoDjIbLm11c3Rlci52MS5SZXBvcnRBY2suUmVzdWx0EiIKBXN0YXRlGAQgASgOMhMubXVzdGVyLnYxLkpvYlN0YXRlIkwKBlJlc3VsdBIWChJSRVNVTFRfVU5TUEVDSUZJRUQQABITCg9SRVNVTFRfQUNDRVBURUQQARIVChFSRVNVTFRfTEVBU0VfTE9TVBACIqcBCgtTdG9wQXR0ZW1wdBIOCgZqb2JfaWQYASABKAkSDQoFZmVuY2UYAiABKAQSLQoGcmVhc29uGAMgASgOMh0ubXVzdGVyLnYxLlN0b3BBdHRlbXB0LlJlYXNvbiJKCgZSZWFzb24SFgoSUkVBU09OX1VOU1BFQ0lGSUVEEAASEQoNUkVBU09OX0NBTkNFTBABEhUKEVJFQVNPTl9MRUFTRV9MT1NUEAIipAIKEEZldGNoSm9ic1JlcXVlc3QSJAoFa2luZHMYASADKAsyFS5tdXN0ZXIudjEuV29ya2VyS2luZBIOCgZxdWV1ZXMYAiADKAkSNwoGbGFiZWxzGAMgAygLMicubXVzdGVyLnYxLkZldGNoSm9ic1JlcXVlc3QuTGFiZWxzRW50cnkSDQoFc2xvdHMYBCABKA0SJwoEd2FpdBgFIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIsCglsZWFzZV9mb3IYBiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDAoEbmFtZRgHIAEoCRotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIjcKEUZldGNoSm9ic1Jlc3BvbnNlEiIKBGpvYnMYASADKAsyFC5tdXN0ZXIudjEuTGVhc2VkSm9iIkAKFFJlcG9ydEF0dGVtcHRSZXF1ZXN0EigKBnJlcG9ydBgBIAEoCzIYLm11c3Rlci52MS5BdHRlbXB0UmVwb3J0IjsKFVJlcG9ydEF0dGVtcHRSZXNwb25zZRIiCgVzdGF0ZRgBIAEoDjITLm11c3Rlci52MS5Kb2JTdGF0ZSJPCg9LZWVwU3RlcFJlcXVlc3QSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEEh0KBHN0ZXAYAyABKAsyDy5tdXN0ZXIudjEuU3RlcCISChBLZWVwU3RlcFJlc3BvbnNlIkEKEkxpc3RXb3JrZXJzUmVxdWVzdBIrCgtjb25zaXN0ZW5jeRgBIAEoDjIWLm11c3Rlci52MS5Db25zaXN0ZW5jeSJmChNMaXN0V29ya2Vyc1Jlc3BvbnNlEiYKB3dvcmtlcnMYASADKAsyFS5tdXN0ZXIudjEuV29ya2VySW5mbxInCglmcmVzaG5lc3MYAiABKAsyFC5tdXN0ZXIudjEuRnJlc2huZXNzIvkCCgpXb3JrZXJJbmZvEhIKCnNlc3Npb25faWQYASABKAkSDAoEbmFtZRgCIAEoCRIPCgdub2RlX2lkGAMgASgEEg8KB3RlbmFudHMYBCADKAkSDgoGcXVldWVzGAUgAygJEiQKBWtpbmRzGAYgAygLMhUubXVzdGVyLnYxLldvcmtlcktpbmQSMQoGbGFiZWxzGAcgAygLMiEubXVzdGVyLnYxLldvcmtlckluZm8uTGFiZWxzRW50cnkSLQoJb3BlbmVkX2F0GAggASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIPCgdydW5uaW5nGAkgASgNEg8KB2NyZWRpdHMYCiABKA0SDQoFcXVpZXQYCyABKAgSDQoFc2xvdHMYDCABKA0SDwoHZ2F0aGVycxgNIAEoDRIPCgdkcmFpbmVkGA4gASgIGi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiKAoSRHJhaW5Xb3JrZXJSZXF1ZXN0EhIKCnNlc3Npb25faWQYASABKAkiJgoTRHJhaW5Xb3JrZXJSZXNwb25zZRIPCgdydW5uaW5nGAEgASgNMrsECg1Xb3JrZXJTZXJ2aWNlEkEKBFdvcmsSFi5tdXN0ZXIudjEuV29ya1JlcXVlc3QaFy5tdXN0ZXIudjEuV29ya1Jlc3BvbnNlIgTogSYFKAEwARJMCglGZXRjaEpvYnMSGy5tdXN0ZXIudjEuRmV0Y2hKb2JzUmVxdWVzdBocLm11c3Rlci52MS5GZXRjaEpvYnNSZXNwb25zZSIE6IEmBRJYCg1SZXBvcnRBdHRlbXB0Eh8ubXVzdGVyLnYxLlJlcG9ydEF0dGVtcHRSZXF1ZXN0GiAubXVzdGVyLnYxLlJlcG9ydEF0dGVtcHRSZXNwb25zZSIE6IEmBRJMCglIZWFydGJlYXQSGy5tdXN0ZXIudjEuSGVhcnRiZWF0UmVxdWVzdBocLm11c3Rlci52MS5IZWFydGJlYXRSZXNwb25zZSIE6IEmBRJJCghLZWVwU3RlcBIaLm11c3Rlci52MS5LZWVwU3RlcFJlcXVlc3QaGy5tdXN0ZXIudjEuS2VlcFN0ZXBSZXNwb25zZSIE6IEmBRJSCgtMaXN0V29ya2VycxIdLm11c3Rlci52MS5MaXN0V29ya2Vyc1JlcXVlc3QaHi5tdXN0ZXIudjEuTGlzdFdvcmtlcnNSZXNwb25zZSIE6IEmAhJSCgtEcmFpbldvcmtlchIdLm11c3Rlci52MS5EcmFpbldvcmtlclJlcXVlc3QaHi5tdXN0ZXIudjEuRHJhaW5Xb3JrZXJSZXNwb25zZSIE6IEmBmIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_struct, file_google_protobuf_timestamp, file_muster_v1_jobs, file_muster_v1_rights, file_muster_v1_workflows]);
+  fileDesc("ChdtdXN0ZXIvdjEvd29ya2Vycy5wcm90bxIJbXVzdGVyLnYxImcKC1dvcmtSZXF1ZXN0EicKBWhlbGxvGAEgASgLMhYubXVzdGVyLnYxLldvcmtlckhlbGxvSAASJgoEd29yaxgCIAEoCzIWLm11c3Rlci52MS5Xb3JrZXJGcmFtZUgAQgcKBWZyYW1lIrgCCgtXb3JrZXJIZWxsbxIMCgRuYW1lGAEgASgJEg8KB3RlbmFudHMYAiADKAkSDgoGcXVldWVzGAMgAygJEiQKBWtpbmRzGAQgAygLMhUubXVzdGVyLnYxLldvcmtlcktpbmQSMgoGbGFiZWxzGAUgAygLMiIubXVzdGVyLnYxLldvcmtlckhlbGxvLkxhYmVsc0VudHJ5Ei4KC3Nlc3Npb25fdHRsGAYgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg0KBXNsb3RzGAcgASgNEhkKEW1lc3NhZ2VfYnl0ZXNfbWF4GAggASgNEhcKD2NvbmZpcm1zX3N0YXJ0cxgJIAEoCBotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIkQKCldvcmtlcktpbmQSDAoEa2luZBgBIAEoCRITCgttaW5fdmVyc2lvbhgCIAEoDRITCgttYXhfdmVyc2lvbhgDIAEoDSKIAQoLV29ya2VyRnJhbWUSKQoHcmVwb3J0cxgBIAMoCzIYLm11c3Rlci52MS5BdHRlbXB0UmVwb3J0Eg8KB2NyZWRpdHMYAiABKA0SDQoFcXVpZXQYAyABKAgSCwoDYnllGAQgASgIEiEKBW5vdGVzGAUgAygLMhIubXVzdGVyLnYxLkpvYk5vdGUiyAEKB0pvYk5vdGUSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEEhcKCmNoZWNrcG9pbnQYAyABKAxIAIgBARIlCghwcm9ncmVzcxgEIAEoCzITLm11c3Rlci52MS5Qcm9ncmVzcxIvCg9jaGVja3BvaW50X2pzb24YBSABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWUSHgoDbG9nGEsgASgLMhEubXVzdGVyLnYxLkpvYkxvZ0INCgtfY2hlY2twb2ludCI0ChBIZWFydGJlYXRSZXF1ZXN0EiAKBG5vdGUYASABKAsyEi5tdXN0ZXIudjEuSm9iTm90ZSJXChFIZWFydGJlYXRSZXNwb25zZRIUCgxjYW5jZWxfYXNrZWQYASABKAgSLAoJdGltZV9sZWZ0GAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIrgCCg1BdHRlbXB0UmVwb3J0Eg4KBmpvYl9pZBgBIAEoCRINCgVmZW5jZRgCIAEoBBIpCglzdWNjZWVkZWQYAyABKAsyFC5tdXN0ZXIudjEuU3VjY2VlZGVkSAASIwoGZmFpbGVkGAQgASgLMhEubXVzdGVyLnYxLkZhaWxlZEgAEikKCXByZWVtcHRlZBgFIAEoCzIULm11c3Rlci52MS5QcmVlbXB0ZWRIABIlCgdzbm9vemVkGAYgASgLMhIubXVzdGVyLnYxLlNub296ZWRIABIwCgljYW5jZWxsZWQYByABKAsyGy5tdXN0ZXIudjEuQXR0ZW1wdENhbmNlbGxlZEgAEikKCXRocm90dGxlZBgIIAEoCzIULm11c3Rlci52MS5UaHJvdHRsZWRIAEIJCgdvdXRjb21lIm4KCVN1Y2NlZWRlZBIOCgZyZXN1bHQYASABKAwSKwoLcmVzdWx0X2pzb24YAiABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWUSJAoIY2hpbGRyZW4YAyADKAsyEi5tdXN0ZXIudjEuSm9iU3BlYyKEAQoGRmFpbGVkEiIKBWVycm9yGAEgASgLMhMubXVzdGVyLnYxLkpvYkVycm9yEhUKDW5vdF9yZXRyeWFibGUYAiABKAgSLgoLcmV0cnlfYWZ0ZXIYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDwoHY3Jhc2hlZBgEIAEoCCILCglQcmVlbXB0ZWQiVwoHU25vb3plZBIoCgVkZWxheRgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIiCgVlcnJvchgCIAEoCzITLm11c3Rlci52MS5Kb2JFcnJvciISChBBdHRlbXB0Q2FuY2VsbGVkImwKCVRocm90dGxlZBILCgNrZXkYASABKAkSLgoLcmV0cnlfYWZ0ZXIYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SIgoFZXJyb3IYAyABKAsyEy5tdXN0ZXIudjEuSm9iRXJyb3IiagoMV29ya1Jlc3BvbnNlEisKB3dlbGNvbWUYASABKAsyGC5tdXN0ZXIudjEuV29ya2VyV2VsY29tZUgAEiQKBHdvcmsYAiABKAsyFC5tdXN0ZXIudjEuTm9kZUZyYW1lSABCBwoFZnJhbWUiZAoNV29ya2VyV2VsY29tZRISCgpzZXNzaW9uX2lkGAEgASgJEg8KB25vZGVfaWQYAiABKAQSLgoLc2Vzc2lvbl90dGwYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24ioQEKCU5vZGVGcmFtZRIiCgRqb2JzGAEgAygLMhQubXVzdGVyLnYxLkxlYXNlZEpvYhIiCgRhY2tzGAIgAygLMhQubXVzdGVyLnYxLlJlcG9ydEFjaxIlCgVzdG9wcxgDIAMoCzIWLm11c3Rlci52MS5TdG9wQXR0ZW1wdBIUCgxnb19lbHNld2hlcmUYBCABKAgSDwoHZHJhaW5lZBgFIAEoCCKuBgoJTGVhc2VkSm9iEgoKAmlkGAEgASgJEg4KBnRlbmFudBgCIAEoCRINCgVxdWV1ZRgDIAEoCRIMCgRraW5kGAQgASgJEhYKDnNjaGVtYV92ZXJzaW9uGAUgASgNEiMKB3BheWxvYWQYBiABKAsyEi5tdXN0ZXIudjEuUGF5bG9hZBI0CghtZXRhZGF0YRgHIAMoCzIiLm11c3Rlci52MS5MZWFzZWRKb2IuTWV0YWRhdGFFbnRyeRINCgVmZW5jZRgIIAEoBBIPCgdhdHRlbXB0GAkgASgNEiwKCGRlYWRsaW5lGAogASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIwCgxhdmFpbGFibGVfYXQYCyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhQKDG1heF9hdHRlbXB0cxgMIAEoDRISCgpsaW1pdF9rZXlzGA0gAygJEhQKDG9yZGVyaW5nX2tleRgOIAEoCRIQCghzZXF1ZW5jZRgPIAEoBBINCgVzbG90cxgQIAEoDRIsCgl0aW1lX2xlZnQYESABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEgoKY2hlY2twb2ludBgSIAEoDBIvCg9jaGVja3BvaW50X2pzb24YEyABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWUSHgoFc3RlcHMYFCADKAsyDy5tdXN0ZXIudjEuU3RlcBI0ChFoZWFydGJlYXRfdGltZW91dBg8IAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIoCgdwYXJlbnRzGFAgAygLMhcubXVzdGVyLnYxLlBhcmVudFJlc3VsdBINCgViYXRjaBhaIAEoCRInCgVldmVudBhbIAEoCzIYLm11c3Rlci52MS5SZWNlaXZlZEV2ZW50Eg8KB3N1c3BlY3QYXCABKAgSJwoJaXNvbGF0aW9uGF0gASgOMhQubXVzdGVyLnYxLklzb2xhdGlvbhovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiyQEKCVJlcG9ydEFjaxIOCgZqb2JfaWQYASABKAkSDQoFZmVuY2UYAiABKAQSKwoGcmVzdWx0GAMgASgOMhsubXVzdGVyLnYxLlJlcG9ydEFjay5SZXN1bHQSIgoFc3RhdGUYBCABKA4yEy5tdXN0ZXIudjEuSm9iU3RhdGUiTAoGUmVzdWx0EhYKElJFU1VMVF9VTlNQRUNJRklFRBAAEhMKD1JFU1VMVF9BQ0NFUFRFRBABEhUKEVJFU1VMVF9MRUFTRV9MT1NUEAIipwEKC1N0b3BBdHRlbXB0Eg4KBmpvYl9pZBgBIAEoCRINCgVmZW5jZRgCIAEoBBItCgZyZWFzb24YAyABKA4yHS5tdXN0ZXIudjEuU3RvcEF0dGVtcHQuUmVhc29uIkoKBlJlYXNvbhIWChJSRUFTT05fVU5TUEVDSUZJRUQQABIRCg1SRUFTT05fQ0FOQ0VMEAESFQoRUkVBU09OX0xFQVNFX0xPU1QQAiK9AgoQRmV0Y2hKb2JzUmVxdWVzdBIkCgVraW5kcxgBIAMoCzIVLm11c3Rlci52MS5Xb3JrZXJLaW5kEg4KBnF1ZXVlcxgCIAMoCRI3CgZsYWJlbHMYAyADKAsyJy5tdXN0ZXIudjEuRmV0Y2hKb2JzUmVxdWVzdC5MYWJlbHNFbnRyeRINCgVzbG90cxgEIAEoDRInCgR3YWl0GAUgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEiwKCWxlYXNlX2ZvchgGIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIMCgRuYW1lGAcgASgJEhcKD2NvbmZpcm1zX3N0YXJ0cxgIIAEoCBotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIjcKEUZldGNoSm9ic1Jlc3BvbnNlEiIKBGpvYnMYASADKAsyFC5tdXN0ZXIudjEuTGVhc2VkSm9iIkAKFFJlcG9ydEF0dGVtcHRSZXF1ZXN0EigKBnJlcG9ydBgBIAEoCzIYLm11c3Rlci52MS5BdHRlbXB0UmVwb3J0IjsKFVJlcG9ydEF0dGVtcHRSZXNwb25zZRIiCgVzdGF0ZRgBIAEoDjITLm11c3Rlci52MS5Kb2JTdGF0ZSJPCg9LZWVwU3RlcFJlcXVlc3QSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEEh0KBHN0ZXAYAyABKAsyDy5tdXN0ZXIudjEuU3RlcCISChBLZWVwU3RlcFJlc3BvbnNlIjQKE0NvbmZpcm1TdGFydFJlcXVlc3QSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEIkQKFENvbmZpcm1TdGFydFJlc3BvbnNlEiwKCXRpbWVfbGVmdBgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJBChJMaXN0V29ya2Vyc1JlcXVlc3QSKwoLY29uc2lzdGVuY3kYASABKA4yFi5tdXN0ZXIudjEuQ29uc2lzdGVuY3kiZgoTTGlzdFdvcmtlcnNSZXNwb25zZRImCgd3b3JrZXJzGAEgAygLMhUubXVzdGVyLnYxLldvcmtlckluZm8SJwoJZnJlc2huZXNzGAIgASgLMhQubXVzdGVyLnYxLkZyZXNobmVzcyL5AgoKV29ya2VySW5mbxISCgpzZXNzaW9uX2lkGAEgASgJEgwKBG5hbWUYAiABKAkSDwoHbm9kZV9pZBgDIAEoBBIPCgd0ZW5hbnRzGAQgAygJEg4KBnF1ZXVlcxgFIAMoCRIkCgVraW5kcxgGIAMoCzIVLm11c3Rlci52MS5Xb3JrZXJLaW5kEjEKBmxhYmVscxgHIAMoCzIhLm11c3Rlci52MS5Xb3JrZXJJbmZvLkxhYmVsc0VudHJ5Ei0KCW9wZW5lZF9hdBgIIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDwoHcnVubmluZxgJIAEoDRIPCgdjcmVkaXRzGAogASgNEg0KBXF1aWV0GAsgASgIEg0KBXNsb3RzGAwgASgNEg8KB2dhdGhlcnMYDSABKA0SDwoHZHJhaW5lZBgOIAEoCBotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIigKEkRyYWluV29ya2VyUmVxdWVzdBISCgpzZXNzaW9uX2lkGAEgASgJIiYKE0RyYWluV29ya2VyUmVzcG9uc2USDwoHcnVubmluZxgBIAEoDSpTCglJc29sYXRpb24SGQoVSVNPTEFUSU9OX1VOU1BFQ0lGSUVEEAASFQoRSVNPTEFUSU9OX1BST0NFU1MQARIUChBJU09MQVRJT05fV09SS0VSEAIykgUKDVdvcmtlclNlcnZpY2USQQoEV29yaxIWLm11c3Rlci52MS5Xb3JrUmVxdWVzdBoXLm11c3Rlci52MS5Xb3JrUmVzcG9uc2UiBOiBJgUoATABEkwKCUZldGNoSm9icxIbLm11c3Rlci52MS5GZXRjaEpvYnNSZXF1ZXN0GhwubXVzdGVyLnYxLkZldGNoSm9ic1Jlc3BvbnNlIgTogSYFElgKDVJlcG9ydEF0dGVtcHQSHy5tdXN0ZXIudjEuUmVwb3J0QXR0ZW1wdFJlcXVlc3QaIC5tdXN0ZXIudjEuUmVwb3J0QXR0ZW1wdFJlc3BvbnNlIgTogSYFEkwKCUhlYXJ0YmVhdBIbLm11c3Rlci52MS5IZWFydGJlYXRSZXF1ZXN0GhwubXVzdGVyLnYxLkhlYXJ0YmVhdFJlc3BvbnNlIgTogSYFEkkKCEtlZXBTdGVwEhoubXVzdGVyLnYxLktlZXBTdGVwUmVxdWVzdBobLm11c3Rlci52MS5LZWVwU3RlcFJlc3BvbnNlIgTogSYFElUKDENvbmZpcm1TdGFydBIeLm11c3Rlci52MS5Db25maXJtU3RhcnRSZXF1ZXN0Gh8ubXVzdGVyLnYxLkNvbmZpcm1TdGFydFJlc3BvbnNlIgTogSYFElIKC0xpc3RXb3JrZXJzEh0ubXVzdGVyLnYxLkxpc3RXb3JrZXJzUmVxdWVzdBoeLm11c3Rlci52MS5MaXN0V29ya2Vyc1Jlc3BvbnNlIgTogSYCElIKC0RyYWluV29ya2VyEh0ubXVzdGVyLnYxLkRyYWluV29ya2VyUmVxdWVzdBoeLm11c3Rlci52MS5EcmFpbldvcmtlclJlc3BvbnNlIgTogSYGYgZwcm90bzM", [file_google_protobuf_duration, file_google_protobuf_struct, file_google_protobuf_timestamp, file_muster_v1_jobs, file_muster_v1_rights, file_muster_v1_workflows]);
 
 /**
  * @generated from message muster.v1.WorkRequest
@@ -106,6 +106,11 @@ export type WorkerHello = Message<"muster.v1.WorkerHello"> & {
    * @generated from field: uint32 message_bytes_max = 8;
    */
   messageBytesMax: number;
+
+  /**
+   * @generated from field: bool confirms_starts = 9;
+   */
+  confirmsStarts: boolean;
 };
 
 /**
@@ -151,6 +156,11 @@ export type WorkerHelloJson = {
    * @generated from field: uint32 message_bytes_max = 8;
    */
   messageBytesMax?: number;
+
+  /**
+   * @generated from field: bool confirms_starts = 9;
+   */
+  confirmsStarts?: boolean;
 };
 
 /**
@@ -588,6 +598,11 @@ export type Failed = Message<"muster.v1.Failed"> & {
    * @generated from field: google.protobuf.Duration retry_after = 3;
    */
   retryAfter?: Duration | undefined;
+
+  /**
+   * @generated from field: bool crashed = 4;
+   */
+  crashed: boolean;
 };
 
 /**
@@ -608,6 +623,11 @@ export type FailedJson = {
    * @generated from field: google.protobuf.Duration retry_after = 3;
    */
   retryAfter?: DurationJson;
+
+  /**
+   * @generated from field: bool crashed = 4;
+   */
+  crashed?: boolean;
 };
 
 /**
@@ -1020,6 +1040,16 @@ export type LeasedJob = Message<"muster.v1.LeasedJob"> & {
    * @generated from field: muster.v1.ReceivedEvent event = 91;
    */
   event?: ReceivedEvent | undefined;
+
+  /**
+   * @generated from field: bool suspect = 92;
+   */
+  suspect: boolean;
+
+  /**
+   * @generated from field: muster.v1.Isolation isolation = 93;
+   */
+  isolation: Isolation;
 };
 
 /**
@@ -1145,6 +1175,16 @@ export type LeasedJobJson = {
    * @generated from field: muster.v1.ReceivedEvent event = 91;
    */
   event?: ReceivedEventJson;
+
+  /**
+   * @generated from field: bool suspect = 92;
+   */
+  suspect?: boolean;
+
+  /**
+   * @generated from field: muster.v1.Isolation isolation = 93;
+   */
+  isolation?: IsolationJson;
 };
 
 /**
@@ -1358,6 +1398,11 @@ export type FetchJobsRequest = Message<"muster.v1.FetchJobsRequest"> & {
    * @generated from field: string name = 7;
    */
   name: string;
+
+  /**
+   * @generated from field: bool confirms_starts = 8;
+   */
+  confirmsStarts: boolean;
 };
 
 /**
@@ -1398,6 +1443,11 @@ export type FetchJobsRequestJson = {
    * @generated from field: string name = 7;
    */
   name?: string;
+
+  /**
+   * @generated from field: bool confirms_starts = 8;
+   */
+  confirmsStarts?: boolean;
 };
 
 /**
@@ -1555,6 +1605,70 @@ export const KeepStepResponseSchema: GenMessage<KeepStepResponse, {jsonType: Kee
   messageDesc(file_muster_v1_workers, 25);
 
 /**
+ * @generated from message muster.v1.ConfirmStartRequest
+ */
+export type ConfirmStartRequest = Message<"muster.v1.ConfirmStartRequest"> & {
+  /**
+   * @generated from field: string job_id = 1;
+   */
+  jobId: string;
+
+  /**
+   * @generated from field: uint64 fence = 2;
+   */
+  fence: bigint;
+};
+
+/**
+ * @generated from message muster.v1.ConfirmStartRequest
+ */
+export type ConfirmStartRequestJson = {
+  /**
+   * @generated from field: string job_id = 1;
+   */
+  jobId?: string;
+
+  /**
+   * @generated from field: uint64 fence = 2;
+   */
+  fence?: string;
+};
+
+/**
+ * Describes the message muster.v1.ConfirmStartRequest.
+ * Use `create(ConfirmStartRequestSchema)` to create a new message.
+ */
+export const ConfirmStartRequestSchema: GenMessage<ConfirmStartRequest, {jsonType: ConfirmStartRequestJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_workers, 26);
+
+/**
+ * @generated from message muster.v1.ConfirmStartResponse
+ */
+export type ConfirmStartResponse = Message<"muster.v1.ConfirmStartResponse"> & {
+  /**
+   * @generated from field: google.protobuf.Duration time_left = 1;
+   */
+  timeLeft?: Duration | undefined;
+};
+
+/**
+ * @generated from message muster.v1.ConfirmStartResponse
+ */
+export type ConfirmStartResponseJson = {
+  /**
+   * @generated from field: google.protobuf.Duration time_left = 1;
+   */
+  timeLeft?: DurationJson;
+};
+
+/**
+ * Describes the message muster.v1.ConfirmStartResponse.
+ * Use `create(ConfirmStartResponseSchema)` to create a new message.
+ */
+export const ConfirmStartResponseSchema: GenMessage<ConfirmStartResponse, {jsonType: ConfirmStartResponseJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_workers, 27);
+
+/**
  * @generated from message muster.v1.ListWorkersRequest
  */
 export type ListWorkersRequest = Message<"muster.v1.ListWorkersRequest"> & {
@@ -1579,7 +1693,7 @@ export type ListWorkersRequestJson = {
  * Use `create(ListWorkersRequestSchema)` to create a new message.
  */
 export const ListWorkersRequestSchema: GenMessage<ListWorkersRequest, {jsonType: ListWorkersRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 26);
+  messageDesc(file_muster_v1_workers, 28);
 
 /**
  * @generated from message muster.v1.ListWorkersResponse
@@ -1616,7 +1730,7 @@ export type ListWorkersResponseJson = {
  * Use `create(ListWorkersResponseSchema)` to create a new message.
  */
 export const ListWorkersResponseSchema: GenMessage<ListWorkersResponse, {jsonType: ListWorkersResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 27);
+  messageDesc(file_muster_v1_workers, 29);
 
 /**
  * @generated from message muster.v1.WorkerInfo
@@ -1773,7 +1887,7 @@ export type WorkerInfoJson = {
  * Use `create(WorkerInfoSchema)` to create a new message.
  */
 export const WorkerInfoSchema: GenMessage<WorkerInfo, {jsonType: WorkerInfoJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 28);
+  messageDesc(file_muster_v1_workers, 30);
 
 /**
  * @generated from message muster.v1.DrainWorkerRequest
@@ -1800,7 +1914,7 @@ export type DrainWorkerRequestJson = {
  * Use `create(DrainWorkerRequestSchema)` to create a new message.
  */
 export const DrainWorkerRequestSchema: GenMessage<DrainWorkerRequest, {jsonType: DrainWorkerRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 29);
+  messageDesc(file_muster_v1_workers, 31);
 
 /**
  * @generated from message muster.v1.DrainWorkerResponse
@@ -1827,7 +1941,38 @@ export type DrainWorkerResponseJson = {
  * Use `create(DrainWorkerResponseSchema)` to create a new message.
  */
 export const DrainWorkerResponseSchema: GenMessage<DrainWorkerResponse, {jsonType: DrainWorkerResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 30);
+  messageDesc(file_muster_v1_workers, 32);
+
+/**
+ * @generated from enum muster.v1.Isolation
+ */
+export enum Isolation {
+  /**
+   * @generated from enum value: ISOLATION_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * @generated from enum value: ISOLATION_PROCESS = 1;
+   */
+  PROCESS = 1,
+
+  /**
+   * @generated from enum value: ISOLATION_WORKER = 2;
+   */
+  WORKER = 2,
+}
+
+/**
+ * @generated from enum muster.v1.Isolation
+ */
+export type IsolationJson = "ISOLATION_UNSPECIFIED" | "ISOLATION_PROCESS" | "ISOLATION_WORKER";
+
+/**
+ * Describes the enum muster.v1.Isolation.
+ */
+export const IsolationSchema: GenEnum<Isolation, IsolationJson> = /*@__PURE__*/
+  enumDesc(file_muster_v1_workers, 0);
 
 /**
  * @generated from service muster.v1.WorkerService
@@ -1872,6 +2017,14 @@ export const WorkerService: GenService<{
     methodKind: "unary";
     input: typeof KeepStepRequestSchema;
     output: typeof KeepStepResponseSchema;
+  },
+  /**
+   * @generated from rpc muster.v1.WorkerService.ConfirmStart
+   */
+  confirmStart: {
+    methodKind: "unary";
+    input: typeof ConfirmStartRequestSchema;
+    output: typeof ConfirmStartResponseSchema;
   },
   /**
    * @generated from rpc muster.v1.WorkerService.ListWorkers

@@ -1,0 +1,67 @@
+//! Marks suspects and records their confirmed starts.
+
+use super::{Precaution, Suspect};
+use crate::core::Core;
+use crate::hash::Effect;
+use crate::ids::{JobId, LeaseId, Name};
+use crate::level::Feature;
+use crate::live::Job;
+use crate::reply::{Refusal, Reply};
+
+impl Job {
+    fn suspect(&self) -> Option<Suspect> {
+        self.rare.as_ref()?.suspect
+    }
+
+    /// The precaution for the job's current or next attempt. `None` unless the job is a suspect.
+    pub(crate) fn precaution(&self) -> Option<Precaution> {
+        Some(self.suspect()?.precaution(&self.spec, self.crashes))
+    }
+
+    /// Whether the job is a running suspect whose start has not been confirmed.
+    fn is_unconfirmed(&self) -> bool {
+        let both = self.suspect().zip(self.run.as_ref());
+        both.is_some_and(|(suspect, run)| suspect.confirmed != Some(run.lease))
+    }
+}
+
+impl Core {
+    /// Marks a job as a suspect. `worker_lost` is false if only its handler's process was lost.
+    pub(crate) fn mark_suspect(&mut self, number: u32, worker_lost: bool) {
+        if self.has(Feature::Suspects) {
+            let suspect = self.jobs[number].rare().suspect.get_or_insert_default();
+            suspect.worker_lost |= worker_lost;
+            self.effects.note(Effect::Suspected, suspect.worker_lost.into(), 0);
+        }
+    }
+
+    /// Whether a running job is known not to have started, because its worker would have confirmed the start first.
+    pub(crate) fn has_not_started(&self, number: u32) -> bool {
+        let job = &self.jobs[number];
+        let confirms = |session: u32| self.sessions[session].row.spec.confirms_starts;
+        job.is_unconfirmed() && job.run.as_ref().is_some_and(|run| confirms(run.session))
+    }
+
+    /// Whether a running job's worker has confirmed its start and runs no other job.
+    pub(crate) fn runs_alone(&self, number: u32) -> bool {
+        let job = &self.jobs[number];
+        job.precaution() == Some(Precaution::Alone) && !job.is_unconfirmed()
+    }
+
+    /// Records the start of a suspect. Its timeouts restart, because it may have waited for the worker's other jobs.
+    pub(crate) fn confirm_start(&mut self, tenant: &Name, id: JobId, lease: LeaseId) -> Result<Reply, Refusal> {
+        self.needs_level(Feature::Suspects.level())?;
+        let number = self.leased_job(tenant, id, lease)?;
+        if self.jobs[number].is_unconfirmed() {
+            let job = &mut self.jobs[number];
+            job.rare().suspect.get_or_insert_default().confirmed = Some(lease);
+            let timeout = job.spec.options.attempt_timeout;
+            self.effects.note(Effect::StartConfirmed, lease.fence(), 0);
+            self.postpone_timeout(number, timeout);
+            self.extend_lease(number);
+            self.mark_job(number);
+        }
+        let deadline = self.jobs[number].run.as_ref().map_or(0, |run| run.deadline);
+        Ok(Reply::StartConfirmed { deadline })
+    }
+}
