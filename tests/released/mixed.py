@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""Tests a rolling upgrade from release 0.2 with real binaries, under load.
+"""Tests a rolling upgrade from release 0.2 or 0.3 with real binaries, under load.
 
   tests/released/mixed.py OLD NEW
 
-OLD is the binary of release 0.2, and NEW is the binary under test. The client is OLD throughout.
+OLD is the binary of the earlier release, and NEW is the binary under test. The client is OLD throughout.
 """
 
 import contextlib
@@ -21,7 +21,7 @@ import make
 from make import NODES, PORT, Cluster
 
 STACK_TRACE = 'Traceback (most recent call last):\n  File "app.py", line 17, in charge\nValueError: declined'
-NEW_FEATURE = {
+DEBOUNCE_WITH_MAX_WAIT = {
     "kind": "index",
     "delay": "10s",
     "unique": {"key": "new", "onConflict": "ON_CONFLICT_DEBOUNCE", "maxWait": "60s"},
@@ -61,12 +61,48 @@ def fail_with_stack_trace(node: int, kind: str) -> Any:
     return call(node, "JobService/GetJob", id=job["id"])["job"]["error"]
 
 
+def is_supported(node: int, method: str, **message: Any) -> bool:
+    """Returns false if the call is rejected until the cluster has been upgraded."""
+    try:
+        call(node, method, **message)
+    except CallError as error:
+        if "muster cluster upgrade" not in str(error):
+            raise
+        return False
+    return True
+
+
+def check_features_of_0_3(node: int, name: str, *, active: bool) -> None:
+    error = fail_with_stack_trace(node, f"{name}.charge")
+    expected = {"class": "ValueError", "message": "declined"} | ({"details": STACK_TRACE} if active else {})
+    require(error == expected, f"node {node} stored {error}")
+    supported = is_supported(node, "JobService/Enqueue", job=DEBOUNCE_WITH_MAX_WAIT)
+    require(supported == active, f"node {node} supports unique.max_wait: {supported}")
+
+
+def check_features_of_0_4(node: int, name: str, *, active: bool) -> None:
+    """Loses a job with its worker, and then reports that its handler's process crashed."""
+    kind = f"{name}.crash"
+    fetch = {"kinds": [{"kind": kind}], "confirmsStarts": True}
+    call(node, "JobService/Enqueue", job={"kind": kind, "maxAttempts": 1, "maxCrashes": 2})
+    call(node, "WorkerService/FetchJobs", leaseFor="1s", **fetch)
+    job = call(node, "WorkerService/FetchJobs", **fetch)["jobs"][0]
+    require(job.get("suspect", False) == active, f"node {node} leased {job}")
+    lease = {"jobId": job["id"], "fence": job["fence"]}
+    supported = is_supported(node, "WorkerService/ConfirmStart", **lease)
+    require(supported == active, f"node {node} supports ConfirmStart: {supported}")
+    call(node, "WorkerService/ReportAttempt", report={**lease, "failed": {"crashed": True}})
+    dead = call(node, "JobService/GetJob", id=job["id"])["job"]
+    require(dead["crashes"] == (2 if active else 1), f"node {node} stored {dead}")
+
+
 class Upgrade:
     """The steps of the upgrade, and the checks between them."""
 
     def __init__(self, cluster: Cluster, new: str) -> None:
         self.cluster = cluster
         self.new = new
+        self.is_from_0_2 = " 0.2." in cluster.run("--version")
         self.upgraded: set[int] = set()
         self.acknowledged: set[str] = set()
         self.load_lock = threading.Lock()
@@ -113,7 +149,7 @@ class Upgrade:
         self.cluster.until(f"node {node} is the leader", leads)
 
     def exercise(self, name: str, leader: int) -> None:
-        """Uses the features of 0.2 with the given leader, and checks every replica."""
+        """Uses the existing features with the given leader, and checks every replica."""
         print(f"{name}: leader {leader}, new binary on {sorted(self.upgraded)}", flush=True)
         self.lead(leader)
         # Use the leader first, so that its version validates the requests.
@@ -124,19 +160,14 @@ class Upgrade:
         self.cluster.run(f"schedule create {name}.often many --every 2s")
         self.cluster.run(f"job cancel {self.cluster.run('job enqueue nobody')}")
         for node in self.upgraded:
-            error = fail_with_stack_trace(node, f"{name}.charge")
-            require(error == {"class": "ValueError", "message": "declined"}, f"node {node} stored {error}")
-            self.require_rejection(node)
+            self.check_old_behaviour(node, name)
         self.cluster.run(f"schedule pause {name}.often")
         self.await_agreement()
         self.verify_audit_chain()
 
-    def require_rejection(self, node: int) -> None:
-        try:
-            response = str(call(node, "JobService/Enqueue", job=NEW_FEATURE))
-        except CallError as error:
-            response = str(error)
-        require("muster cluster upgrade" in response, f"a new feature was not rejected as expected: {response}")
+    def check_old_behaviour(self, node: int, name: str) -> None:
+        check_features_of_0_3(node, name, active=not self.is_from_0_2)
+        check_features_of_0_4(node, name, active=False)
 
     def verify_audit_chain(self) -> None:
         for node in NODES:
@@ -157,14 +188,13 @@ class Upgrade:
         self.replace(2)
         self.exercise("last-old-leader", leader=3)
         self.replace(3)
-        self.require_rejection(3)
+        self.check_old_behaviour(3, "all-new")
         self.cluster.run("cluster upgrade")
 
     def check_result(self) -> None:
         for node in NODES:
-            call(node, "JobService/Enqueue", job=NEW_FEATURE)
-            error = fail_with_stack_trace(node, "charge")
-            require(error.get("details") == STACK_TRACE, f"node {node} stored {error}")
+            check_features_of_0_3(node, "upgraded", active=True)
+            check_features_of_0_4(node, "upgraded", active=True)
         self.cluster.until("the jobs have finished", self.cluster.settled)
         succeeded = {job["id"] for job in self.cluster.jobs("shop") if job["state"] == "succeeded"}
         require(self.acknowledged, "no job was acknowledged")
