@@ -28,6 +28,7 @@ export {
   RequestError,
   WaitTimeoutError,
 } from "./core/errors.js";
+export type { Jsonified } from "./core/json-type.js";
 export { Keyring } from "./core/keyring.js";
 export { Muster, type MusterOptions } from "./muster.js";
 export type { TlsOptions } from "./net/settings.js";

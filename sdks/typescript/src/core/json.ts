@@ -1,5 +1,6 @@
 import type { StandardSchemaV1 } from "@standard-schema/spec";
 import { InvalidArgumentError, messageOf } from "./errors.js";
+import { markBigint, needsBigint, parseJson, unmarkBigints } from "./integers.js";
 import { NO_BYTES, utf8 } from "./text.js";
 
 const decoder = new TextDecoder("utf-8", { fatal: true });
@@ -10,6 +11,7 @@ function unsupported(value: unknown): string | undefined {
     case "number":
       return Number.isFinite(value) ? undefined : String(value);
     case "bigint":
+      return "a bigint that would arrive as a number; convert it to a number or a string";
     case "function":
     case "symbol":
       return `a ${typeof value}`;
@@ -27,7 +29,12 @@ function unsupported(value: unknown): string | undefined {
 export function encodeJson(field: string, value: unknown): Uint8Array {
   if (value === undefined) return NO_BYTES;
   try {
+    let hasBigints = false;
     const text = JSON.stringify(value, function (this: Record<string, unknown>, key, item: unknown) {
+      if (typeof item === "bigint" && needsBigint(String(item))) {
+        hasBigints = true;
+        return markBigint(item);
+      }
       const original = this[key];
       // Both have a toJSON method that hides the problem.
       const lossy =
@@ -40,7 +47,7 @@ export function encodeJson(field: string, value: unknown): Uint8Array {
       if (problem) throw new TypeError(`${key ? `property "${key}"` : "the value"} is ${problem}`);
       return item;
     });
-    return utf8(text);
+    return utf8(hasBigints ? unmarkBigints(text) : text);
   } catch (error) {
     throw new InvalidArgumentError(field, `cannot be serialised as JSON: ${messageOf(error)}`);
   }
@@ -49,7 +56,7 @@ export function encodeJson(field: string, value: unknown): Uint8Array {
 export function decodeJson(field: string, bytes: Uint8Array): unknown {
   if (bytes.length === 0) return undefined;
   try {
-    return JSON.parse(decoder.decode(bytes));
+    return parseJson(decoder.decode(bytes));
   } catch (error) {
     throw new InvalidArgumentError(field, `is not valid JSON: ${messageOf(error)}`);
   }

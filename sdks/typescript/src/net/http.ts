@@ -4,6 +4,7 @@ import { randomUUID } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import type { DescMethod } from "@bufbuild/protobuf";
 import type { ErrorDetails } from "../core/errors.js";
+import { parseJson } from "../core/integers.js";
 import { pause, SECOND, Timeout } from "../core/time.js";
 import { ClusterService, type GetStatusResponseJson } from "../gen/muster/v1/admin_pb.js";
 import type { CallOptions } from "./backend.js";
@@ -127,7 +128,7 @@ export class Http {
         timeout,
       );
       // Under Jest, `response.json()` returns objects of another realm, which fail strict equality checks.
-      const message: unknown = JSON.parse(await response.text());
+      const message = parseJson(await response.text());
       this.nodes.succeeded(address);
       void this.nodes.refresh(address);
       return message;
@@ -155,7 +156,7 @@ export class Http {
           lines[0] = partial + lines[0];
           partial = lines.pop() ?? "";
           for (const line of lines.filter((text) => text.trim() !== "")) {
-            const message: { error?: unknown } = JSON.parse(line);
+            const message = parseJson(line) as { error?: unknown };
             if (message.error) throw failureOf(address, 500, JSON.stringify(message.error));
             retries = undefined;
             yield message;

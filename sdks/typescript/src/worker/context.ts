@@ -1,5 +1,6 @@
 import type { JobFailure, JobState } from "../client/info.js";
 import type { EnqueueOptions, JobDefinition, JobRequest } from "../client/job.js";
+import type { IfJsonChanges, Jsonified } from "../core/json-type.js";
 
 /** How a dependency of a workflow job finished. */
 export interface ParentResult {
@@ -56,9 +57,12 @@ export interface JobContext<State = undefined> {
   readonly timeLeft: () => number;
   /**
    * Runs `run` unless an earlier attempt completed this step, and stores its result before returning.
-   * The result passes through JSON, also on the first run.
+   * The result passes through JSON, also on the first run, so a `Date` is returned as a string.
    */
-  readonly step: <T>(name: string, run: () => T | Promise<T>) => Promise<T>;
+  readonly step: {
+    <T>(name: IfJsonChanges<T, string>, run: () => T | Promise<T>): Promise<Jsonified<T>>;
+    <T>(name: string, run: () => T | Promise<T>): Promise<T>;
+  };
   /** Stores a JSON value of up to 64 KiB for the next attempt. It is sent within a second. */
   readonly checkpoint: (value: unknown) => void;
   /** The checkpoint that an earlier attempt stored, or `undefined` if there is none or it cannot be decrypted. */

@@ -1,0 +1,39 @@
+// JSON integers that a `number` would change are represented as `bigint`. Node.js 20 gives neither a reviver nor a
+// replacer access to the digits, so they pass through JSON.parse and JSON.stringify as marked strings.
+
+import { randomUUID } from "node:crypto";
+
+const MARK = `bigint:${randomUUID()}:`;
+const MARKED = new RegExp(`"${MARK}(-?\\d+)"`, "g");
+/** Every integer of up to 15 digits fits in a `number`. */
+const LONG_NUMBER = /(?:^|[\s,:[])-?\d{16}/;
+const ESCAPE_QUOTE_OR_NUMBER = /\\.|"|-?\d[\d.e+-]*/gi;
+
+/** Whether the text is an integer that a `number` would print with other digits. */
+export function needsBigint(text: string): boolean {
+  return /^-?\d{16,}$/.test(text) && String(Number(text)) !== text;
+}
+
+/** Like `JSON.parse`, but it rounds no integer. */
+export function parseJson(text: string): unknown {
+  const value: unknown = JSON.parse(text);
+  if (!LONG_NUMBER.test(text)) return value;
+  let inString = false;
+  const marked = text.replace(ESCAPE_QUOTE_OR_NUMBER, (token) => {
+    if (token === '"') inString = !inString;
+    return !inString && needsBigint(token) ? `"${MARK}${token}"` : token;
+  });
+  if (marked.length === text.length) return value;
+  return JSON.parse(marked, (_, item: unknown) =>
+    typeof item === "string" && item.startsWith(MARK) ? BigInt(item.slice(MARK.length)) : item,
+  );
+}
+
+export function markBigint(value: bigint): string {
+  return MARK + value;
+}
+
+/** Replaces the strings from `markBigint` in a JSON text with integers. */
+export function unmarkBigints(text: string): string {
+  return text.replace(MARKED, "$1");
+}
