@@ -23,6 +23,8 @@ export interface Unique {
   holdFor?: Duration;
   /** The policy if another job holds the key. Default: `reject`. */
   onConflict?: "reject" | "returnExisting" | "replace" | "debounce" | "supersede";
+  /** With `debounce`, the longest time by which later calls can postpone the waiting job. Default: no limit. */
+  maxWait?: Duration;
 }
 
 export interface EventWait {
@@ -150,14 +152,23 @@ function backoff(value: Backoff): BackoffJson {
 }
 
 function unique(value: Unique): UniqueJson {
-  const { key, until, holdFor, onConflict } = check.options("unique", value, ["key", "until", "holdFor", "onConflict"]);
+  const { key, until, holdFor, onConflict, maxWait } = check.options("unique", value, [
+    "key",
+    "until",
+    "holdFor",
+    "onConflict",
+    "maxWait",
+  ]);
   if (until !== undefined && holdFor !== undefined)
     throw new InvalidArgumentError("unique.holdFor", "cannot be combined with until");
+  if (maxWait !== undefined && onConflict !== "debounce")
+    throw new InvalidArgumentError("unique.maxWait", 'requires onConflict: "debounce"');
   return {
     key: check.text("unique.key", key, 256, 1),
     until: until === undefined ? undefined : check.choice("unique.until", until, UNTIL),
     holdFor: check.optional(check.duration, "unique.holdFor", holdFor, 1),
     onConflict: onConflict === undefined ? undefined : check.choice("unique.onConflict", onConflict, ON_CONFLICT),
+    maxWait: check.optional(check.duration, "unique.maxWait", maxWait, 1),
   };
 }
 
