@@ -57,6 +57,7 @@ async fn a_job_too_large_for_its_worker_fails_with_the_reason_and_takes_nothing_
         class: crate::testing::class("work"),
         ttl: 10_000,
         message_bytes_max: 64 << 10,
+        confirms_starts: false,
     };
     let mut session = node.open_session(hello).await.unwrap();
     let credits = SessionInput {
@@ -240,6 +241,7 @@ async fn a_stopping_node_closes_its_sessions() {
         class: crate::testing::class("work"),
         ttl: 10_000,
         message_bytes_max: usize::MAX,
+        confirms_starts: false,
     });
     assert!(matches!(again.await, Err(crate::Error::Stopping)));
 }

@@ -18,10 +18,10 @@ use std::time::{Duration, Instant};
 
 use content::Content;
 use images::Damage;
-use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
 use judge::{Verdict, judge};
 use muster_store::Store;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
 
 /// Directories to damage, in memory if the system has a place for that: nothing here tests a disk.
