@@ -89,9 +89,9 @@ def test_image(sandbox: Sandbox, packages: Path, muster: Path, record_property: 
         run_echo_job(muster, "--address", f"{host.address}:7001")
 
 
-def test_image_has_one_program_and_no_root_user(image: Image) -> None:
+def test_image_has_no_shell_and_no_root_user(image: Image) -> None:
     root = image.defaults.root
-    assert [path.relative_to(root) for path in root.glob("**/*bin/*")] == [Path("usr/bin/muster")]
+    assert {str(path.relative_to(root)) for path in root.glob("**/*bin/*")} == {"usr/bin/muster", "usr/bin/sleep"}
     assert image.defaults.user != 0 and image.defaults.group != 0
 
 
@@ -155,6 +155,19 @@ def run_polled_job(muster: Path) -> str:
     call("ReportAttempt", report={"jobId": job, "fence": leased["fence"], "succeeded": {}})
     run(muster, "job", "wait", job)
     return job
+
+
+def test_debian_package_has_a_changelog_and_a_maintainer_address(packages: Path, tmp_path: Path) -> None:
+    [package] = packages.glob("*.deb")
+    maintainer = run("dpkg-deb", "--field", package, "Maintainer")
+    assert re.fullmatch(r".+ <\S+@\S+>\n", maintainer)
+    run("dpkg-deb", "--extract", package, tmp_path)
+    documents = tmp_path / "usr/share/doc/muster"
+    entry = attempt("dpkg-parsechangelog", "--file", documents / "changelog.gz")
+    assert (entry.returncode, entry.stderr) == (0, "")
+    fields = run("dpkg-deb", "--field", package, "Version", "Maintainer")
+    assert set(fields.splitlines()) <= set(entry.stdout.splitlines())
+    assert run("zcat", documents / "NEWS.gz").startswith("# Changelog")
 
 
 def test_debian_package(debian: Debian, packages: Path, muster: Path, record_property: Record) -> None:
