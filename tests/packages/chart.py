@@ -1,8 +1,6 @@
 """Renders the Helm chart, and turns its StatefulSet into containers as a kubelet would."""
 
 import json
-import os
-from dataclasses import replace
 from pathlib import Path
 from subprocess import CompletedProcess
 from typing import Any
@@ -11,8 +9,9 @@ import yaml
 
 import cert_manager
 from cluster import Cluster, Node
+from pod import POD_INDEX, build_container, host_name, probe_target
 from processes import REPOSITORY, attempt
-from sandbox import Image, Mount, Sandbox
+from sandbox import Image, Sandbox
 
 CHART = REPOSITORY / "packaging/helm/muster"
 NAMESPACE = "jobs"
@@ -21,12 +20,13 @@ CERT_MANAGER = {"image": {"repository": "localhost/muster"}, "tls": {"certManage
 EXISTING_SECRET = {"image": {"repository": "localhost/muster"}, "tls": {"existingSecret": "muster-tls"}}
 
 
-def template(values: Any) -> CompletedProcess[str]:
-    return attempt("helm", "template", "muster", CHART, "--namespace", NAMESPACE, "-f", "-", stdin=json.dumps(values))
+def template(values: Any, *options: str, chart: Path = CHART) -> CompletedProcess[str]:
+    arguments = ["--namespace", NAMESPACE, "--values", "-", *options]
+    return attempt("helm", "template", "muster", chart, *arguments, stdin=json.dumps(values))
 
 
-def render(values: Any) -> list[Any]:
-    result = template(values)
+def render(values: Any, *options: str, chart: Path = CHART) -> list[Any]:
+    result = template(values, *options, chart=chart)
     assert result.returncode == 0, result.stderr
     return [item for item in yaml.safe_load_all(result.stdout) if item]
 
@@ -56,68 +56,22 @@ class Release:
         self.secrets["muster-config"] = find(self.objects, "Secret", "muster-config")["stringData"]
         spec = find(self.objects, "StatefulSet")["spec"]
         first = spec["ordinals"]["start"]
-        return {ordinal: self._pod(spec, ordinal) for ordinal in range(first, first + spec["replicas"])}
+        return {ordinal: self._node(spec, ordinal) for ordinal in range(first, first + spec["replicas"])}
 
-    def _pod(self, spec: Any, ordinal: int) -> Node:
-        pod, name = spec["template"]["spec"], f"muster-{ordinal}"
-        [container], security = pod["containers"], pod["securityContext"]
-        assert container["image"] == self.image.name
-        # The sandbox has no supplementary groups.
-        assert security["fsGroup"] == security["runAsGroup"]
-
-        volumes = {volume["name"]: self._secret_volume(volume, security["fsGroup"]) for volume in pod["volumes"]}
-        for claim in (claim["metadata"]["name"] for claim in spec["volumeClaimTemplates"]):
-            volumes[claim] = self.sandbox.directory / f"{claim}-{name}"
-            (volumes[claim] / "lost+found").mkdir(mode=0o700, parents=True, exist_ok=True)
-            os.chown(volumes[claim], 0, security["fsGroup"])
-            volumes[claim].chmod(0o2775)
-        mounts = {
-            mount["mountPath"]: Mount(volumes[mount["name"]], writable=not mount.get("readOnly"))
-            for mount in container["volumeMounts"]
+    def _node(self, spec: Any, ordinal: int) -> Node:
+        name, template = f"muster-{ordinal}", spec["template"]["spec"]
+        assert template["containers"][0]["image"] == self.image.name
+        [volume] = (claim["metadata"]["name"] for claim in spec["volumeClaimTemplates"])
+        claim = f"{volume}-{name}"
+        volumes = [*template["volumes"], {"name": volume, "persistentVolumeClaim": {"claimName": claim}}]
+        pod = {
+            "metadata": {"name": name, "namespace": NAMESPACE, "labels": {POD_INDEX: str(ordinal)}},
+            "spec": {**template, "subdomain": spec["serviceName"], "volumes": volumes},
         }
-        variables = {variable["name"]: self._value(variable, ordinal) for variable in container["env"]}
-        environment = {name: value for name, value in variables.items() if value is not None}
-        process = replace(
-            self.image.defaults,
-            command=[*container.get("command", self.image.entrypoint), *container["args"]],
-            user=security["runAsUser"],
-            group=security["runAsGroup"],
-            environment={**self.image.defaults.environment, **environment},
-            mounts=mounts,
-        )
-        host = f"{name}.{spec['serviceName']}.{NAMESPACE}.svc.cluster.local"
-        return Node(host, process, volumes["config"] / "cluster.toml", *self.probe("readinessProbe"))
+        container = build_container(self.sandbox, self.image, pod, self.secrets, {claim: claim})
+        config = container.mounts["/etc/muster/config"].source / "cluster.toml"
+        return Node(host_name(pod), container, config, *self.probe("readinessProbe"))
 
     def probe(self, name: str) -> tuple[int, str]:
         """The port and the path of a probe."""
-        [container] = find(self.objects, "StatefulSet")["spec"]["template"]["spec"]["containers"]
-        ports = {port["name"]: port["containerPort"] for port in container["ports"]}
-        return ports[container[name]["httpGet"]["port"]], container[name]["httpGet"]["path"]
-
-    def _value(self, variable: Any, ordinal: int) -> str | None:
-        match variable:
-            case {"value": str(value)}:
-                return value
-            case {"valueFrom": {"fieldRef": {"fieldPath": "metadata.labels['apps.kubernetes.io/pod-index']"}}}:
-                return str(ordinal)
-            case {"valueFrom": {"secretKeyRef": {"name": name, "key": key, "optional": True}}}:
-                return self.secrets.get(name, {}).get(key)
-        raise AssertionError(f"unsupported variable {variable}")
-
-    def _secret_volume(self, volume: Any, group: int) -> Path:
-        if "secret" in volume:
-            mode, files = volume["secret"]["defaultMode"], self.secrets[volume["secret"]["secretName"]]
-        else:
-            mode = volume["projected"]["defaultMode"]
-            sources = [source["secret"] for source in volume["projected"]["sources"]]
-            files = {item["path"]: self.secrets[s["name"]][item["key"]] for s in sources for item in s["items"]}
-        # A kubelet links each file to a hidden directory.
-        directory = self.sandbox.path(volume["name"])
-        (directory / "..data").mkdir(parents=True)
-        for name, text in files.items():
-            file = directory / "..data" / name
-            file.write_text(text)
-            os.chown(file, 0, group)
-            file.chmod(mode)
-            (directory / name).symlink_to(f"..data/{name}")
-        return directory
+        return probe_target(find(self.objects, "StatefulSet")["spec"]["template"], name)

@@ -1,6 +1,9 @@
 """Checks what the Helm chart renders."""
 
+import json
+import shutil
 import tomllib
+from pathlib import Path
 from typing import Any
 
 import kubernetes_validate
@@ -9,6 +12,7 @@ import pytest
 from chart import CERT_MANAGER, CHART, EXISTING_SECRET, find, render, template
 from processes import run
 
+POLICY_API = "--api-versions=admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy"
 EVERY_OPTION = {
     "image": {"repository": "localhost/muster", "tag": "1.0", "pullSecrets": [{"name": "registry"}]},
     "tls": {"certManager": {"enabled": True, "issuerRef": {"name": "internal", "kind": "ClusterIssuer"}}},
@@ -24,6 +28,8 @@ EVERY_OPTION = {
     "tolerations": [{"key": "jobs", "operator": "Exists"}],
     "priorityClassName": "high",
     "serviceAccountName": "backups",
+    "userId": 1000650000,
+    "podLabels": {"team": "jobs"},
     "podAnnotations": {"note": "true"},
     "extraEnv": [{"name": "RUST_LOG", "value": "debug"}],
     "extraVolumes": [{"name": "keys", "secret": {"secretName": "keys"}}],
@@ -32,7 +38,12 @@ EVERY_OPTION = {
 
 
 def configuration(objects: list[Any]) -> dict[str, Any]:
-    return tomllib.loads(find(objects, "Secret", "muster-config")["stringData"]["cluster.toml"])
+    [text] = find(objects, "Secret", "muster-config")["stringData"].values()
+    return tomllib.loads(text)
+
+
+def pod_template(values: Any) -> Any:
+    return find(render(values), "StatefulSet")["spec"]["template"]
 
 
 def with_memory(limit: object) -> dict[str, Any]:
@@ -88,6 +99,45 @@ def test_custom_settings_are_merged() -> None:
     assert issuers == ["internal"] * 5
 
 
+def test_each_configuration_has_its_own_key() -> None:
+    [first], [second] = (
+        find(render({**CERT_MANAGER, "config": config}), "Secret", "muster-config")["stringData"]
+        for config in ("", "[server]\nsessions_max = 1")
+    )
+    assert len({first, second, "cluster.toml"}) == 3
+
+
+@pytest.mark.parametrize(("enabled", "count"), [(True, 2), (None, 2), (False, 0)])
+def test_admission_policy_is_rendered_unless_it_is_disabled(enabled: bool | None, count: int) -> None:
+    objects = render({**EXISTING_SECRET, "admissionPolicy": enabled}, POLICY_API)
+    policies = [item for item in objects if item["kind"].startswith("ValidatingAdmissionPolicy")]
+    assert len(policies) == count
+    for item in policies:
+        kubernetes_validate.validate(item, "1.37", strict=True)
+
+
+def test_pod_labels_are_added() -> None:
+    labels = pod_template({**CERT_MANAGER, "podLabels": {"example.com/scrape": "true"}})["metadata"]["labels"]
+    assert labels == {"example.com/scrape": "true", **pod_template(CERT_MANAGER)["metadata"]["labels"]}
+
+
+@pytest.mark.parametrize(("value", "expected"), [(None, 65532), (1000650000, 1000650000), ("auto", None)])
+def test_user_id(value: object, expected: int | None) -> None:
+    security = pod_template({**CERT_MANAGER, "userId": value})["spec"]["securityContext"]
+    assert [security.get(field) for field in ("runAsUser", "runAsGroup", "fsGroup")] == [expected] * 3
+    assert security["runAsNonRoot"]
+
+
+@pytest.mark.parametrize("enabled", [True, False])
+def test_chart_is_a_conditional_dependency(tmp_path: Path, enabled: bool) -> None:
+    shutil.copytree(CHART, tmp_path / "charts/muster")
+    dependency = {"name": "muster", "version": "*", "condition": "muster.enabled"}
+    parent = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": [dependency]}
+    (tmp_path / "Chart.yaml").write_text(json.dumps(parent))
+    objects = render({"muster": {**EXISTING_SECRET, "enabled": enabled}}, chart=tmp_path)
+    assert any(item["kind"] == "StatefulSet" for item in objects) == enabled
+
+
 @pytest.mark.parametrize(("limit", "expected"), [("1.5Gi", "1152MiB"), ("2G", "1430MiB"), (2**33, "6144MiB")])
 def test_memory_limit_follows_the_container_limit(limit: object, expected: str) -> None:
     assert configuration(render(with_memory(limit)))["raft"]["memory_limit"] == expected
@@ -101,6 +151,8 @@ def test_memory_limit_follows_the_container_limit(limit: object, expected: str) 
         ({**CERT_MANAGER, "tls": {"existingSecret": "a", "certManager": {"enabled": True}}}, "exactly one source"),
         ({**CERT_MANAGER, "firstNode": 0}, "firstNode"),
         ({**CERT_MANAGER, "replicaCount": 5}, "replicaCount"),
+        ({**CERT_MANAGER, "userId": 0}, "userId"),
+        ({**CERT_MANAGER, "podLabels": {"app.kubernetes.io/name": "a"}}, "podLabels sets app.kubernetes.io/name"),
         ({**CERT_MANAGER, "config": "[raft"}, "config is not valid TOML"),
         (with_memory(None), "resources.limits.memory is required"),
         (with_memory("4GB"), 'resources.limits.memory is "4GB"'),

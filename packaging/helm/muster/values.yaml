@@ -1,5 +1,8 @@
 # See docs/operations/kubernetes.md.
 
+# The chart ignores this value. A parent chart can use it in `condition: muster.enabled`.
+enabled: true
+
 image:
   # Required: the repository to which you pushed the image that scripts/package built.
   repository: ""
@@ -14,6 +17,10 @@ replicas: 3
 firstNode: 1
 # OnDelete stops Kubernetes from restarting pods while you change the membership.
 updateStrategy: RollingUpdate
+# Pauses a rolling update while a pod is down. Needs Kubernetes 1.30 and the permission to manage ValidatingAdmissionPolicies.
+admissionPolicy: true
+# Pods that you delete come back without a running node, so that you can restore or repair their volumes. Implies OnDelete.
+maintenance: false
 
 # Set either existingSecret or certManager.enabled.
 tls:
@@ -58,6 +65,9 @@ nodeSelector: {}
 tolerations: []
 priorityClassName: ""
 serviceAccountName: ""
+# The user and group id of the pods. Choose it at the installation. `auto` leaves it to the platform, as OpenShift requires.
+userId: 65532
+podLabels: {}
 podAnnotations: {}
 extraEnv: []
 extraVolumes: []

@@ -41,3 +41,8 @@
         "key" "/etc/muster/tls/node-{node}.key") -}}
 {{- mergeOverwrite $generated $custom | toToml -}}
 {{- end -}}
+
+{{/* The key of this configuration in the Secret. */}}
+{{- define "muster.configKey" -}}
+cluster-{{ include "muster.config" . | sha256sum | trunc 16 }}.toml
+{{- end -}}

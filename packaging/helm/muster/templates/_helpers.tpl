@@ -8,15 +8,19 @@ app.kubernetes.io/name: muster
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
-{{/* The metadata of an object. Takes a list of the root context and the suffix of the name. */}}
+{{- define "muster.labels" -}}
+{{ include "muster.selector" . }}
+app.kubernetes.io/version: {{ quote .Chart.AppVersion }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- end -}}
+
+{{/* The metadata of a namespaced object. Takes a list of the root context and the suffix of the name. */}}
 {{- define "muster.metadata" -}}
 {{- $root := first . -}}
 name: {{ include "muster.name" $root }}{{ last . }}
 namespace: {{ $root.Release.Namespace | quote }}
 labels:
-  {{- include "muster.selector" $root | nindent 2 }}
-  app.kubernetes.io/version: {{ $root.Chart.AppVersion | quote }}
-  app.kubernetes.io/managed-by: {{ $root.Release.Service }}
+  {{- include "muster.labels" $root | nindent 2 }}
 {{- end -}}
 
 {{/* The node ids, separated by spaces. */}}

@@ -1,0 +1,69 @@
+{{- /*
+Stops the StatefulSet controller from deleting a ready pod while another pod is not ready. A disruption budget cannot do this,
+because it applies only to evictions.
+
+The controller retries with a backoff of up to 1,000 seconds, and at once when a pod becomes ready. The policy must therefore count
+ready pods: no event would trigger a retry when a pod becomes available.
+
+Both objects outlive the release. Once the last binding with a StatefulSet parameter is deleted, the API server stops updating its
+cache of StatefulSets until it restarts (https://github.com/kubernetes/kubernetes/issues/130887).
+
+The value is absent, and counts as true, after `helm upgrade --reuse-values` from chart 0.3.
+*/}}
+{{- if and (ne (toString .Values.admissionPolicy) "false") (.Capabilities.APIVersions.Has "admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy") }}
+{{- $name := printf "%s.%s" (include "muster.name" .) .Release.Namespace }}
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ $name }}
+  labels:
+    {{- include "muster.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  paramKind: {apiVersion: apps/v1, kind: StatefulSet}
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [DELETE]}
+    namespaceSelector:
+      matchLabels:
+        kubernetes.io/metadata.name: {{ quote .Release.Namespace }}
+    objectSelector:
+      matchLabels:
+        {{- include "muster.selector" . | nindent 8 }}
+  matchConditions:
+    - name: deleted-by-the-controller
+      expression: request.userInfo.username == 'system:serviceaccount:kube-system:statefulset-controller'
+    - name: owned-by-the-statefulset
+      expression: oldObject.metadata.?ownerReferences.orValue([]).exists(owner, owner.uid == params.metadata.uid)
+    - name: ready
+      expression: oldObject.status.?conditions.orValue([]).exists(c, c.type == 'Ready' && c.status == 'True')
+    - name: not-scaled-to-zero
+      expression: params.spec.replicas > 0
+  variables:
+    - name: position
+      expression: int(oldObject.metadata.labels['apps.kubernetes.io/pod-index']) - params.spec.ordinals.start
+  validations:
+    - expression: variables.position >= 0 && variables.position < params.spec.replicas
+      reason: Forbidden
+      message: This pod is still a member of the Muster cluster. Remove it with `muster cluster remove`
+    - expression: params.status.?readyReplicas.orValue(0) >= params.spec.replicas
+      reason: Forbidden
+      message: The update is paused until all pods are ready, because restarting this pod could cost the quorum
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: {{ $name }}
+  labels:
+    {{- include "muster.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  policyName: {{ $name }}
+  validationActions: [Deny]
+  paramRef:
+    name: {{ include "muster.name" . }}
+    namespace: {{ quote .Release.Namespace }}
+    parameterNotFoundAction: Allow
+{{- end }}
