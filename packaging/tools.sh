@@ -29,15 +29,21 @@ require_python() {
   touch "$VENV/complete"
 }
 
-# require_conda PROGRAM PACKAGE: puts PROGRAM on the PATH, from conda-forge unless it is already installed.
-require_conda() {
-  local client dir=$CACHE/conda-$2
-  ! command -v "$1" >/dev/null || return 0
+# install_conda PROGRAM PACKAGE: sets CONDA_BIN to a cached directory that contains PROGRAM from conda-forge.
+install_conda() {
+  local client dir=$CACHE/conda-${2/=/-}
   if [ ! -x "$dir/bin/$1" ]; then
     client=$(command -v micromamba || command -v mamba || command -v conda) ||
       die "$1 is missing; install it, or install micromamba so that this script can"
     say "installing $2 from conda-forge into $dir"
     timeout 600 "$client" create --yes --quiet --prefix "$dir" --override-channels --channel conda-forge "$2" >&2
   fi
-  PATH=$PATH:$dir/bin
+  CONDA_BIN=$dir/bin
+}
+
+# require_conda PROGRAM PACKAGE: puts PROGRAM on the PATH, from conda-forge unless it is already installed.
+require_conda() {
+  ! command -v "$1" >/dev/null || return 0
+  install_conda "$@"
+  PATH=$PATH:$CONDA_BIN
 }

@@ -15,8 +15,8 @@ from sandbox import Image, Sandbox
 def clean_environment(tmp_path_factory: pytest.TempPathFactory) -> None:
     """Hides the caller's contexts and keys, and leaves the checkout."""
     home = tmp_path_factory.mktemp("home")
-    kept = {"PATH", "MUSTER_PACKAGES", "MUSTER_DEBIAN_ROOT", "MUSTER_CARGO_ROOT", "MUSTER_ISOLATED"}
-    for name in os.environ.keys() - kept - {"PYTEST_CURRENT_TEST"}:
+    kept = {"MUSTER_PACKAGES", "MUSTER_DEBIAN_ROOT", "MUSTER_CARGO_ROOT", "MUSTER_ISOLATED", "MUSTER_RELEASE_0_3"}
+    for name in os.environ.keys() - kept - {"PATH", "PYTEST_CURRENT_TEST"}:
         del os.environ[name]
     os.environ.update(HOME=str(home), TMPDIR=str(home))
     os.chdir(home)

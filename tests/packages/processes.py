@@ -25,8 +25,8 @@ def run(*command: Argument, stdin: str = "") -> str:
     return result.stdout
 
 
-def wait_until(description: str, condition: Callable[[], T | None]) -> T:
-    deadline = time.monotonic() + DEADLINE
+def wait_until(description: str, condition: Callable[[], T | None], seconds: int = DEADLINE) -> T:
+    deadline = time.monotonic() + seconds
     while not (value := condition()):
         assert time.monotonic() < deadline, f"timed out waiting until {description}"
         time.sleep(0.1)
