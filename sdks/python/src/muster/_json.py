@@ -52,6 +52,7 @@ def _simplify(value: Any) -> Any:
     raise TypeError(f"a value of type {type(value).__name__} is not supported")
 
 
+_DECODER = json.JSONDecoder()
 _ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_simplify)
 
 
@@ -62,10 +63,22 @@ def encode(field: str, value: object) -> bytes:
         raise InvalidArgument(field, f"cannot be serialised as JSON: {error}") from None
 
 
+def parse(data: bytes) -> Any:
+    """Like `json.loads`, but about twice as fast for small documents in compact UTF-8."""
+    try:
+        text = data.decode()
+        value, end = _DECODER.raw_decode(text)
+        if end == len(text):
+            return value
+    except ValueError:
+        pass
+    return json.loads(data)
+
+
 def decode(field: str, data: bytes, annotation: Any = Any) -> Any:
     """Parses JSON and converts it to the annotated type. Empty data is `None`."""
     try:
-        value = json.loads(data) if data else None
+        value = parse(data) if data else None
     except (ValueError, RecursionError) as error:
         raise DecodeError(f"{field}: not valid JSON: {error}") from None
     return convert(field, value, annotation)

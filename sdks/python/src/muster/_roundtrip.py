@@ -8,7 +8,6 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import enum
-import json
 import reprlib
 from collections.abc import Iterable
 from datetime import date, time
@@ -32,7 +31,7 @@ def encode(field: str, value: object, annotation: Any = Any, *, complete: bool =
     data = _json.encode(field, value)
     if isinstance(value, _SCALARS):
         return data
-    received = json.loads(data)
+    received = _json.parse(data)
     if not _equal(value, received):
         # Validators can raise any exception.
         with contextlib.suppress(Exception):
