@@ -17,6 +17,7 @@ from ._errors import (
     WaitTimeout,
     WorkerError,
 )
+from ._groups import GroupedJob
 from ._handles import BatchHandle, JobHandle, WorkflowHandle
 from ._info import (
     AttemptInfo,
@@ -61,6 +62,7 @@ __all__ = [
     "Duration",
     "ErrorInfo",
     "Event",
+    "GroupedJob",
     "InvalidArgument",
     "Job",
     "JobFailed",

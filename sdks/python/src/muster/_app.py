@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
-from typing import Any, Generic, ParamSpec, Protocol, TypeVar, overload
+from typing import Any, Generic, ParamSpec, Protocol, TypeAlias, TypeVar, overload
 
 from typing_extensions import Unpack
 
@@ -13,6 +13,7 @@ from . import _json
 from ._client import Client
 from ._context import Context, current
 from ._errors import InvalidArgument
+from ._groups import GroupedJob, GroupHandler
 from ._handler import Handler
 from ._handles import JobHandle
 from ._ops import Op, arun, awaitable, blocking, run
@@ -20,11 +21,13 @@ from ._options import NewJob, Options, build_payload, build_spec
 from ._resource import Resource
 from ._schedule import ScheduleOptions, build_schedule
 from ._settings import Settings
+from ._values import Duration
 
 P = ParamSpec("P")
 R = TypeVar("R")
 T = TypeVar("T")
 RawHandler = TypeVar("RawHandler", bound=Callable[[Context], Any])
+GroupFunction: TypeAlias = Callable[[list[GroupedJob[R]]], T]
 Middleware = TypeVar("Middleware", bound=Callable[[Context], Iterator[None]])
 
 
@@ -49,6 +52,20 @@ class Job(Generic[P, R]):
     def using(self, **options: Unpack[Options]) -> Job[P, R]:
         """Returns a copy with other options. Each option replaces the value from the definition."""
         return Job(self._app, self._handler, {**self._options, **options})
+
+    def group(self, *, size: int, wait: Duration) -> Callable[[GroupFunction[R, T]], GroupFunction[R, T]]:
+        """Registers a function that workers call with up to `size` jobs, instead of calling the handler for each.
+
+        `wait` is the longest time that the first job of a group waits for others.
+        """
+
+        def define(function: GroupFunction[R, T]) -> GroupFunction[R, T]:
+            if self._handler.isolate or self._handler.run_in_group:
+                raise InvalidArgument("handler", f"{self.kind!r} is isolated or already has a group handler")
+            self._handler.run_in_group, self._handler.is_async = GroupHandler(function, size, wait).run, True
+            return function
+
+        return define
 
     def prepare(self, /, *args: P.args, **kwargs: P.kwargs) -> NewJob[R]:
         """Validates and encodes the arguments, for a bulk enqueue, workflow, batch or schedule."""

@@ -52,6 +52,9 @@ def _count(field: str, value: float) -> int:
 
 
 class NoteSink(Protocol):
+    #: Whether other attempts can run alongside the sink's attempts.
+    is_shared: bool
+
     def record(self, context: Context, change: Callable[[Notes], None], flush: bool = False) -> None: ...
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import cached_property
 from typing import Any
 
@@ -15,19 +15,29 @@ from ._errors import DecodeError, DecryptionError, InvalidArgument
 from ._outcomes import Encrypted, InvalidPayload
 
 
+def check_handler(function: Callable[..., Any]) -> Callable[..., Any]:
+    if not callable(function) or inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        raise check.invalid("handler", function, "a function or an async function")
+    return function
+
+
+def is_async(function: Callable[..., Any]) -> bool:
+    return inspect.iscoroutinefunction(inspect.unwrap(function)) or inspect.iscoroutinefunction(function)
+
+
 class Handler:
     """A raw handler takes the `Context`. Any other handler takes the fields of the payload as keyword arguments."""
 
     def __init__(
         self, kind: str, function: Callable[..., Any], *, raw: bool, isolate: bool, versions: tuple[int, int] | None
     ) -> None:
-        if not callable(function) or inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-            raise check.invalid("handler", function, "a function or an async function")
+        self.function = check_handler(function)
         self.kind = kind if raw and kind == "*" else check.name("kind", kind)
-        self.function = function
         self.raw = raw
         self.isolate = check.flag("isolate", isolate)
-        self.is_async = inspect.iscoroutinefunction(inspect.unwrap(function)) or inspect.iscoroutinefunction(function)
+        self.is_async = is_async(function)
+        #: If set, this runs the job instead of `function`, as part of a group.
+        self.run_in_group: Callable[[Context, dict[str, Any]], Awaitable[Any]] | None = None
         self.versions = (1, 2**32 - 1) if versions is None else _versions(versions)
         self._signature = inspect.signature(function)
         parameters = self._signature.parameters.values()
@@ -102,6 +112,8 @@ class Handler:
             raise InvalidPayload(str(error)) from None
         except DecryptionError as error:
             raise Encrypted(str(error)) from None
+        if self.run_in_group:
+            return self.run_in_group(context, arguments)
         return self.function(context) if self.raw else self.function(**arguments)
 
 

@@ -50,6 +50,10 @@ class Encrypted(Exception):
     """The payload cannot be decrypted. The job is retried, because another worker may have the key."""
 
 
+class NoOutcome(Exception):
+    """A group handler returned without setting the outcome of this job."""
+
+
 class InvalidPayload(Permanent):
     """The payload does not match the handler's parameters."""
 

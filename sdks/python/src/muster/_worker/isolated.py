@@ -20,6 +20,7 @@ class IsolatedRunner(Runner):
     _synchronous = False
 
     def run(self, on_ready: Callable[[], None]) -> None:
+        self.outbox.is_shared = False
         loop = asyncio.new_event_loop()
         serving = loop.create_task(self.serve(on_ready))
         serving.add_done_callback(lambda _: loop.stop())

@@ -45,6 +45,8 @@ class _Withdrawn(Stopped):
 class Outbox:
     """Collects reports and notes, and sends as many per message as have accumulated."""
 
+    is_shared = True
+
     def __init__(self, send: Callable[[pb.WorkerFrame], None]) -> None:
         self._send = send
         # Reentrant, because a finalizer that logs can run while the lock is held.

@@ -92,6 +92,8 @@ class Attempt(Generic[R]):
 class Execution:
     """One attempt. After `run` or `arun`, `report` is what a worker would send."""
 
+    is_shared = False
+
     def __init__(self, app: App, job: workers_pb2.LeasedJob, stop_reason: StopReason | None = None) -> None:
         handler = app._find_handler(job.kind, job.schema_version)
         if handler is None:
