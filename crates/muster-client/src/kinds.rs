@@ -72,9 +72,9 @@ pub(crate) fn kind(kind: v1::Kind) -> KindInfo {
     }
 }
 
-fn unroutable(group: v1::UnroutableJobs) -> UnroutableJobs {
+fn unroutable(group: v1::UnroutableJobs) -> (UnroutableJobs, Option<v1::RoutingProblem>) {
     let wait = group.oldest_wait.and_then(|wait| wait.try_into().ok());
-    UnroutableJobs {
+    let jobs = UnroutableJobs {
         queue: group.queue,
         kind: group.kind,
         schema_version: group.schema_version,
@@ -83,7 +83,8 @@ fn unroutable(group: v1::UnroutableJobs) -> UnroutableJobs {
         oldest_wait: wait.unwrap_or_default(),
         workers: WorkerMatch::from_proto(group.workers.unwrap_or_default()),
         slots: group.slots,
-    }
+    };
+    (jobs, group.routing)
 }
 
 impl Client {
@@ -128,6 +129,13 @@ impl Client {
 
     /// Lists the tenant's available jobs that no connected worker accepts. Returns up to 1,000 groups, largest first.
     pub async fn unroutable(&self) -> Result<Vec<UnroutableJobs>> {
+        let groups = self.unroutable_with_routing().await?;
+        Ok(groups.into_iter().map(|(group, _)| group).collect())
+    }
+
+    /// Like [`Client::unroutable`]. Also returns the reason and the remedy for each group whose kind has connected workers that do not
+    /// receive it. A cluster of release 0.3 reports no such problems.
+    pub async fn unroutable_with_routing(&self) -> Result<Vec<(UnroutableJobs, Option<v1::RoutingProblem>)>> {
         let response = self
             .ask(
                 rpc!(JobServiceClient::list_unroutable),

@@ -6,6 +6,7 @@ use crate::event::EventWait;
 use crate::ids::{JobId, Millis, Name, NodeId, SessionId, Timestamp};
 use crate::job::{JobRow, JobState};
 use crate::limit::{LimitLevel, LimitRule};
+use crate::rollout::RolloutKey;
 
 /// Why a live job does not run, as far as the state tells.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +34,51 @@ pub struct Explanation {
     /// When it starts if nothing else happens than what is known now: no job with an earlier turn comes, and workers keep
     /// room. `None`: unknown, or it runs.
     pub expected_start: Option<Timestamp>,
+    /// Why the connected workers for its kind do not receive it.
+    pub routing: Option<RoutingProblem>,
+}
+
+/// Jobs have no worker, although workers for their kind are connected.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RoutingProblem {
+    /// The jobs' kind.
+    pub kind: Name,
+    /// The cause.
+    pub cause: RoutingCause,
+}
+
+/// The cause of a [`RoutingProblem`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RoutingCause {
+    /// The workers for the kind serve other queues only.
+    OtherQueues {
+        /// The jobs' queue.
+        queue: Name,
+        /// The first few queues or patterns that those workers serve.
+        served: Vec<Name>,
+    },
+    /// A rollout excludes the workers that accept the jobs.
+    Rollout {
+        /// The rollout.
+        key: RolloutKey,
+        /// The new build, or the build that was rolled back.
+        build: Name,
+        /// The rule that excludes them.
+        rule: RolloutRule,
+    },
+}
+
+/// The rule by which a rollout excludes workers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RolloutRule {
+    /// Stable jobs do not run on the new build.
+    NoStableWorker,
+    /// The build was rolled back.
+    RolledBack,
+    /// The jobs wait for workers of the new build until this time.
+    AwaitsNewBuild(Timestamp),
+    /// The jobs wait for workers of other builds until this time.
+    AwaitsStableBuild(Timestamp),
 }
 
 /// One thing that keeps a job from starting.
@@ -225,4 +271,15 @@ pub struct WorkerMatch {
     pub most_free: u64,
     /// Workers that meet every requirement, but whose build a rollout excludes. They are not counted in `accept`.
     pub other_build: u64,
+}
+
+/// A job under a rollout that no undrained worker serves. Test runs record these for their checkers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnservedJob {
+    /// The job.
+    pub job: JobId,
+    /// The rollout's wait before a fallback.
+    pub fallback_after: Millis,
+    /// The new build, if the rollout does not let stable jobs fall back to it.
+    pub canary_only: Option<Name>,
 }

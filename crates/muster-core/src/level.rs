@@ -29,13 +29,15 @@ const FOURTH_RELEASE: u32 = 5;
 pub enum Feature {
     /// A job that was lost with its worker becomes a suspect, and is charged for later losses only if it had started.
     Suspects,
+    /// Rollouts ignore draining workers, retry failed canary jobs on the stable build, and can let stable jobs fall back.
+    SafeRollouts,
 }
 
 impl Feature {
     /// The lowest level at which the feature is active.
     pub const fn level(self) -> u32 {
         match self {
-            Self::Suspects => FOURTH_RELEASE,
+            Self::Suspects | Self::SafeRollouts => FOURTH_RELEASE,
         }
     }
 }

@@ -136,7 +136,8 @@ pub use crate::reply::*;
 pub use crate::requests::RequestRow;
 pub use crate::restore::RestoreError;
 pub use crate::rollout::{
-    BUILD_LABEL, BuildResults, RolloutAction, RolloutCommand, RolloutKey, RolloutRow, RolloutSettings, RolloutState,
+    BUILD_LABEL, BuildResults, Departure, RolloutAction, RolloutCommand, RolloutKey, RolloutRow, RolloutSettings,
+    RolloutState,
 };
 pub use crate::row::*;
 pub use crate::schedule::{

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::command::TenantSettings;
 use crate::dead::GroupId;
 use crate::defaults::JobDefaults;
-use crate::explain::WorkerMatch;
+use crate::explain::{RoutingProblem, WorkerMatch};
 use crate::ids::{JobId, LogIndex, Millis, Name, TenantId, Timestamp};
 use crate::job::{JobRow, JobSpec, JobState, Origin};
 use crate::limit::{LimitRule, LimitSelector};
@@ -166,6 +166,8 @@ pub struct UnroutableView {
     pub oldest_available_at: Timestamp,
     /// How far the open sessions match them.
     pub workers: WorkerMatch,
+    /// Why the connected workers for their kind do not receive them.
+    pub routing: Option<RoutingProblem>,
     /// When an attempt of such a job ended last that a worker had fetched; 0: none is known. That worker has no session until it asks again.
     pub fetcher_seen_at: Timestamp,
 }

@@ -18,6 +18,11 @@ pub(crate) struct Session {
 }
 
 impl Session {
+    /// Whether its worker is draining or shutting down. The sessions of a polling worker take no jobs either, but its next call does.
+    pub(crate) fn is_draining(&self) -> bool {
+        self.row.quiet && !self.row.detached
+    }
+
     /// Slots that may yet be granted.
     pub(crate) fn free(&self) -> u64 {
         if self.row.quiet {

@@ -1286,6 +1286,71 @@ pub struct ExplainJobResponse {
     pub gatherer: ::core::option::Option<AttemptHolder>,
     #[prost(message, optional, tag = "10")]
     pub backlog: ::core::option::Option<Backlog>,
+    #[prost(message, optional, tag = "11")]
+    pub routing: ::core::option::Option<RoutingProblem>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RoutingProblem {
+    #[prost(enumeration = "routing_problem::Cause", tag = "1")]
+    pub cause: i32,
+    #[prost(string, tag = "2")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub build: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "4")]
+    pub fallback_at: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(string, tag = "5")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub remedy: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `RoutingProblem`.
+pub mod routing_problem {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Cause {
+        Unspecified = 0,
+        OtherQueues = 1,
+        NoStableWorker = 2,
+        RolledBack = 3,
+        AwaitingFallback = 4,
+    }
+    impl Cause {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "CAUSE_UNSPECIFIED",
+                Self::OtherQueues => "CAUSE_OTHER_QUEUES",
+                Self::NoStableWorker => "CAUSE_NO_STABLE_WORKER",
+                Self::RolledBack => "CAUSE_ROLLED_BACK",
+                Self::AwaitingFallback => "CAUSE_AWAITING_FALLBACK",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "CAUSE_UNSPECIFIED" => Some(Self::Unspecified),
+                "CAUSE_OTHER_QUEUES" => Some(Self::OtherQueues),
+                "CAUSE_NO_STABLE_WORKER" => Some(Self::NoStableWorker),
+                "CAUSE_ROLLED_BACK" => Some(Self::RolledBack),
+                "CAUSE_AWAITING_FALLBACK" => Some(Self::AwaitingFallback),
+                _ => None,
+            }
+        }
+    }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Backlog {
@@ -1563,6 +1628,8 @@ pub struct UnroutableJobs {
     pub workers: ::core::option::Option<WorkerMatch>,
     #[prost(uint32, tag = "8")]
     pub slots: u32,
+    #[prost(message, optional, tag = "9")]
+    pub routing: ::core::option::Option<RoutingProblem>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListJobsRequest {
@@ -7627,6 +7694,8 @@ pub struct SetRolloutRequest {
     pub max_failure_percent: ::core::option::Option<u32>,
     #[prost(uint32, optional, tag = "7")]
     pub min_attempts: ::core::option::Option<u32>,
+    #[prost(bool, optional, tag = "8")]
+    pub stable_fallback: ::core::option::Option<bool>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TenantList {
@@ -7705,6 +7774,10 @@ pub struct Rollout {
     pub builds: ::prost::alloc::vec::Vec<BuildResults>,
     #[prost(string, repeated, tag = "13")]
     pub rejected_builds: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "14")]
+    pub stable_fallback: bool,
+    #[prost(message, repeated, tag = "15")]
+    pub problems: ::prost::alloc::vec::Vec<RoutingProblem>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BuildResults {
@@ -9954,6 +10027,8 @@ pub struct WorkerHello {
     pub slots: u32,
     #[prost(uint32, tag = "8")]
     pub message_bytes_max: u32,
+    #[prost(bool, tag = "9")]
+    pub confirms_starts: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WorkerKind {
@@ -10048,6 +10123,8 @@ pub struct Failed {
     pub not_retryable: bool,
     #[prost(message, optional, tag = "3")]
     pub retry_after: ::core::option::Option<::prost_types::Duration>,
+    #[prost(bool, tag = "4")]
+    pub crashed: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Preempted {}
@@ -10159,6 +10236,10 @@ pub struct LeasedJob {
     pub batch: ::prost::alloc::string::String,
     #[prost(message, optional, boxed, tag = "91")]
     pub event: ::core::option::Option<::prost::alloc::boxed::Box<ReceivedEvent>>,
+    #[prost(bool, tag = "92")]
+    pub suspect: bool,
+    #[prost(enumeration = "Isolation", tag = "93")]
+    pub isolation: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportAck {
@@ -10283,6 +10364,8 @@ pub struct FetchJobsRequest {
     pub lease_for: ::core::option::Option<::prost_types::Duration>,
     #[prost(string, tag = "7")]
     pub name: ::prost::alloc::string::String,
+    #[prost(bool, tag = "8")]
+    pub confirms_starts: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FetchJobsResponse {
@@ -10310,6 +10393,18 @@ pub struct KeepStepRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeepStepResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConfirmStartRequest {
+    #[prost(string, tag = "1")]
+    pub job_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub fence: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConfirmStartResponse {
+    #[prost(message, optional, tag = "1")]
+    pub time_left: ::core::option::Option<::prost_types::Duration>,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListWorkersRequest {
     #[prost(enumeration = "Consistency", tag = "1")]
@@ -10365,6 +10460,35 @@ pub struct DrainWorkerRequest {
 pub struct DrainWorkerResponse {
     #[prost(uint32, tag = "1")]
     pub running: u32,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Isolation {
+    Unspecified = 0,
+    Process = 1,
+    Worker = 2,
+}
+impl Isolation {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ISOLATION_UNSPECIFIED",
+            Self::Process => "ISOLATION_PROCESS",
+            Self::Worker => "ISOLATION_WORKER",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ISOLATION_UNSPECIFIED" => Some(Self::Unspecified),
+            "ISOLATION_PROCESS" => Some(Self::Process),
+            "ISOLATION_WORKER" => Some(Self::Worker),
+            _ => None,
+        }
+    }
 }
 /// Generated client implementations.
 pub mod worker_service_client {
@@ -10564,6 +10688,30 @@ pub mod worker_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("muster.v1.WorkerService", "KeepStep"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn confirm_start(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ConfirmStartRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ConfirmStartResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.WorkerService/ConfirmStart",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.WorkerService", "ConfirmStart"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn list_workers(

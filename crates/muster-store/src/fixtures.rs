@@ -172,6 +172,20 @@ fn the_encoding_of_suspects_is_stable() {
     });
 }
 
+#[test]
+fn the_encoding_of_rollout_fallbacks_is_stable() {
+    let (row, batch) = operations_samples::rollout_with_fallback();
+    check("row-rollout-fallback-2", &row, &encode_row(&row).unwrap(), |bytes| {
+        decode_row(bytes).unwrap()
+    });
+    check(
+        "batch-rollout-fallback-2",
+        &batch,
+        &encode_batch(&batch).unwrap(),
+        |bytes| decode_batch(bytes).unwrap(),
+    );
+}
+
 /// What release 0.1 stored means what it meant. Fields that were added since are zero there and take no room, so the bytes that this program
 /// would write for the same value never change, and their hashes stand in a file.
 #[test]

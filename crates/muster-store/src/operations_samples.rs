@@ -139,6 +139,10 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
             failed: 2,
             run: histogram(),
         }],
+        stable_fallback: false,
+        retries_on_stable: false,
+        departures: Vec::new(),
+        rollback_index: 0,
     };
     let pause = PauseRow {
         tenant: TENANT,
@@ -206,6 +210,7 @@ pub(crate) fn batch() -> CommandBatch {
         fallback_after: Some(60_000),
         max_failure_percent: Some(5),
         min_attempts: Some(20),
+        stable_fallback: None,
     };
     let rollouts = [
         RolloutAction::Set(settings),
@@ -256,4 +261,35 @@ pub(crate) fn batch() -> CommandBatch {
         commands,
         memory: None,
     }
+}
+
+/// A rollout and a command with the fields that release 0.4 added.
+pub(crate) fn rollout_with_fallback() -> (Row, CommandBatch) {
+    let Some((_, Row::Rollout(rollout))) = rows().into_iter().find(|(name, _)| *name == "row-rollout") else {
+        panic!("the samples contain a rollout");
+    };
+    let departures = [None, Some(samples::session().class)].map(|class| muster_core::Departure { class, at: NOW });
+    let command = RolloutCommand {
+        tenant: None,
+        level: rollout.level,
+        name: rollout.name.clone(),
+        action: RolloutAction::Set(RolloutSettings {
+            stable_fallback: Some(true),
+            ..RolloutSettings::default()
+        }),
+    };
+    let row = Row::Rollout(RolloutRow {
+        stable_fallback: true,
+        retries_on_stable: true,
+        departures: departures.into(),
+        rollback_index: 71,
+        ..rollout
+    });
+    (
+        row,
+        CommandBatch {
+            commands: vec![command.into()],
+            ..batch()
+        },
+    )
 }

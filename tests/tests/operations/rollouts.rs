@@ -1,5 +1,7 @@
 //! Rollouts with polling workers.
 
+use muster_tests::{Ran, muster};
+
 use super::*;
 
 const SET: &str = "RolloutService/SetRollout";
@@ -63,4 +65,110 @@ async fn a_failing_canary_is_rolled_back_and_its_successor_is_promoted() {
         .await;
     assert!(node.fetch("mail", "v1").await.is_empty());
     assert_eq!(node.fetch("mail", "v3").await.len(), 5);
+}
+
+impl Node {
+    async fn muster(&self, line: &str) -> Ran {
+        let arguments: Vec<_> = line.split(' ').collect();
+        muster(&arguments, &[("MUSTER_ADDRESS", &self.0)]).await.good()
+    }
+}
+
+#[track_caller]
+fn assert_contains(text: &str, words: &[&str]) {
+    assert!(
+        words.iter().all(|word| text.contains(word)),
+        "{words:?} are missing from: {text}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pipeline_that_runs_again_strands_no_jobs() {
+    let (_server, node) = start().await;
+    node.fetch("mail", "v2").await;
+    node.muster("rollout start --kind mail --build v2 --percent 10").await;
+    assert_eq!(node.muster("rollout promote --kind mail").await.stderr, "");
+    let again = node.muster("rollout start --kind mail --build v2 --percent 10").await;
+    node.enqueue(mails(100)).await;
+    assert_eq!(node.fetch("mail", "v2").await.len(), 100);
+    assert_contains(&again.stderr, &["already promoted"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stranded_jobs_are_reported_with_a_remedy_that_works() {
+    let (server, node) = start().await;
+    node.fetch("mail", "v2").await;
+    let started = node
+        .muster("rollout start --queue default --build v2 --fallback-after 5s")
+        .await;
+    let remedy = "rollout set --queue default --stable-fallback";
+    assert_contains(
+        &started.stderr,
+        &["warning", "only the new build v2 can run mail", remedy],
+    );
+    let id = node.enqueue(mails(1)).await.remove(0);
+    assert_contains(
+        &node.muster(&format!("job explain {id}")).await.stdout,
+        &["only the new build v2", remedy],
+    );
+    assert_contains(&node.muster("job unroutable").await.stderr, &[remedy]);
+
+    assert_eq!(node.muster(remedy).await.stderr, "");
+    let explained = node.muster(&format!("job explain {id} --stale -o json")).await.stdout;
+    assert_contains(&explained, &["other_build", "awaiting_fallback", "2030-01-01T00:00:05"]);
+    assert!(node.fetch("mail", "v2").await.is_empty());
+    advance(&server, 5 * SECOND).await;
+    assert_eq!(node.fetch("mail", "v2").await.len(), 1);
+
+    let remedy = "rollout delete --queue default";
+    assert_contains(
+        &node.muster("rollout rollback --queue default").await.stderr,
+        &["warning", "v2, which was rolled back", remedy],
+    );
+    assert_contains(&node.muster("rollout list").await.stderr, &[remedy]);
+    node.enqueue(mails(1)).await;
+    advance(&server, 5 * SECOND).await;
+    assert!(node.fetch("mail", "v2").await.is_empty());
+    node.muster(remedy).await;
+    assert_eq!(node.fetch("mail", "v2").await.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_job_survives_a_broken_canary() {
+    let (_server, node) = start().await;
+    node.fetch("mail", "v1").await;
+    node.fetch("mail", "v2").await;
+    node.muster("rollout start --kind mail --build v2 --percent 100").await;
+    node.enqueue(mails(1)).await;
+    node.finish(&node.fetch("mail", "v2").await[0], Some("Bug")).await;
+    assert!(node.fetch("mail", "v2").await.is_empty());
+    assert_eq!(node.run("mail", None).await.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_mistyped_queue_is_not_blamed_on_a_missing_handler() {
+    let (_server, node) = start().await;
+    node.fetch("other", "v1").await;
+    let fetch = json!({ "queues": ["checks"], "kinds": [{ "kind": "ping" }], "wait": "0s" });
+    node.call("WorkerService/FetchJobs", fetch).await;
+    let ids = node
+        .enqueue(["ping", "pong"].map(|kind| json!({ "kind": kind, "queue": "chekcs" })))
+        .await;
+    let explained = node.muster(&format!("job explain {}", ids[0])).await.stdout;
+    assert_contains(
+        &explained,
+        &[
+            "the workers for ping do not serve the queue chekcs",
+            "they serve: checks",
+        ],
+    );
+    let explained = node.muster(&format!("job explain {}", ids[1])).await.stdout;
+    assert_contains(&explained, &["a worker that accepts kind pong"]);
+    let groups = node.muster("job unroutable").await.stdout;
+    let unmet: Vec<_> = groups
+        .lines()
+        .skip(1)
+        .filter_map(|line| line.split_whitespace().last())
+        .collect();
+    assert_eq!(unmet, ["queue", "kind"]);
 }

@@ -5,6 +5,7 @@ pub(crate) mod attempts;
 pub(crate) mod events;
 pub(crate) mod groups;
 pub(crate) mod options;
+pub(crate) mod routing;
 pub(crate) mod stats;
 
 use std::collections::HashMap;
@@ -464,7 +465,7 @@ pub(crate) fn worker_match(workers: &WorkerMatch) -> v1::WorkerMatch {
 }
 
 /// Jobs that no session accepts, at replicated time `now`.
-pub(crate) fn unroutable(view: &UnroutableView, now: Timestamp) -> v1::UnroutableJobs {
+pub(crate) fn unroutable(view: &UnroutableView, now: Timestamp, time: TimeOfDay) -> v1::UnroutableJobs {
     v1::UnroutableJobs {
         queue: view.what.queue.to_string(),
         kind: view.what.kind.to_string(),
@@ -474,6 +475,7 @@ pub(crate) fn unroutable(view: &UnroutableView, now: Timestamp) -> v1::Unroutabl
         oldest_wait: Some(millis(now.saturating_sub(view.oldest_available_at))),
         workers: Some(worker_match(&view.workers)),
         slots: view.what.slots,
+        routing: view.routing.as_ref().map(|problem| routing::problem(problem, time)),
     }
 }
 

@@ -76,13 +76,16 @@ impl Api {
         let tenant = self.tenant_of_read(&caller.tenant)?;
         let now = self.raft().read(|core| core.meta().now);
         let (mut groups, all) = self.unroutable_groups(tenant, caller.deadline).await?;
-        let clock = self.raft().clock();
+        let (clock, time) = (self.raft().clock(), self.time_of_day());
         groups.retain(|group| clock.saturating_sub(group.fetcher_seen_at) >= BETWEEN_FETCHES);
         groups.sort_by(|a, b| (b.jobs, &a.what).cmp(&(a.jobs, &b.what)));
         let more = !all || groups.len() > UNROUTABLE_GROUPS_MAX;
         groups.truncate(UNROUTABLE_GROUPS_MAX);
         Ok(v1::ListUnroutableResponse {
-            groups: groups.iter().map(|group| convert::unroutable(group, now)).collect(),
+            groups: groups
+                .iter()
+                .map(|group| convert::unroutable(group, now, time))
+                .collect(),
             more,
             freshness: read.freshness(),
         })

@@ -2,7 +2,7 @@
 
 use muster_core::ranges::{ROLLOUT_FALLBACK, ROLLOUT_TENANTS_MAX};
 use muster_core::{
-    ALL_TENANTS, Core, LimitLevel, Name, Right, RolloutAction, RolloutCommand, RolloutRow, RolloutSettings,
+    ALL_TENANTS, Core, Feature, LimitLevel, Name, Right, RolloutAction, RolloutCommand, RolloutRow, RolloutSettings,
     RolloutState,
 };
 use muster_proto::v1;
@@ -33,6 +33,14 @@ impl Api {
                 0,
             )
         };
+        if request.stable_fallback == Some(true) {
+            self.require_feature(Feature::SafeRollouts, "stable_fallback", caller.deadline)
+                .await?;
+        } else if request.stable_fallback.is_some() {
+            // A node that has not applied the upgrade yet would otherwise drop the field below.
+            self.linearize(caller.deadline).await?;
+        }
+        let is_upgraded = self.raft().read(|core| core.has(Feature::SafeRollouts));
         let settings = RolloutSettings {
             build: Some(validate::text("build", &request.build, BUILD_BYTES_MAX)?).filter(|build| !build.is_empty()),
             percent: request.percent,
@@ -40,6 +48,7 @@ impl Api {
             fallback_after: request.fallback_after.as_ref().map(fallback).transpose()?,
             max_failure_percent: request.max_failure_percent,
             min_attempts: request.min_attempts,
+            stable_fallback: request.stable_fallback.filter(|_| is_upgraded),
         };
         let rollout = self
             .change_rollout(caller, request.target, RolloutAction::Set(settings))
@@ -114,7 +123,7 @@ impl Api {
         }
         Ok(self.raft().read(|core| {
             let row = core.rollouts(owner).find(|row| row.level == level && row.name == name);
-            row.map(|row| described(core, row))
+            row.map(|row| described(core, row, true))
         }))
     }
 
@@ -129,9 +138,10 @@ impl Api {
         let rollouts = self.raft().read(|core| {
             let rows = core.rollouts(tenant).chain(core.rollouts(ALL_TENANTS));
             let shown = rows.map(|row| {
-                let mut rollout = described(core, row);
+                let mut rollout = described(core, row, false);
                 if row.tenant == ALL_TENANTS && !sees_all {
                     rollout.builds.clear();
+                    rollout.problems.clear();
                     rollout.tenants.retain(|name| **name == *caller.tenant);
                 }
                 rollout
@@ -164,7 +174,8 @@ fn tenant_names(list: &v1::TenantList) -> Result<Vec<Name>, Violation> {
     list.names.iter().map(|name| validate::name("tenants", name)).collect()
 }
 
-fn described(core: &Core, row: &RolloutRow) -> v1::Rollout {
+/// `with_backlog` also searches the available jobs for problems, which examines every lane.
+fn described(core: &Core, row: &RolloutRow, with_backlog: bool) -> v1::Rollout {
     let (key, time) = (
         (row.tenant, row.level, row.name.clone()),
         TimeOfDay(core.clock_offset()),
@@ -185,6 +196,7 @@ fn described(core: &Core, row: &RolloutRow) -> v1::Rollout {
         failure_rate: failure_rate(results.failed, results.succeeded),
         run: percentiles(&results.run),
     });
+    let problems = core.rollout_problems(row, with_backlog);
     let state = match row.state {
         RolloutState::Active => v1::RolloutState::Active,
         RolloutState::Promoted => v1::RolloutState::Promoted,
@@ -208,5 +220,10 @@ fn described(core: &Core, row: &RolloutRow) -> v1::Rollout {
         automatic: row.automatic,
         builds: builds.collect(),
         rejected_builds: texts(&row.rejected),
+        stable_fallback: row.stable_fallback,
+        problems: problems
+            .iter()
+            .map(|problem| convert::routing::problem(problem, time))
+            .collect(),
     }
 }

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
-use muster_client::proto::{self, RolloutTarget, SetRolloutRequest};
+use muster_client::proto::{self, Rollout, RolloutState, RolloutTarget, SetRolloutRequest};
 use serde_json::{Value, json};
 
 use crate::commands::Run;
 use crate::failure::Failure;
 use crate::input::parse;
 use crate::output::message;
-use crate::views::rollouts;
+use crate::views::{rollouts, routing};
 
 /// Subcommands for rollouts.
 #[derive(Debug, Subcommand)]
@@ -67,9 +67,12 @@ pub struct Settings {
     /// Send all jobs of this tenant to the new build; can be repeated, and replaces the previous list
     #[arg(long, value_name = "TENANT", requires = "all_tenants")]
     for_tenant: Vec<String>,
-    /// How long the new build's jobs wait after its workers disconnect, before other builds run them; initially 1m
+    /// How long jobs wait after the workers of their build disconnect or start to drain, before they fall back; initially 1m
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     fallback_after: Option<Duration>,
+    /// Let stable jobs fall back to the new build when no other build can run them; initially false
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    stable_fallback: Option<bool>,
     /// Roll back when more than this percentage of the new build's attempts have failed; initially 0, which disables this
     #[arg(long, value_name = "PERCENT", allow_negative_numbers = true, value_parser = parse::percent)]
     max_failure_percent: Option<u32>,
@@ -98,6 +101,7 @@ impl Settings {
             fallback_after: self.fallback_after.map(message::duration),
             max_failure_percent: self.max_failure_percent,
             min_attempts: self.min_attempts,
+            stable_fallback: self.stable_fallback,
         }
     }
 }
@@ -106,17 +110,8 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     let client = &run.client;
     let failed = |verb: &'static str| move |error| Failure::repeatable(format!("{verb} the rollout"), error);
     let rollout = match verb {
-        Verb::Start { build, settings } => {
-            client
-                .set_rollout(settings.into_request(build))
-                .await
-                .map_err(failed("start"))?
-                .rollout
-        }
-        Verb::Set { build, settings } => {
-            let request = settings.into_request(build.unwrap_or_default());
-            client.set_rollout(request).await.map_err(failed("change"))?.rollout
-        }
+        Verb::Start { build, settings } => set(run, "start", settings.into_request(build)).await?,
+        Verb::Set { build, settings } => set(run, "change", settings.into_request(build.unwrap_or_default())).await?,
         Verb::Promote(target) => {
             let request = proto::PromoteRolloutRequest {
                 target: Some(target.into()),
@@ -159,11 +154,45 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 &rollouts::HEADINGS,
                 rows,
             );
+            for rollout in &found {
+                warn(run, rollout);
+            }
             return Ok(());
         }
     };
     let rollout = rollout.unwrap_or_default();
     run.output
         .rows(rollouts::json(&rollout), &rollouts::HEADINGS, rollouts::rows(&rollout));
+    warn(run, &rollout);
     Ok(())
+}
+
+async fn set(run: &Run, verb: &str, request: SetRolloutRequest) -> Result<Option<Rollout>, Failure> {
+    let (action, wants_fallback) = (format!("{verb} the rollout"), request.stable_fallback());
+    let response = run.client.set_rollout(request).await;
+    let rollout = response.map_err(|error| Failure::repeatable(&action, error))?.rollout;
+    match &rollout {
+        Some(rollout) if rollout.state() == RolloutState::Promoted => {
+            let note = format!(
+                "the build {} is already promoted and continues to receive all jobs",
+                rollout.build
+            );
+            run.output.remark(&note);
+        }
+        Some(rollout) if wants_fallback && !rollout.stable_fallback && rollout.state() == RolloutState::Active => {
+            let message = "the cluster applied the other settings but ignored it; install release 0.4 on all nodes and run `muster cluster upgrade`";
+            return Err(Failure::undone("turn on --stable-fallback", message));
+        }
+        _ => {}
+    }
+    Ok(rollout)
+}
+
+fn warn(run: &Run, rollout: &Rollout) {
+    for problem in &rollout.problems {
+        run.output.remark(&format!(
+            "warning: jobs will wait indefinitely: {}",
+            routing::line(problem)
+        ));
+    }
 }

@@ -1,5 +1,6 @@
 //! Finds the problems that need an operator's attention.
 
+use muster_client::proto::RoutingProblem;
 use muster_client::{ClusterStatus, DeadGroup, KindInfo, QueueInfo, TenantInfo, UnroutableJobs};
 
 use crate::output::human;
@@ -90,15 +91,16 @@ pub(super) fn of_dead(groups: &[DeadGroup]) -> impl Iterator<Item = Trouble> {
     })
 }
 
-pub(super) fn of_unroutable(groups: &[UnroutableJobs]) -> impl Iterator<Item = Trouble> {
-    groups.iter().map(|group| {
+pub(super) fn of_unroutable(groups: &[(UnroutableJobs, Option<RoutingProblem>)]) -> impl Iterator<Item = Trouble> {
+    groups.iter().map(|(group, problem)| {
         let (jobs, waited) = (human::count(group.jobs), human::duration(group.oldest_wait));
-        let lacks = match explain::lacking(&group.workers) {
-            "connection" => "is connected".to_owned(),
-            other => format!("matches the required {other}"),
+        let reason = match (problem, explain::lacking(&group.workers)) {
+            (Some(problem), _) => problem.reason.clone(),
+            (None, "connection") => "no worker is connected".to_owned(),
+            (None, other) => format!("no worker matches the required {other}"),
         };
         let text = format!(
-            "{jobs} {} job(s) in {} waiting for up to {waited}: no worker {lacks}",
+            "{jobs} {} job(s) in {} waiting for up to {waited}: {reason}",
             group.kind, group.queue
         );
         trouble(true, "no worker", text)

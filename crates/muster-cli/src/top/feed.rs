@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use muster_client::proto::RoutingProblem;
 use muster_client::{
     Client, ClusterStatus, DeadGroup, Error, JobId, JobInfo, JobState, KindInfo, ListJobs, QueueInfo, Stats,
     TenantInfo, UnroutableJobs, WorkerInfo,
@@ -66,7 +67,7 @@ pub(super) struct Live {
 pub(super) struct Troubles {
     pub(super) tenant: String,
     pub(super) dead: Got<Vec<DeadGroup>>,
-    pub(super) unroutable: Got<Vec<UnroutableJobs>>,
+    pub(super) unroutable: Got<Vec<(UnroutableJobs, Option<RoutingProblem>)>>,
     pub(super) kinds: Got<Vec<KindInfo>>,
 }
 
@@ -157,7 +158,8 @@ pub(super) async fn live(wanted: FeedQuery) -> (Update, bool) {
 
 pub(super) async fn troubles(wanted: FeedQuery) -> (Update, bool) {
     let client = wanted.client;
-    let (dead, unroutable, kinds) = tokio::join!(client.dead_groups(), client.unroutable(), client.kinds());
+    let (dead, unroutable, kinds) =
+        tokio::join!(client.dead_groups(), client.unroutable_with_routing(), client.kinds());
     let answered = dead.is_ok();
     let troubles = Troubles {
         tenant: client.tenant().to_owned(),

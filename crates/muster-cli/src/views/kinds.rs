@@ -1,5 +1,7 @@
 //! Formats kinds and unroutable jobs as text and JSON.
 
+use muster_client::proto::RoutingProblem;
+use muster_client::proto::routing_problem::Cause;
 use muster_client::{KindInfo, UnroutableJobs};
 use serde_json::{Value, json};
 
@@ -47,7 +49,7 @@ pub(crate) const UNROUTABLE: [&str; 8] = [
     "UNMET REQUIREMENT",
 ];
 
-pub(crate) fn unroutable_row(group: &UnroutableJobs) -> Vec<String> {
+pub(crate) fn unroutable_row((group, problem): &(UnroutableJobs, Option<RoutingProblem>)) -> Vec<String> {
     vec![
         group.queue.clone(),
         group.kind.clone(),
@@ -56,15 +58,21 @@ pub(crate) fn unroutable_row(group: &UnroutableJobs) -> Vec<String> {
         group.slots.to_string(),
         human::count(group.jobs),
         human::duration(group.oldest_wait),
-        match explain::lacking(&group.workers) {
-            // Every worker has one slot, so only a rollout can have excluded the remaining workers.
-            "slots" if group.slots <= 1 => "build".to_owned(),
-            lacking => lacking.to_owned(),
-        },
+        match (
+            problem.as_ref().map(RoutingProblem::cause),
+            explain::lacking(&group.workers),
+        ) {
+            (Some(Cause::OtherQueues), _) => "queue",
+            (Some(_), _) => "build",
+            // Release 0.3 reports no problem. Every worker has one slot, so only a rollout can have excluded the remaining workers.
+            (None, "slots") if group.slots <= 1 => "build",
+            (None, lacking) => lacking,
+        }
+        .to_owned(),
     ]
 }
 
-pub(crate) fn unroutable_json(group: &UnroutableJobs) -> Value {
+pub(crate) fn unroutable_json((group, problem): &(UnroutableJobs, Option<RoutingProblem>)) -> Value {
     json!({
         "queue": group.queue,
         "kind": group.kind,
@@ -74,6 +82,7 @@ pub(crate) fn unroutable_json(group: &UnroutableJobs) -> Value {
         "jobs": group.jobs,
         "oldest_wait_ms": millis(group.oldest_wait),
         "workers": explain::workers_json(&group.workers),
+        "routing": problem.as_ref().map(super::routing::json),
     })
 }
 
@@ -126,6 +135,7 @@ mod tests {
             },
             slots: 4,
         };
+        let group = (group, None);
         assert_eq!(
             unroutable_row(&group).join(" | "),
             "media | video | 2 | gpu=a100 | 4 | 3 | 1m30s | kind"

@@ -9,6 +9,7 @@ pub(crate) mod kinds;
 pub(crate) mod limits;
 pub(crate) mod queues;
 pub(crate) mod rollouts;
+pub(crate) mod routing;
 pub(crate) mod schedules;
 pub(crate) mod stats;
 pub(crate) mod stats_groups;

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use crate::output::human::{count, shorten};
 use crate::output::message::{instant, millis, optional, percent, percentiles, percentiles_json};
+use crate::views::routing;
 
 pub(crate) const HEADINGS: [&str; 9] = [
     "ROLLOUT",
@@ -93,6 +94,8 @@ pub(crate) fn json(rollout: &Rollout) -> Value {
         "automatic": rollout.automatic,
         "builds": rollout.builds.iter().map(build).collect::<Value>(),
         "rejected_builds": rollout.rejected_builds,
+        "stable_fallback": rollout.stable_fallback,
+        "problems": rollout.problems.iter().map(routing::json).collect::<Value>(),
     })
 }
 

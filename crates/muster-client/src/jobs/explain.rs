@@ -399,10 +399,20 @@ fn session(holder: v1::AttemptHolder) -> AttemptHolder {
 impl Client {
     /// Explains why a job is not running, and estimates its start time if possible.
     pub async fn explain(&self, id: JobId) -> Result<JobExplanation> {
+        Ok(self.explain_with_routing(id).await?.0)
+    }
+
+    /// Like [`Client::explain`]. Also returns the reason and the remedy if workers for the job's kind are connected but do not
+    /// receive it. A cluster of release 0.3 reports no such problem.
+    pub async fn explain_with_routing(&self, id: JobId) -> Result<(JobExplanation, Option<v1::RoutingProblem>)> {
         Ok(self.read_explanation(id, Consistency::Linearizable).await?.0)
     }
 
-    pub(crate) async fn read_explanation(&self, id: JobId, consistency: Consistency) -> Result<Answer<JobExplanation>> {
+    pub(crate) async fn read_explanation(
+        &self,
+        id: JobId,
+        consistency: Consistency,
+    ) -> Result<Answer<(JobExplanation, Option<v1::RoutingProblem>)>> {
         let message = v1::ExplainJobRequest {
             id: id.to_string(),
             consistency: consistency.to_proto(),
@@ -410,8 +420,8 @@ impl Client {
         let mut response = self
             .read(consistency, rpc!(JobServiceClient::explain_job), message)
             .await?;
-        let freshness = response.freshness.take();
+        let (freshness, routing) = (response.freshness.take(), response.routing.take());
         let job = self.found(response.job.take())?;
-        Ok((explanation(job, response), freshness))
+        Ok(((explanation(job, response), routing), freshness))
     }
 }

@@ -110,6 +110,12 @@ impl StaleReads<'_> {
 
     /// Explains why a job is not running, based on the node's local state.
     pub async fn explain(&self, id: JobId) -> Result<Stale<JobExplanation>> {
+        let ((explained, _), freshness) = self.client.read_explanation(id, Consistency::Stale).await?;
+        Ok(Stale::new((explained, freshness)))
+    }
+
+    /// Like [`Client::explain_with_routing`], based on the node's local state.
+    pub async fn explain_with_routing(&self, id: JobId) -> Result<Stale<(JobExplanation, Option<v1::RoutingProblem>)>> {
         let explained = self.client.read_explanation(id, Consistency::Stale).await;
         explained.map(Stale::new)
     }

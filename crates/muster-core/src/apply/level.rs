@@ -63,6 +63,9 @@ impl Core {
             self.meta.hash = 0;
         }
         self.meta.level = level;
+        if current < Feature::SafeRollouts.level() && self.has(Feature::SafeRollouts) {
+            self.upgrade_rollouts();
+        }
         self.effects.note(Effect::LevelSet, u64::from(level), 0);
         Ok(Reply::Done)
     }

@@ -1,50 +1,109 @@
 //! Applies rollouts to lanes: which worker classes serve a lane, and which lane a canary job is in.
 
+use std::sync::Arc;
+
 use smallvec::SmallVec;
 
 use super::lane::Lane;
 use super::route::matches;
 use crate::command::WorkerClass;
 use crate::core::Core;
-use crate::ids::{LogIndex, Name};
+use crate::ids::{LogIndex, Timestamp};
 use crate::job::JobState;
+use crate::level::Feature;
 use crate::limit::LimitLevel;
-use crate::rollout::RolloutKey;
+use crate::rollout::{RolloutKey, RolloutRow, Side};
 use crate::stats::ALL_TENANTS;
+
+type Classes = SmallVec<[u32; 4]>;
 
 impl Core {
     /// The classes that should serve a lane. The result depends only on stored state, so a restored core computes the same.
-    pub(super) fn classes_for(&self, lane: &Lane) -> SmallVec<[u32; 4]> {
+    pub(super) fn classes_for(&self, lane: &Lane) -> Classes {
+        let Some(rollout) = self.rollout_of(lane) else {
+            return self.matching_classes(lane).collect();
+        };
         let classes = &self.dispatch.classes;
-        let (tenant, route) = (
-            &self.tenants[lane.tenant as usize].row,
-            self.dispatch.routes.get(lane.route),
-        );
-        let matching = route
-            .classes
-            .iter()
-            .copied()
-            .filter(|class| classes[*class].accepts(&tenant.name));
-        let Some(rollout) = lane.rollout.as_ref().and_then(|key| self.rollouts.rows.get(key)) else {
-            return matching.collect();
-        };
-        let build = |class: &u32| classes[*class].what.build();
-        let is_excluded = |build: &Name| {
-            let mut covering = self.rollouts.covering(tenant.id, &route.key.queue, &route.key.kind);
-            *build != rollout.build && covering.any(|row| row.excludes(build))
-        };
-        let (new, mut others): (SmallVec<_>, SmallVec<[u32; 4]>) = matching
-            .filter(|class| !build(class).is_some_and(is_excluded))
-            .partition(|class| build(class) == Some(&rollout.build));
-        let is_awaited = |class: &WorkerClass| class.accepts(&tenant.name) && matches(class, &route.key);
-        if rollout.sends_to_new_build(lane.canary) && (!new.is_empty() || rollout.awaited.iter().any(is_awaited)) {
-            return new;
+        let candidates: Classes = self.rollout_candidates(lane).collect();
+        if candidates.is_empty() {
+            // Any matching workers are draining, so the lane waits as it would without a rollout.
+            return self.matching_classes(lane).collect();
         }
-        let is_stable = |class: &u32| rollout.stable.is_some() && build(class) == rollout.stable.as_ref();
-        if others.iter().any(is_stable) {
-            others.retain(|class| is_stable(class));
+        let (new, mut stable): (Classes, Classes) = candidates
+            .into_iter()
+            .filter(|class| self.rolled_back_by(lane, rollout, &classes[*class].what).is_none())
+            .partition(|class| rollout.side_of_class(&classes[*class].what) == Side::New);
+        let is_promoted =
+            |class: &u32| rollout.stable.is_some() && classes[*class].what.build() == rollout.stable.as_ref();
+        if stable.iter().any(is_promoted) {
+            stable.retain(|class| is_promoted(class));
         }
-        others
+        let (own, other) = match rollout.side_of_mark(lane.canary) {
+            Side::New => (new, stable),
+            Side::Stable => (stable, new),
+        };
+        let falls_back =
+            own.is_empty() && rollout.permits_fallback(lane.canary) && self.fallback_time(lane, rollout).is_none();
+        if falls_back { other } else { own }
+    }
+
+    /// The classes that accept a lane's jobs, regardless of their build.
+    fn matching_classes(&self, lane: &Lane) -> impl Iterator<Item = u32> {
+        let tenant = &self.tenants[lane.tenant as usize].row.name;
+        let of_route = self.dispatch.routes.get(lane.route).classes.iter().copied();
+        of_route.filter(|class| self.dispatch.classes[*class].accepts(tenant))
+    }
+
+    /// The classes among which a lane's rollout chooses.
+    pub(crate) fn rollout_candidates(&self, lane: &Lane) -> impl Iterator<Item = u32> {
+        let counts_draining = !self.has(Feature::SafeRollouts);
+        self.matching_classes(lane)
+            .filter(move |class| counts_draining || !self.dispatch.classes[*class].is_draining())
+    }
+
+    pub(crate) fn rollout_of(&self, lane: &Lane) -> Option<&RolloutRow> {
+        self.rollouts.rows.get(lane.rollout.as_ref()?)
+    }
+
+    /// The rollout that excludes these workers from a lane, given the lane's own `rollout`. Starting a rollout overrides the earlier
+    /// rollbacks of its build, but not the later ones.
+    pub(crate) fn rolled_back_by(&self, lane: &Lane, rollout: &RolloutRow, class: &WorkerClass) -> Option<&RolloutRow> {
+        let (build, route) = (class.build()?, &self.dispatch.routes.get(lane.route).key);
+        let tenant = self.tenants[lane.tenant as usize].row.id;
+        let is_overridden =
+            |row: &RolloutRow| *build == rollout.build && row.rollback_index < rollout.id && !rollout.excludes(build);
+        let mut covering = self.rollouts.covering(tenant, &route.queue, &route.kind);
+        covering.find(|row| row.excludes(build) && !is_overridden(row))
+    }
+
+    /// The time until which a lane waits for departed workers of its own side; `None` if it waits for none.
+    pub(crate) fn fallback_time(&self, lane: &Lane, rollout: &RolloutRow) -> Option<Timestamp> {
+        let tenant = &self.tenants[lane.tenant as usize].row.name;
+        let route = &self.dispatch.routes.get(lane.route).key;
+        rollout.awaits(rollout.side_of_mark(lane.canary), |class| {
+            class.accepts(tenant) && matches(class, route) && self.rolled_back_by(lane, rollout, class).is_none()
+        })
+    }
+
+    /// The lanes to which a rollout applies.
+    pub(crate) fn lanes_in_rollouts(&self) -> Vec<u32> {
+        if self.rollouts.is_empty() {
+            return Vec::new();
+        }
+        let lanes = self.dispatch.lanes.iter().filter(|(_, lane)| lane.rollout.is_some());
+        lanes.map(|(number, _)| number).collect()
+    }
+
+    /// Updates the rollouts after a class has lost its last undrained worker, or has gained one again.
+    pub(super) fn follow_draining(&mut self, number: u32, was_draining: bool) {
+        let class = &self.dispatch.classes[number];
+        if class.is_draining() == was_draining || self.rollouts.is_empty() || !self.has(Feature::SafeRollouts) {
+            return;
+        }
+        if !was_draining {
+            self.record_departure(&Arc::clone(&class.what));
+        }
+        self.match_classes(&self.lanes_in_rollouts());
     }
 
     /// The rollout that applies to a lane.
@@ -73,7 +132,7 @@ impl Core {
     }
 
     /// Gives each of these lanes the classes that should serve it.
-    pub(super) fn match_classes(&mut self, lanes: &[u32]) {
+    pub(crate) fn match_classes(&mut self, lanes: &[u32]) {
         let mut leaving = Vec::new();
         for number in lanes {
             let current = self.dispatch.lanes[*number].classes.clone();
@@ -104,10 +163,7 @@ impl Core {
                 continue;
             };
             let lane = &self.dispatch.lanes[job.lane];
-            let rollout = lane.rollout.as_ref().and_then(|key| self.rollouts.rows.get(key));
-            let mark = rollout
-                .filter(|rollout| rollout.selects(&job.spec))
-                .map_or(0, |rollout| rollout.id);
+            let mark = self.rollout_of(lane).map_or(0, |rollout| rollout.mark(job));
             if mark != lane.canary {
                 self.move_to_marked_lane(number, mark);
             }

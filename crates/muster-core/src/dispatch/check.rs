@@ -139,6 +139,12 @@ impl Core {
             )?;
             let sessions = || self.sessions.iter().filter(|(_, session)| session.class == number);
             same("sessions of a class", class.sessions as usize, sessions().count())?;
+            let draining = sessions().filter(|(_, session)| session.is_draining());
+            same(
+                "draining sessions of a class",
+                class.draining as usize,
+                draining.count(),
+            )?;
             let ready: BTreeSet<_> = sessions().filter_map(|(at, session)| session.ready(at)).collect();
             same("ready sessions", &class.ready, &ready)?;
             let mut heads: BTreeMap<u32, BTreeMap<(u32, u32), BTreeSet<_>>> = BTreeMap::new();

@@ -25,6 +25,8 @@ pub(crate) struct Class {
     pub(crate) sessions: u32,
     /// How many of them are detached.
     pub(super) detached: u32,
+    /// The number of sessions that are draining.
+    pub(super) draining: u32,
     /// The detached ones by worker name. A polling worker has one for each fetch, and its poller.
     pub(super) polling: BTreeMap<Name, u32>,
     /// By the slots that a job takes, ascending. That for one slot is always there, others while lanes stand on them.
@@ -76,6 +78,7 @@ impl Class {
             fleet,
             sessions: 0,
             detached: 0,
+            draining: 0,
             polling: BTreeMap::new(),
             shelves: vec![WidthGroup::new(1)],
             ready: BTreeSet::new(),
@@ -87,6 +90,11 @@ impl Class {
     /// The number of workers: one for each stream, and one for each name that polls.
     pub(crate) fn workers(&self) -> u64 {
         u64::from(self.sessions - self.detached) + self.polling.len() as u64
+    }
+
+    /// Whether it has workers, and all of them are draining.
+    pub(crate) fn is_draining(&self) -> bool {
+        self.sessions > 0 && self.draining == self.sessions
     }
 
     /// Whether it serves the tenant at all.

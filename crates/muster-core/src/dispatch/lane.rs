@@ -57,7 +57,7 @@ pub(crate) struct Lane {
     pub(crate) jobs: u32,
     /// How many of them are running.
     pub(crate) running: u32,
-    /// The id of the rollout that marked its jobs as canary jobs; 0 for stable jobs.
+    /// The mark that a rollout gave its jobs (`RolloutRow::mark`); 0 for stable jobs.
     pub(crate) canary: LogIndex,
     /// The rollout that applies to its queue or kind.
     pub(crate) rollout: Option<Box<RolloutKey>>,

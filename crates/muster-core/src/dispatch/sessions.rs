@@ -8,6 +8,7 @@ use super::lane::LaneState;
 use crate::command::WorkerClass;
 use crate::core::Core;
 use crate::ids::SessionId;
+use crate::level::Feature;
 use crate::row::{FleetKey, SessionRow};
 use crate::session::Session;
 
@@ -17,6 +18,7 @@ impl Core {
         let class = self.class_number(&row.spec.class);
         let id = row.spec.session;
         self.long.pollers.add(&row);
+        let was_draining = self.dispatch.classes[class].is_draining();
         self.dispatch.classes[class].sessions += 1;
         let number = self.sessions.insert(Session {
             row,
@@ -27,6 +29,12 @@ impl Core {
             written,
         });
         self.session_of.insert(id, number);
+        if self.sessions[number].is_draining() {
+            // Only a restored session starts out draining, and the rollouts' rows already reflect that.
+            self.dispatch.classes[class].draining += 1;
+        } else {
+            self.follow_draining(class, was_draining);
+        }
         if self.sessions[number].row.detached {
             self.count_as_polling(number);
         }
@@ -115,17 +123,17 @@ impl Core {
                 class.polling.remove(worker);
             }
         }
+        let was_draining = class.is_draining();
+        class.draining -= u32::from(session.is_draining());
         class.sessions -= 1;
         if class.sessions > 0 {
+            self.follow_draining(number, was_draining);
             return;
         }
         self.dispatch.hot.retain(|hot| *hot != number);
         self.dispatch.routes.drop_class(number);
         let lanes: Vec<u32> = self.dispatch.lanes.iter().map(|(lane, _)| lane).collect();
-        let mut in_rollouts = Vec::new();
         for lane in lanes {
-            let own = &self.dispatch.lanes[lane];
-            in_rollouts.extend((own.rollout.is_some() && own.classes.contains(&number)).then_some(lane));
             self.leave_lane(number, lane);
         }
         let fleet = self.dispatch.classes[number].fleet;
@@ -136,9 +144,13 @@ impl Core {
         self.dispatch.fleets.leave(fleet, number, now, &mut self.timers);
         self.dispatch.class_of.remove(&class.what);
         self.entry.may_stick = true;
-        self.hold_for_build(&class.what);
+        if !self.has(Feature::SafeRollouts) {
+            self.hold_for_build(&class.what);
+        } else if !was_draining {
+            self.record_departure(&class.what);
+        }
         // Another build may take over.
-        self.match_classes(&in_rollouts);
+        self.match_classes(&self.lanes_in_rollouts());
     }
 
     /// The class no longer serves this lane.
@@ -168,9 +180,9 @@ impl Core {
     pub(crate) fn change_session(&mut self, number: u32, change: impl FnOnce(&mut Session)) {
         let session = &mut self.sessions[number];
         let class = session.class;
-        let before = session.ready(number);
+        let (before, was_draining) = (session.ready(number), session.is_draining());
         change(session);
-        let after = session.ready(number);
+        let (after, is_draining) = (session.ready(number), session.is_draining());
         if before != after {
             let ready = &mut self.dispatch.classes[class].ready;
             if let Some(before) = before {
@@ -180,8 +192,18 @@ impl Core {
                 ready.insert(after);
             }
         }
+        if is_draining != was_draining {
+            self.count_draining(class, if is_draining { 1 } else { -1 });
+        }
         self.heat(class);
         self.mark_session(number);
+    }
+
+    fn count_draining(&mut self, number: u32, change: i32) {
+        let class = &mut self.dispatch.classes[number];
+        let was_draining = class.is_draining();
+        class.draining = class.draining.saturating_add_signed(change);
+        self.follow_draining(number, was_draining);
     }
 
     /// A lease is granted: its slots are free no longer. Returns the session's id and the lease's position with it.

@@ -23,7 +23,7 @@ pub struct RolloutCommand {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RolloutAction {
     /// Starts a rollout, or changes the active one. It is rejected if another build is being rolled out, or if it starts a rollout of a build
-    /// that no connected worker reports.
+    /// that no connected worker reports. It changes nothing if the build is already promoted.
     Set(RolloutSettings),
     /// Sends all jobs to the new build. It is rejected after a rollback.
     Promote,
@@ -42,12 +42,14 @@ pub struct RolloutSettings {
     pub percent: Option<u32>,
     /// The tenants whose jobs are all canary jobs.
     pub tenants: Option<Vec<Name>>,
-    /// The wait for the new build's workers. Defaults to one minute.
+    /// The wait before jobs fall back. Defaults to one minute.
     pub fallback_after: Option<Millis>,
     /// The threshold for an automatic rollback. Defaults to 0, which disables it.
     pub max_failure_percent: Option<u32>,
     /// The attempts before that threshold applies. Defaults to 20.
     pub min_attempts: Option<u32>,
+    /// Whether stable jobs may fall back to the new build. Defaults to false.
+    pub stable_fallback: Option<bool>,
 }
 
 impl RolloutCommand {

@@ -4,6 +4,9 @@
 //! worker classes serve each lane (`dispatch/builds.rs`), so promotion and rollback never rewrite jobs.
 
 mod command;
+mod fallback;
+#[cfg(test)]
+mod fallback_tests;
 mod row;
 #[cfg(test)]
 mod tests;
@@ -12,6 +15,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 pub use command::{RolloutAction, RolloutCommand, RolloutSettings};
+pub use fallback::Departure;
+pub(crate) use row::Side;
 pub use row::{BUILD_LABEL, BuildResults, RolloutKey, RolloutRow, RolloutState};
 
 use crate::apply::out_of_range;
@@ -20,7 +25,7 @@ use crate::command::WorkerClass;
 use crate::core::Core;
 use crate::hash::{Effect, digest};
 use crate::ids::{Name, TenantId, Timestamp};
-use crate::level::THIRD_RELEASE;
+use crate::level::{Feature, THIRD_RELEASE};
 use crate::limit::LimitLevel;
 use crate::ranges::{self, PERCENT, ROLLOUT_ATTEMPTS, ROLLOUT_FALLBACK, ROLLOUT_TENANTS_MAX, ROLLOUTS_MAX};
 use crate::reply::{Refusal, Reply};
@@ -29,14 +34,12 @@ use crate::stats::{ALL_TENANTS, MINUTE};
 
 /// The most rolled-back builds that a queue or kind remembers.
 const REJECTED_MAX: usize = 16;
-/// The most classes of disconnected workers that a rollout waits for.
-const AWAITED_MAX: usize = 8;
 
 /// All rollouts.
 #[derive(Debug, Default)]
 pub(crate) struct Rollouts {
     pub(crate) rows: Rows<RolloutRow>,
-    /// The rollouts that wait for workers of their build, by the end of the wait.
+    /// The rollouts that wait for workers that have left, by the end of the earliest wait.
     holds: BTreeSet<(Timestamp, RolloutKey)>,
 }
 
@@ -97,6 +100,7 @@ impl RolloutSettings {
         row.fallback_after = self.fallback_after.unwrap_or(row.fallback_after);
         row.max_failure_percent = self.max_failure_percent.unwrap_or(row.max_failure_percent);
         row.min_attempts = self.min_attempts.unwrap_or(row.min_attempts);
+        row.stable_fallback = self.stable_fallback.unwrap_or(row.stable_fallback);
         if let Some(tenants) = self.tenants {
             row.tenants = BTreeSet::from_iter(tenants).into_iter().collect();
         }
@@ -138,7 +142,7 @@ impl Core {
     }
 
     /// Whether these workers serve the rollout's tenant and its queue or kind.
-    fn serves(&self, class: &WorkerClass, (tenant, level, name): &RolloutKey) -> bool {
+    pub(crate) fn serves(&self, class: &WorkerClass, (tenant, level, name): &RolloutKey) -> bool {
         self.tenant_name(*tenant).is_none_or(|tenant| class.accepts(tenant))
             && match level {
                 LimitLevel::Kind => class.kinds.iter().any(|kind| kind.names(name)),
@@ -187,6 +191,9 @@ impl Core {
         current: Option<RolloutRow>,
         settings: RolloutSettings,
     ) -> Result<RolloutRow, Refusal> {
+        if settings.stable_fallback.is_some() {
+            self.needs_level(Feature::SafeRollouts.level())?;
+        }
         for name in settings.tenants.iter().flatten() {
             if key.0 != ALL_TENANTS {
                 return Err(out_of_range(
@@ -196,6 +203,15 @@ impl Core {
                 ));
             }
             self.owner(name)?;
+        }
+        let is_safe = self.has(Feature::SafeRollouts);
+        if let Some(promoted) = current
+            .as_ref()
+            .filter(|_| is_safe)
+            .and_then(|row| self.already_promoted(row, &settings))
+        {
+            settings.apply_to(&mut promoted.clone())?;
+            return Ok(promoted);
         }
         let mut row = match (current, settings.build.clone()) {
             (Some(row), build) if row.state == RolloutState::Active => match build {
@@ -217,8 +233,35 @@ impl Core {
                 ));
             }
         };
+        if settings.stable_fallback == Some(true) && !row.stable_fallback {
+            row.add_departure(None, self.meta.now);
+        }
         settings.apply_to(&mut row)?;
+        if is_safe {
+            row.expire_departures(self.meta.now);
+        }
         Ok(row)
+    }
+
+    /// If `settings` are for the build that is already promoted, its rollout. A new rollout would exclude that build's workers from the
+    /// stable jobs, which they are already running.
+    fn already_promoted(&self, current: &RolloutRow, settings: &RolloutSettings) -> Option<RolloutRow> {
+        let build = settings.build.as_ref();
+        match current.state {
+            // Settings without a build are the later steps of a pipeline that runs again.
+            RolloutState::Promoted if build.is_none_or(|build| *build == current.build) => Some(current.clone()),
+            RolloutState::RolledBack => {
+                let stable =
+                    build.filter(|build| current.stable.as_ref() == Some(build) && !current.excludes(build))?;
+                Some(RolloutRow {
+                    state: RolloutState::Promoted,
+                    ended_at: self.meta.now,
+                    stable: None,
+                    ..self.next_rollout(&current.key(), stable.clone(), Some(current.clone()))
+                })
+            }
+            RolloutState::Active | RolloutState::Promoted => None,
+        }
     }
 
     fn new_rollout(&self, key: &RolloutKey, build: Name, previous: Option<RolloutRow>) -> Result<RolloutRow, Refusal> {
@@ -234,6 +277,12 @@ impl Core {
             let allowed = format!("at most {ROLLOUTS_MAX} rollouts per tenant; delete one first");
             return Err(out_of_range(key.1.as_str(), &key.2, &allowed));
         }
+        Ok(self.next_rollout(key, build, previous))
+    }
+
+    /// An active rollout with default settings that replaces `previous`.
+    fn next_rollout(&self, key: &RolloutKey, build: Name, previous: Option<RolloutRow>) -> RolloutRow {
+        let rollback_index = previous.as_ref().map_or(0, |previous| previous.rollback_index);
         let (mut rejected, mut stable) = (Vec::new(), None);
         if let Some(previous) = previous {
             let promoted = (previous.state == RolloutState::Promoted).then(|| previous.build.clone());
@@ -243,7 +292,7 @@ impl Core {
             rejected.retain(|other| *other != build);
             rejected.drain(..rejected.len().saturating_sub(REJECTED_MAX));
         }
-        Ok(RolloutRow {
+        RolloutRow {
             tenant: key.0,
             level: key.1,
             name: key.2.clone(),
@@ -266,11 +315,18 @@ impl Core {
             awaited: Vec::new(),
             stable,
             rejected,
-        })
+            stable_fallback: false,
+            retries_on_stable: self.has(Feature::SafeRollouts),
+            departures: Vec::new(),
+            rollback_index,
+        }
     }
 
-    fn end_rollout(&mut self, row: RolloutRow, state: RolloutState) {
+    fn end_rollout(&mut self, mut row: RolloutRow, state: RolloutState) {
         if row.state != state {
+            if state == RolloutState::RolledBack && self.has(Feature::SafeRollouts) {
+                row.rollback_index = self.entry.index;
+            }
             self.rollouts.put(RolloutRow {
                 state,
                 ended_at: self.meta.now,
@@ -301,54 +357,15 @@ impl Core {
             .build()
             .cloned()
             .unwrap_or_default();
-        let rolled_back = self.rollouts.rows.change(&key, |row| {
+        let failing = self.rollouts.rows.change(&key, |row| {
             row.automatic = row.count(&build, end, now.saturating_sub(job.started_at));
-            if row.automatic {
-                (row.state, row.ended_at) = (RolloutState::RolledBack, now);
-            }
-            row.automatic
+            row.automatic.then(|| row.clone())
         });
-        if rolled_back == Some(true) {
+        if let Some(row) = failing.flatten() {
+            self.end_rollout(row, RolloutState::RolledBack);
             self.effects.note(Effect::RolloutSet, key.0.0, digest(&key));
             self.reroute_lanes(&key);
         }
-    }
-
-    /// Starts the wait for a build whose workers have disconnected. A wait in progress is not extended, so that a crash loop cannot stall jobs.
-    pub(crate) fn hold_for_build(&mut self, class: &WorkerClass) {
-        let Some(build) = class.build() else { return };
-        let of_build = self.rollouts.rows.iter().filter(|row| row.build == *build);
-        let affected = of_build.filter(|row| !row.awaited.contains(class) && self.serves(class, &row.key()));
-        for mut row in affected.cloned().collect::<Vec<_>>() {
-            if row.hold_until == 0 {
-                row.hold_until = self.meta.now.saturating_add(row.fallback_after);
-            }
-            if row.awaited.len() < AWAITED_MAX {
-                row.awaited.push(class.clone());
-            }
-            let key = row.key();
-            self.rollouts.put(row);
-            self.reroute_lanes(&key);
-        }
-    }
-
-    /// Ends the earliest wait for a build if it is due. Returns whether there was one.
-    pub(crate) fn end_due_hold(&mut self) -> bool {
-        let Some((_, key)) = self
-            .rollouts
-            .holds
-            .first()
-            .filter(|(until, _)| *until <= self.meta.now)
-            .cloned()
-        else {
-            return false;
-        };
-        self.rollouts.holds.pop_first();
-        self.rollouts
-            .rows
-            .change(&key, |row| (row.hold_until, row.awaited) = (0, Vec::new()));
-        self.reroute_lanes(&key);
-        true
     }
 
     /// Removes the rollouts of a purged tenant, and its name from the others, which would otherwise apply to a new tenant of that name.

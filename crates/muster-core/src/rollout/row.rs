@@ -3,12 +3,14 @@
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::Departure;
 use crate::attempt::AttemptEnd;
 use crate::command::WorkerClass;
 use crate::hash::text;
 use crate::ids::{LogIndex, Millis, Name, TenantId, Timestamp};
 use crate::job::JobSpec;
 use crate::limit::LimitLevel;
+use crate::live::Job;
 use crate::stats::Histogram;
 
 /// The worker label that holds the worker's build id.
@@ -16,6 +18,9 @@ pub const BUILD_LABEL: &str = "muster.build";
 
 /// The most builds whose attempts a rollout counts, in addition to its own.
 const COMPARED_BUILDS_MAX: usize = 8;
+
+/// Set in the mark of a canary job that has failed on the new build. No log index has this bit.
+const RETRY_MARK: LogIndex = 1 << 63;
 
 /// Identifies a rollout by its tenant (or [`crate::ALL_TENANTS`]) and its queue or kind.
 pub type RolloutKey = (TenantId, LimitLevel, Name);
@@ -38,6 +43,15 @@ pub enum RolloutState {
     Promoted,
     /// No job runs on the new build.
     RolledBack,
+}
+
+/// The workers to which a rollout sends a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Side {
+    /// The workers of the new build.
+    New,
+    /// The workers of all other builds.
+    Stable,
 }
 
 /// The attempts that one build has completed since a rollout started.
@@ -72,7 +86,7 @@ pub struct RolloutRow {
     pub percent: u32,
     /// The tenants whose jobs are all canary jobs, in ascending order.
     pub tenants: Vec<Name>,
-    /// How long jobs wait for the new build after its workers disconnect, before other builds run them.
+    /// How long jobs wait after the last worker of their side has left, before they fall back to the other side.
     pub fallback_after: Millis,
     /// The failure rate above which it is rolled back automatically; 0 means never.
     pub max_failure_percent: u32,
@@ -84,9 +98,10 @@ pub struct RolloutRow {
     pub ended_at: Timestamp,
     /// Whether it was rolled back because of its failure rate.
     pub automatic: bool,
-    /// The end of the current wait for the new build's workers; 0 if there is none.
+    /// The end of the earliest wait for workers that have left; 0 if there is none.
     pub hold_until: Timestamp,
-    /// The disconnected workers of the new build. The jobs that they would accept wait until `hold_until`.
+    /// The disconnected workers of the new build, under the rules of release 0.3. The jobs that they would accept wait until
+    /// `hold_until`.
     pub awaited: Vec<WorkerClass>,
     /// The most recently promoted earlier build. While it has workers, only they run the stable jobs.
     pub stable: Option<Name>,
@@ -94,11 +109,35 @@ pub struct RolloutRow {
     pub rejected: Vec<Name>,
     /// The results of each build, starting with the new one.
     pub results: Vec<BuildResults>,
+    /// Whether stable jobs may fall back to the new build.
+    pub stable_fallback: bool,
+    /// Whether canary jobs that fail are retried on other builds, provided that `tenants` is empty. False if release 0.3 started it.
+    pub retries_on_stable: bool,
+    /// The workers that have left within `fallback_after`, oldest first. It replaces `awaited`.
+    pub departures: Vec<Departure>,
+    /// The log index of the latest rollback for this queue or kind; 0 if there was none, or if release 0.3 applied it.
+    pub rollback_index: LogIndex,
 }
 
 impl RolloutRow {
+    /// The mark of a job that becomes available now; 0 for a stable job.
+    pub(crate) fn mark(&self, job: &Job) -> LogIndex {
+        if !self.selects(&job.spec) {
+            return 0;
+        }
+        let mut attempts = job.rare.iter().flat_map(|rare| &rare.past.kept);
+        let retries_on_stable = self.retries_on_stable
+            && self.tenants.is_empty()
+            && attempts.any(|attempt| attempt.end.is_failure() && attempt.build.as_ref() == Some(&self.build));
+        if retries_on_stable {
+            self.id | RETRY_MARK
+        } else {
+            self.id
+        }
+    }
+
     /// Whether a job that becomes available now is a canary job. Jobs with the same ordering key get the same result.
-    pub(crate) fn selects(&self, spec: &JobSpec) -> bool {
+    fn selects(&self, spec: &JobSpec) -> bool {
         let seed = text(&self.build);
         let hash = match &spec.ordering {
             Some(ordering) => xxh3_64_with_seed(ordering.key.as_bytes(), seed),
@@ -113,10 +152,28 @@ impl RolloutRow {
         self.rejected.contains(build) || (self.state == RolloutState::RolledBack && self.build == *build)
     }
 
-    /// Whether jobs with this mark belong on the new build.
-    pub(crate) fn sends_to_new_build(&self, mark: LogIndex) -> bool {
+    /// The side to which jobs with this mark belong.
+    pub(crate) fn side_of_mark(&self, mark: LogIndex) -> Side {
         match self.state {
-            RolloutState::Active => mark == self.id,
+            RolloutState::Active if mark == self.id => Side::New,
+            RolloutState::Promoted => Side::New,
+            RolloutState::Active | RolloutState::RolledBack => Side::Stable,
+        }
+    }
+
+    /// The side to which these workers belong.
+    pub(crate) fn side_of_class(&self, class: &WorkerClass) -> Side {
+        if class.build() == Some(&self.build) {
+            Side::New
+        } else {
+            Side::Stable
+        }
+    }
+
+    /// Whether jobs with this mark may run on the other side when their own has no workers.
+    pub(crate) fn permits_fallback(&self, mark: LogIndex) -> bool {
+        match self.state {
+            RolloutState::Active => self.stable_fallback || mark & !RETRY_MARK == self.id,
             RolloutState::Promoted => true,
             RolloutState::RolledBack => false,
         }

@@ -3,17 +3,17 @@ use std::collections::BTreeSet;
 use crate::testing::*;
 use crate::*;
 
-const STABLE: u128 = 1;
-const CANARY: u128 = 2;
+pub(super) const STABLE: u128 = 1;
+pub(super) const CANARY: u128 = 2;
 
-fn connect(bed: &mut Harness, session: u128, build: &str, credits: u64) {
+pub(super) fn connect(bed: &mut Harness, session: u128, build: &str, credits: u64) {
     let mut spec = hello(session, bed.index);
     spec.class.labels = vec![(BUILD_LABEL.into(), build.into())];
     assert_eq!(bed.one(Command::OpenSession(Box::new(spec))), Reply::Done);
     bed.report(session, vec![], credits);
 }
 
-fn change(bed: &mut Harness, action: RolloutAction) -> Reply {
+pub(super) fn change(bed: &mut Harness, action: RolloutAction) -> Reply {
     bed.one(
         RolloutCommand {
             tenant: None,
@@ -25,7 +25,7 @@ fn change(bed: &mut Harness, action: RolloutAction) -> Reply {
     )
 }
 
-fn settings(build: &str, percent: u32) -> RolloutSettings {
+pub(super) fn settings(build: &str, percent: u32) -> RolloutSettings {
     RolloutSettings {
         build: Some(build.into()),
         percent: Some(percent),
@@ -34,8 +34,12 @@ fn settings(build: &str, percent: u32) -> RolloutSettings {
 }
 
 /// Two workers with these credits, and a rollout to the second.
-fn started(credits: u64, settings: RolloutSettings) -> Harness {
-    let mut bed = Harness::new();
+pub(super) fn started(credits: u64, settings: RolloutSettings) -> Harness {
+    started_at_level(LEVEL_MAX, credits, settings)
+}
+
+pub(super) fn started_at_level(level: u32, credits: u64, settings: RolloutSettings) -> Harness {
+    let mut bed = Harness::at_level(level);
     bed.set_tenant("beta", TenantSettings::default());
     connect(&mut bed, STABLE, "v1", credits);
     connect(&mut bed, CANARY, "v2", credits);
@@ -43,7 +47,7 @@ fn started(credits: u64, settings: RolloutSettings) -> Harness {
     bed
 }
 
-fn enqueue(bed: &mut Harness, jobs: impl Iterator<Item = JobSpec>) {
+pub(super) fn enqueue(bed: &mut Harness, jobs: impl Iterator<Item = JobSpec>) {
     bed.one(Command::EnqueueMany {
         jobs: jobs.collect(),
         all_or_nothing: true,
@@ -51,7 +55,7 @@ fn enqueue(bed: &mut Harness, jobs: impl Iterator<Item = JobSpec>) {
 }
 
 /// The jobs that the last entry gave to this session.
-fn assigned(bed: &Harness, session: u128) -> BTreeSet<u128> {
+pub(super) fn assigned(bed: &Harness, session: u128) -> BTreeSet<u128> {
     let own = bed.events.iter().filter_map(|event| match event {
         Event::Assigned(assignment) if assignment.session.0 == session => Some(assignment.spec.id.0),
         _ => None,
@@ -59,7 +63,7 @@ fn assigned(bed: &Harness, session: u128) -> BTreeSet<u128> {
     own.collect()
 }
 
-fn rollout(bed: &Harness) -> RolloutRow {
+pub(super) fn rollout(bed: &Harness) -> RolloutRow {
     bed.core.rollouts(ALL_TENANTS).next().unwrap().clone()
 }
 

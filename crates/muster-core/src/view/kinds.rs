@@ -99,6 +99,7 @@ impl Core {
                     jobs: 0,
                     oldest_available_at: oldest,
                     workers: self.worker_match(number),
+                    routing: self.routing_problem(number),
                     fetcher_seen_at: 0,
                 }
             });

@@ -30,6 +30,7 @@ impl Profile {
                 fallback_after: Some(self.time(1, 500, rng)),
                 max_failure_percent: Some(rng.pick(&[0, 1, 30])),
                 min_attempts: Some(rng.between(1, 10) as u32),
+                stable_fallback: rng.percent(60).then(|| rng.percent(75)),
             }),
         };
         Action::Rollout(RolloutCommand {

@@ -95,6 +95,7 @@ async fn change_rollout(node: Channel, command: &RolloutCommand) -> Result<(), S
                 fallback_after: (settings.fallback_after).and_then(|time| Duration::from_millis(time).try_into().ok()),
                 max_failure_percent: settings.max_failure_percent,
                 min_attempts: settings.min_attempts,
+                stable_fallback: settings.stable_fallback,
             };
             service.set_rollout(request(tenant, set)).await.map(drop)
         }

@@ -73,6 +73,10 @@ impl Api {
             workers: Some(convert::worker_match(&explained.workers)),
             expected_start: explained.expected_start.and_then(|at| self.time_of_day().estimate(at)),
             freshness: None,
+            routing: explained
+                .routing
+                .as_ref()
+                .map(|problem| convert::routing::problem(problem, self.time_of_day())),
             gatherer: explained.gatherer.as_ref().map(session),
             backlog: explained.backlog.map(|backlog| v1::Backlog {
                 before: backlog.before,

@@ -386,10 +386,13 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         Verb::Explain { id, stale } => explain(run, id, stale).await,
         Verb::Unroutable => {
             let failed = |error| Failure::new("list the jobs that no worker accepts", error);
-            let groups = run.client.unroutable().await.map_err(failed)?;
+            let groups = run.client.unroutable_with_routing().await.map_err(failed)?;
             let value = groups.iter().map(kinds::unroutable_json).collect::<Value>();
             let rows = groups.iter().map(kinds::unroutable_row).collect();
             run.output.rows(value, &kinds::UNROUTABLE, rows);
+            for problem in groups.iter().filter_map(|(_, problem)| problem.as_ref()) {
+                run.output.remark(&crate::views::routing::line(problem));
+            }
             Ok(())
         }
         Verb::List {
@@ -465,14 +468,16 @@ async fn explain(run: &Run, id: JobId, stale: Stale) -> Result<(), Failure> {
     let failed = |error| Failure::new(format!("explain job {id}"), error);
     let now = SystemTime::now();
     if stale.stale {
-        let found = run.client.stale().explain(id).await.map_err(failed)?;
-        let page = explain::page(&found.value, now);
-        run.output.stale_text(explain::json(&found.value), &page, &found);
+        let found = run.client.stale().explain_with_routing(id).await.map_err(failed)?;
+        let (explained, problem) = &found.value;
+        let page = explain::page(explained, problem.as_ref(), now);
+        run.output
+            .stale_text(explain::json(explained, problem.as_ref()), &page, &found);
         return Ok(());
     }
-    let explained = run.client.explain(id).await.map_err(failed)?;
-    run.output
-        .text(explain::json(&explained), &explain::page(&explained, now));
+    let (explained, problem) = run.client.explain_with_routing(id).await.map_err(failed)?;
+    let page = explain::page(&explained, problem.as_ref(), now);
+    run.output.text(explain::json(&explained, problem.as_ref()), &page);
     Ok(())
 }
 

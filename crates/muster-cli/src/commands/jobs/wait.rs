@@ -37,13 +37,13 @@ async fn tell_why(run: &Run, id: JobId) -> Infallible {
         tokio::time::sleep(pause).await;
         pause = LOOK;
         // If no node responds, the wait itself reports the failure.
-        let Ok(explained) = run.client.explain(id).await else {
+        let Ok((explained, problem)) = run.client.explain_with_routing(id).await else {
             continue;
         };
         let cause = explained.reasons.first().map(std::mem::discriminant);
         let standing = Some((explained.job.state, cause));
         if standing != told
-            && let Some(text) = explain::standing(&explained, SystemTime::now())
+            && let Some(text) = explain::standing(&explained, problem.as_ref(), SystemTime::now())
         {
             told = standing;
             run.output.remark(&format!("job {id} {text}"));

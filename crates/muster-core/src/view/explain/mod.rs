@@ -1,6 +1,7 @@
 //! Explains why a job is not running.
 
 mod backlog;
+mod routing;
 mod start;
 mod workers;
 
@@ -40,6 +41,9 @@ impl Core {
             gatherer: self.gatherer_for(number),
             workers,
             expected_start: self.expected_start(number, &workers),
+            routing: self
+                .routing_problem(job.lane)
+                .filter(|_| job.state != JobState::Running),
         })
     }
 

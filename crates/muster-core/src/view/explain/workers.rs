@@ -46,7 +46,7 @@ impl Core {
         }
         for (_, session) in self.sessions.iter() {
             if lane.classes.contains(&session.class) {
-                found.quiet += u64::from(session.row.quiet && !session.row.detached);
+                found.quiet += u64::from(session.is_draining());
                 found.running += session.leases.len() as u64;
                 let free = session.free();
                 found.free += free;

@@ -704,7 +704,7 @@ class ExplainJobRequest(_message.Message):
     def __init__(self, id: _Optional[str] = ..., consistency: _Optional[_Union[Consistency, str]] = ...) -> None: ...
 
 class ExplainJobResponse(_message.Message):
-    __slots__ = ("job", "reasons", "holder", "position", "share", "workers", "expected_start", "freshness", "gatherer", "backlog")
+    __slots__ = ("job", "reasons", "holder", "position", "share", "workers", "expected_start", "freshness", "gatherer", "backlog", "routing")
     JOB_FIELD_NUMBER: _ClassVar[int]
     REASONS_FIELD_NUMBER: _ClassVar[int]
     HOLDER_FIELD_NUMBER: _ClassVar[int]
@@ -715,6 +715,7 @@ class ExplainJobResponse(_message.Message):
     FRESHNESS_FIELD_NUMBER: _ClassVar[int]
     GATHERER_FIELD_NUMBER: _ClassVar[int]
     BACKLOG_FIELD_NUMBER: _ClassVar[int]
+    ROUTING_FIELD_NUMBER: _ClassVar[int]
     job: Job
     reasons: _containers.RepeatedCompositeFieldContainer[WaitReason]
     holder: AttemptHolder
@@ -725,7 +726,36 @@ class ExplainJobResponse(_message.Message):
     freshness: Freshness
     gatherer: AttemptHolder
     backlog: Backlog
-    def __init__(self, job: _Optional[_Union[Job, _Mapping]] = ..., reasons: _Optional[_Iterable[_Union[WaitReason, _Mapping]]] = ..., holder: _Optional[_Union[AttemptHolder, _Mapping]] = ..., position: _Optional[_Union[LanePosition, _Mapping]] = ..., share: _Optional[_Union[TenantShare, _Mapping]] = ..., workers: _Optional[_Union[WorkerMatch, _Mapping]] = ..., expected_start: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., freshness: _Optional[_Union[Freshness, _Mapping]] = ..., gatherer: _Optional[_Union[AttemptHolder, _Mapping]] = ..., backlog: _Optional[_Union[Backlog, _Mapping]] = ...) -> None: ...
+    routing: RoutingProblem
+    def __init__(self, job: _Optional[_Union[Job, _Mapping]] = ..., reasons: _Optional[_Iterable[_Union[WaitReason, _Mapping]]] = ..., holder: _Optional[_Union[AttemptHolder, _Mapping]] = ..., position: _Optional[_Union[LanePosition, _Mapping]] = ..., share: _Optional[_Union[TenantShare, _Mapping]] = ..., workers: _Optional[_Union[WorkerMatch, _Mapping]] = ..., expected_start: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., freshness: _Optional[_Union[Freshness, _Mapping]] = ..., gatherer: _Optional[_Union[AttemptHolder, _Mapping]] = ..., backlog: _Optional[_Union[Backlog, _Mapping]] = ..., routing: _Optional[_Union[RoutingProblem, _Mapping]] = ...) -> None: ...
+
+class RoutingProblem(_message.Message):
+    __slots__ = ("cause", "kind", "build", "fallback_at", "reason", "remedy")
+    class Cause(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        CAUSE_UNSPECIFIED: _ClassVar[RoutingProblem.Cause]
+        CAUSE_OTHER_QUEUES: _ClassVar[RoutingProblem.Cause]
+        CAUSE_NO_STABLE_WORKER: _ClassVar[RoutingProblem.Cause]
+        CAUSE_ROLLED_BACK: _ClassVar[RoutingProblem.Cause]
+        CAUSE_AWAITING_FALLBACK: _ClassVar[RoutingProblem.Cause]
+    CAUSE_UNSPECIFIED: RoutingProblem.Cause
+    CAUSE_OTHER_QUEUES: RoutingProblem.Cause
+    CAUSE_NO_STABLE_WORKER: RoutingProblem.Cause
+    CAUSE_ROLLED_BACK: RoutingProblem.Cause
+    CAUSE_AWAITING_FALLBACK: RoutingProblem.Cause
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    BUILD_FIELD_NUMBER: _ClassVar[int]
+    FALLBACK_AT_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    REMEDY_FIELD_NUMBER: _ClassVar[int]
+    cause: RoutingProblem.Cause
+    kind: str
+    build: str
+    fallback_at: _timestamp_pb2.Timestamp
+    reason: str
+    remedy: str
+    def __init__(self, cause: _Optional[_Union[RoutingProblem.Cause, str]] = ..., kind: _Optional[str] = ..., build: _Optional[str] = ..., fallback_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., reason: _Optional[str] = ..., remedy: _Optional[str] = ...) -> None: ...
 
 class Backlog(_message.Message):
     __slots__ = ("before", "wait")
@@ -958,7 +988,7 @@ class ListUnroutableResponse(_message.Message):
     def __init__(self, groups: _Optional[_Iterable[_Union[UnroutableJobs, _Mapping]]] = ..., more: bool = ..., freshness: _Optional[_Union[Freshness, _Mapping]] = ...) -> None: ...
 
 class UnroutableJobs(_message.Message):
-    __slots__ = ("queue", "kind", "schema_version", "required_labels", "jobs", "oldest_wait", "workers", "slots")
+    __slots__ = ("queue", "kind", "schema_version", "required_labels", "jobs", "oldest_wait", "workers", "slots", "routing")
     class RequiredLabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -974,6 +1004,7 @@ class UnroutableJobs(_message.Message):
     OLDEST_WAIT_FIELD_NUMBER: _ClassVar[int]
     WORKERS_FIELD_NUMBER: _ClassVar[int]
     SLOTS_FIELD_NUMBER: _ClassVar[int]
+    ROUTING_FIELD_NUMBER: _ClassVar[int]
     queue: str
     kind: str
     schema_version: int
@@ -982,7 +1013,8 @@ class UnroutableJobs(_message.Message):
     oldest_wait: _duration_pb2.Duration
     workers: WorkerMatch
     slots: int
-    def __init__(self, queue: _Optional[str] = ..., kind: _Optional[str] = ..., schema_version: _Optional[int] = ..., required_labels: _Optional[_Mapping[str, str]] = ..., jobs: _Optional[int] = ..., oldest_wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., workers: _Optional[_Union[WorkerMatch, _Mapping]] = ..., slots: _Optional[int] = ...) -> None: ...
+    routing: RoutingProblem
+    def __init__(self, queue: _Optional[str] = ..., kind: _Optional[str] = ..., schema_version: _Optional[int] = ..., required_labels: _Optional[_Mapping[str, str]] = ..., jobs: _Optional[int] = ..., oldest_wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., workers: _Optional[_Union[WorkerMatch, _Mapping]] = ..., slots: _Optional[int] = ..., routing: _Optional[_Union[RoutingProblem, _Mapping]] = ...) -> None: ...
 
 class ListJobsRequest(_message.Message):
     __slots__ = ("queue", "kind", "states", "page_size", "page_token", "consistency", "ended_from", "ended_before", "tag", "correlation_id", "group", "not_redriven", "suspected_stuck", "batch", "parent", "origin")

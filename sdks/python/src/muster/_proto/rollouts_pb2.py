@@ -29,7 +29,7 @@ from muster._proto import monitoring_pb2 as muster_dot_v1_dot_monitoring__pb2
 from muster._proto import rights_pb2 as muster_dot_v1_dot_rights__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18muster/v1/rollouts.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14muster/v1/jobs.proto\x1a\x1amuster/v1/monitoring.proto\x1a\x16muster/v1/rights.proto\"A\n\rRolloutTarget\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\r\n\x05queue\x18\x02 \x01(\t\x12\x13\n\x0b\x61ll_tenants\x18\x03 \x01(\x08\"\xaf\x02\n\x11SetRolloutRequest\x12(\n\x06target\x18\x01 \x01(\x0b\x32\x18.muster.v1.RolloutTarget\x12\r\n\x05\x62uild\x18\x02 \x01(\t\x12\x14\n\x07percent\x18\x03 \x01(\rH\x00\x88\x01\x01\x12&\n\x07tenants\x18\x04 \x01(\x0b\x32\x15.muster.v1.TenantList\x12\x31\n\x0e\x66\x61llback_after\x18\x05 \x01(\x0b\x32\x19.google.protobuf.Duration\x12 \n\x13max_failure_percent\x18\x06 \x01(\rH\x01\x88\x01\x01\x12\x19\n\x0cmin_attempts\x18\x07 \x01(\rH\x02\x88\x01\x01\x42\n\n\x08_percentB\x16\n\x14_max_failure_percentB\x0f\n\r_min_attempts\"\x1b\n\nTenantList\x12\r\n\x05names\x18\x01 \x03(\t\"9\n\x12SetRolloutResponse\x12#\n\x07rollout\x18\x01 \x01(\x0b\x32\x12.muster.v1.Rollout\"A\n\x15PromoteRolloutRequest\x12(\n\x06target\x18\x01 \x01(\x0b\x32\x18.muster.v1.RolloutTarget\"=\n\x16PromoteRolloutResponse\x12#\n\x07rollout\x18\x01 \x01(\x0b\x32\x12.muster.v1.Rollout\"B\n\x16RollBackRolloutRequest\x12(\n\x06target\x18\x01 \x01(\x0b\x32\x18.muster.v1.RolloutTarget\">\n\x17RollBackRolloutResponse\x12#\n\x07rollout\x18\x01 \x01(\x0b\x32\x12.muster.v1.Rollout\"@\n\x14\x44\x65leteRolloutRequest\x12(\n\x06target\x18\x01 \x01(\x0b\x32\x18.muster.v1.RolloutTarget\"\x17\n\x15\x44\x65leteRolloutResponse\"B\n\x13ListRolloutsRequest\x12+\n\x0b\x63onsistency\x18\x01 \x01(\x0e\x32\x16.muster.v1.Consistency\"e\n\x14ListRolloutsResponse\x12$\n\x08rollouts\x18\x01 \x03(\x0b\x32\x12.muster.v1.Rollout\x12\'\n\tfreshness\x18\x02 \x01(\x0b\x32\x14.muster.v1.Freshness\"\xa5\x03\n\x07Rollout\x12(\n\x06target\x18\x01 \x01(\x0b\x32\x18.muster.v1.RolloutTarget\x12\r\n\x05\x62uild\x18\x02 \x01(\t\x12&\n\x05state\x18\x03 \x01(\x0e\x32\x17.muster.v1.RolloutState\x12\x0f\n\x07percent\x18\x04 \x01(\r\x12\x0f\n\x07tenants\x18\x05 \x03(\t\x12\x31\n\x0e\x66\x61llback_after\x18\x06 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x1b\n\x13max_failure_percent\x18\x07 \x01(\r\x12\x14\n\x0cmin_attempts\x18\x08 \x01(\r\x12.\n\nstarted_at\x18\t \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12,\n\x08\x65nded_at\x18\n \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x11\n\tautomatic\x18\x0b \x01(\x08\x12\'\n\x06\x62uilds\x18\x0c \x03(\x0b\x32\x17.muster.v1.BuildResults\x12\x17\n\x0frejected_builds\x18\r \x03(\t\"\x8c\x01\n\x0c\x42uildResults\x12\r\n\x05\x62uild\x18\x01 \x01(\t\x12\x0f\n\x07workers\x18\x02 \x01(\x04\x12\x11\n\tsucceeded\x18\x03 \x01(\x04\x12\x0e\n\x06\x66\x61iled\x18\x04 \x01(\x04\x12\x14\n\x0c\x66\x61ilure_rate\x18\x05 \x01(\x01\x12#\n\x03run\x18\x06 \x01(\x0b\x32\x16.muster.v1.Percentiles*\x82\x01\n\x0cRolloutState\x12\x1d\n\x19ROLLOUT_STATE_UNSPECIFIED\x10\x00\x12\x18\n\x14ROLLOUT_STATE_ACTIVE\x10\x01\x12\x1a\n\x16ROLLOUT_STATE_PROMOTED\x10\x02\x12\x1d\n\x19ROLLOUT_STATE_ROLLED_BACK\x10\x03\x32\xcf\x03\n\x0eRolloutService\x12O\n\nSetRollout\x12\x1c.muster.v1.SetRolloutRequest\x1a\x1d.muster.v1.SetRolloutResponse\"\x04\xe8\x81&\x06\x12[\n\x0ePromoteRollout\x12 .muster.v1.PromoteRolloutRequest\x1a!.muster.v1.PromoteRolloutResponse\"\x04\xe8\x81&\x06\x12^\n\x0fRollBackRollout\x12!.muster.v1.RollBackRolloutRequest\x1a\".muster.v1.RollBackRolloutResponse\"\x04\xe8\x81&\x06\x12X\n\rDeleteRollout\x12\x1f.muster.v1.DeleteRolloutRequest\x1a .muster.v1.DeleteRolloutResponse\"\x04\xe8\x81&\x06\x12U\n\x0cListRollouts\x12\x1e.muster.v1.ListRolloutsRequest\x1a\x1f.muster.v1.ListRolloutsResponse\"\x04\xe8\x81&\x02\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18muster/v1/rollouts.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14muster/v1/jobs.proto\x1a\x1amuster/v1/monitoring.proto\x1a\x16muster/v1/rights.proto\"A\n\rRolloutTarget\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\r\n\x05queue\x18\x02 \x01(\t\x12\x13\n\x0b\x61ll_tenants\x18\x03 \x01(\x08\"\xe1\x02\n\x11SetRolloutRequest\x12(\n\x06target\x18\x01 \x01(\x0b\x32\x18.muster.v1.RolloutTarget\x12\r\n\x05\x62uild\x18\x02 \x01(\t\x12\x14\n\x07percent\x18\x03 \x01(\rH\x00\x88\x01\x01\x12&\n\x07tenants\x18\x04 \x01(\x0b\x32\x15.muster.v1.TenantList\x12\x31\n\x0e\x66\x61llback_after\x18\x05 \x01(\x0b\x32\x19.google.protobuf.Duration\x12 \n\x13max_failure_percent\x18\x06 \x01(\rH\x01\x88\x01\x01\x12\x19\n\x0cmin_attempts\x18\x07 \x01(\rH\x02\x88\x01\x01\x12\x1c\n\x0fstable_fallback\x18\x08 \x01(\x08H\x03\x88\x01\x01\x42\n\n\x08_percentB\x16\n\x14_max_failure_percentB\x0f\n\r_min_attemptsB\x12\n\x10_stable_fallback\"\x1b\n\nTenantList\x12\r\n\x05names\x18\x01 \x03(\t\"9\n\x12SetRolloutResponse\x12#\n\x07rollout\x18\x01 \x01(\x0b\x32\x12.muster.v1.Rollout\"A\n\x15PromoteRolloutRequest\x12(\n\x06target\x18\x01 \x01(\x0b\x32\x18.muster.v1.RolloutTarget\"=\n\x16PromoteRolloutResponse\x12#\n\x07rollout\x18\x01 \x01(\x0b\x32\x12.muster.v1.Rollout\"B\n\x16RollBackRolloutRequest\x12(\n\x06target\x18\x01 \x01(\x0b\x32\x18.muster.v1.RolloutTarget\">\n\x17RollBackRolloutResponse\x12#\n\x07rollout\x18\x01 \x01(\x0b\x32\x12.muster.v1.Rollout\"@\n\x14\x44\x65leteRolloutRequest\x12(\n\x06target\x18\x01 \x01(\x0b\x32\x18.muster.v1.RolloutTarget\"\x17\n\x15\x44\x65leteRolloutResponse\"B\n\x13ListRolloutsRequest\x12+\n\x0b\x63onsistency\x18\x01 \x01(\x0e\x32\x16.muster.v1.Consistency\"e\n\x14ListRolloutsResponse\x12$\n\x08rollouts\x18\x01 \x03(\x0b\x32\x12.muster.v1.Rollout\x12\'\n\tfreshness\x18\x02 \x01(\x0b\x32\x14.muster.v1.Freshness\"\xeb\x03\n\x07Rollout\x12(\n\x06target\x18\x01 \x01(\x0b\x32\x18.muster.v1.RolloutTarget\x12\r\n\x05\x62uild\x18\x02 \x01(\t\x12&\n\x05state\x18\x03 \x01(\x0e\x32\x17.muster.v1.RolloutState\x12\x0f\n\x07percent\x18\x04 \x01(\r\x12\x0f\n\x07tenants\x18\x05 \x03(\t\x12\x31\n\x0e\x66\x61llback_after\x18\x06 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x1b\n\x13max_failure_percent\x18\x07 \x01(\r\x12\x14\n\x0cmin_attempts\x18\x08 \x01(\r\x12.\n\nstarted_at\x18\t \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12,\n\x08\x65nded_at\x18\n \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x11\n\tautomatic\x18\x0b \x01(\x08\x12\'\n\x06\x62uilds\x18\x0c \x03(\x0b\x32\x17.muster.v1.BuildResults\x12\x17\n\x0frejected_builds\x18\r \x03(\t\x12\x17\n\x0fstable_fallback\x18\x0e \x01(\x08\x12+\n\x08problems\x18\x0f \x03(\x0b\x32\x19.muster.v1.RoutingProblem\"\x8c\x01\n\x0c\x42uildResults\x12\r\n\x05\x62uild\x18\x01 \x01(\t\x12\x0f\n\x07workers\x18\x02 \x01(\x04\x12\x11\n\tsucceeded\x18\x03 \x01(\x04\x12\x0e\n\x06\x66\x61iled\x18\x04 \x01(\x04\x12\x14\n\x0c\x66\x61ilure_rate\x18\x05 \x01(\x01\x12#\n\x03run\x18\x06 \x01(\x0b\x32\x16.muster.v1.Percentiles*\x82\x01\n\x0cRolloutState\x12\x1d\n\x19ROLLOUT_STATE_UNSPECIFIED\x10\x00\x12\x18\n\x14ROLLOUT_STATE_ACTIVE\x10\x01\x12\x1a\n\x16ROLLOUT_STATE_PROMOTED\x10\x02\x12\x1d\n\x19ROLLOUT_STATE_ROLLED_BACK\x10\x03\x32\xcf\x03\n\x0eRolloutService\x12O\n\nSetRollout\x12\x1c.muster.v1.SetRolloutRequest\x1a\x1d.muster.v1.SetRolloutResponse\"\x04\xe8\x81&\x06\x12[\n\x0ePromoteRollout\x12 .muster.v1.PromoteRolloutRequest\x1a!.muster.v1.PromoteRolloutResponse\"\x04\xe8\x81&\x06\x12^\n\x0fRollBackRollout\x12!.muster.v1.RollBackRolloutRequest\x1a\".muster.v1.RollBackRolloutResponse\"\x04\xe8\x81&\x06\x12X\n\rDeleteRollout\x12\x1f.muster.v1.DeleteRolloutRequest\x1a .muster.v1.DeleteRolloutResponse\"\x04\xe8\x81&\x06\x12U\n\x0cListRollouts\x12\x1e.muster.v1.ListRolloutsRequest\x1a\x1f.muster.v1.ListRolloutsResponse\"\x04\xe8\x81&\x02\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -46,36 +46,36 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_ROLLOUTSERVICE'].methods_by_name['DeleteRollout']._serialized_options = b'\350\201&\006'
   _globals['_ROLLOUTSERVICE'].methods_by_name['ListRollouts']._loaded_options = None
   _globals['_ROLLOUTSERVICE'].methods_by_name['ListRollouts']._serialized_options = b'\350\201&\002'
-  _globals['_ROLLOUTSTATE']._serialized_start=1731
-  _globals['_ROLLOUTSTATE']._serialized_end=1861
+  _globals['_ROLLOUTSTATE']._serialized_start=1851
+  _globals['_ROLLOUTSTATE']._serialized_end=1981
   _globals['_ROLLOUTTARGET']._serialized_start=178
   _globals['_ROLLOUTTARGET']._serialized_end=243
   _globals['_SETROLLOUTREQUEST']._serialized_start=246
-  _globals['_SETROLLOUTREQUEST']._serialized_end=549
-  _globals['_TENANTLIST']._serialized_start=551
-  _globals['_TENANTLIST']._serialized_end=578
-  _globals['_SETROLLOUTRESPONSE']._serialized_start=580
-  _globals['_SETROLLOUTRESPONSE']._serialized_end=637
-  _globals['_PROMOTEROLLOUTREQUEST']._serialized_start=639
-  _globals['_PROMOTEROLLOUTREQUEST']._serialized_end=704
-  _globals['_PROMOTEROLLOUTRESPONSE']._serialized_start=706
-  _globals['_PROMOTEROLLOUTRESPONSE']._serialized_end=767
-  _globals['_ROLLBACKROLLOUTREQUEST']._serialized_start=769
-  _globals['_ROLLBACKROLLOUTREQUEST']._serialized_end=835
-  _globals['_ROLLBACKROLLOUTRESPONSE']._serialized_start=837
-  _globals['_ROLLBACKROLLOUTRESPONSE']._serialized_end=899
-  _globals['_DELETEROLLOUTREQUEST']._serialized_start=901
-  _globals['_DELETEROLLOUTREQUEST']._serialized_end=965
-  _globals['_DELETEROLLOUTRESPONSE']._serialized_start=967
-  _globals['_DELETEROLLOUTRESPONSE']._serialized_end=990
-  _globals['_LISTROLLOUTSREQUEST']._serialized_start=992
-  _globals['_LISTROLLOUTSREQUEST']._serialized_end=1058
-  _globals['_LISTROLLOUTSRESPONSE']._serialized_start=1060
-  _globals['_LISTROLLOUTSRESPONSE']._serialized_end=1161
-  _globals['_ROLLOUT']._serialized_start=1164
-  _globals['_ROLLOUT']._serialized_end=1585
-  _globals['_BUILDRESULTS']._serialized_start=1588
-  _globals['_BUILDRESULTS']._serialized_end=1728
-  _globals['_ROLLOUTSERVICE']._serialized_start=1864
-  _globals['_ROLLOUTSERVICE']._serialized_end=2327
+  _globals['_SETROLLOUTREQUEST']._serialized_end=599
+  _globals['_TENANTLIST']._serialized_start=601
+  _globals['_TENANTLIST']._serialized_end=628
+  _globals['_SETROLLOUTRESPONSE']._serialized_start=630
+  _globals['_SETROLLOUTRESPONSE']._serialized_end=687
+  _globals['_PROMOTEROLLOUTREQUEST']._serialized_start=689
+  _globals['_PROMOTEROLLOUTREQUEST']._serialized_end=754
+  _globals['_PROMOTEROLLOUTRESPONSE']._serialized_start=756
+  _globals['_PROMOTEROLLOUTRESPONSE']._serialized_end=817
+  _globals['_ROLLBACKROLLOUTREQUEST']._serialized_start=819
+  _globals['_ROLLBACKROLLOUTREQUEST']._serialized_end=885
+  _globals['_ROLLBACKROLLOUTRESPONSE']._serialized_start=887
+  _globals['_ROLLBACKROLLOUTRESPONSE']._serialized_end=949
+  _globals['_DELETEROLLOUTREQUEST']._serialized_start=951
+  _globals['_DELETEROLLOUTREQUEST']._serialized_end=1015
+  _globals['_DELETEROLLOUTRESPONSE']._serialized_start=1017
+  _globals['_DELETEROLLOUTRESPONSE']._serialized_end=1040
+  _globals['_LISTROLLOUTSREQUEST']._serialized_start=1042
+  _globals['_LISTROLLOUTSREQUEST']._serialized_end=1108
+  _globals['_LISTROLLOUTSRESPONSE']._serialized_start=1110
+  _globals['_LISTROLLOUTSRESPONSE']._serialized_end=1211
+  _globals['_ROLLOUT']._serialized_start=1214
+  _globals['_ROLLOUT']._serialized_end=1705
+  _globals['_BUILDRESULTS']._serialized_start=1708
+  _globals['_BUILDRESULTS']._serialized_end=1848
+  _globals['_ROLLOUTSERVICE']._serialized_start=1984
+  _globals['_ROLLOUTSERVICE']._serialized_end=2447
 # @@protoc_insertion_point(module_scope)

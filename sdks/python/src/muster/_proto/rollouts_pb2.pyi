@@ -33,7 +33,7 @@ class RolloutTarget(_message.Message):
     def __init__(self, kind: _Optional[str] = ..., queue: _Optional[str] = ..., all_tenants: bool = ...) -> None: ...
 
 class SetRolloutRequest(_message.Message):
-    __slots__ = ("target", "build", "percent", "tenants", "fallback_after", "max_failure_percent", "min_attempts")
+    __slots__ = ("target", "build", "percent", "tenants", "fallback_after", "max_failure_percent", "min_attempts", "stable_fallback")
     TARGET_FIELD_NUMBER: _ClassVar[int]
     BUILD_FIELD_NUMBER: _ClassVar[int]
     PERCENT_FIELD_NUMBER: _ClassVar[int]
@@ -41,6 +41,7 @@ class SetRolloutRequest(_message.Message):
     FALLBACK_AFTER_FIELD_NUMBER: _ClassVar[int]
     MAX_FAILURE_PERCENT_FIELD_NUMBER: _ClassVar[int]
     MIN_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    STABLE_FALLBACK_FIELD_NUMBER: _ClassVar[int]
     target: RolloutTarget
     build: str
     percent: int
@@ -48,7 +49,8 @@ class SetRolloutRequest(_message.Message):
     fallback_after: _duration_pb2.Duration
     max_failure_percent: int
     min_attempts: int
-    def __init__(self, target: _Optional[_Union[RolloutTarget, _Mapping]] = ..., build: _Optional[str] = ..., percent: _Optional[int] = ..., tenants: _Optional[_Union[TenantList, _Mapping]] = ..., fallback_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_failure_percent: _Optional[int] = ..., min_attempts: _Optional[int] = ...) -> None: ...
+    stable_fallback: bool
+    def __init__(self, target: _Optional[_Union[RolloutTarget, _Mapping]] = ..., build: _Optional[str] = ..., percent: _Optional[int] = ..., tenants: _Optional[_Union[TenantList, _Mapping]] = ..., fallback_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_failure_percent: _Optional[int] = ..., min_attempts: _Optional[int] = ..., stable_fallback: bool = ...) -> None: ...
 
 class TenantList(_message.Message):
     __slots__ = ("names",)
@@ -111,7 +113,7 @@ class ListRolloutsResponse(_message.Message):
     def __init__(self, rollouts: _Optional[_Iterable[_Union[Rollout, _Mapping]]] = ..., freshness: _Optional[_Union[_jobs_pb2.Freshness, _Mapping]] = ...) -> None: ...
 
 class Rollout(_message.Message):
-    __slots__ = ("target", "build", "state", "percent", "tenants", "fallback_after", "max_failure_percent", "min_attempts", "started_at", "ended_at", "automatic", "builds", "rejected_builds")
+    __slots__ = ("target", "build", "state", "percent", "tenants", "fallback_after", "max_failure_percent", "min_attempts", "started_at", "ended_at", "automatic", "builds", "rejected_builds", "stable_fallback", "problems")
     TARGET_FIELD_NUMBER: _ClassVar[int]
     BUILD_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
@@ -125,6 +127,8 @@ class Rollout(_message.Message):
     AUTOMATIC_FIELD_NUMBER: _ClassVar[int]
     BUILDS_FIELD_NUMBER: _ClassVar[int]
     REJECTED_BUILDS_FIELD_NUMBER: _ClassVar[int]
+    STABLE_FALLBACK_FIELD_NUMBER: _ClassVar[int]
+    PROBLEMS_FIELD_NUMBER: _ClassVar[int]
     target: RolloutTarget
     build: str
     state: RolloutState
@@ -138,7 +142,9 @@ class Rollout(_message.Message):
     automatic: bool
     builds: _containers.RepeatedCompositeFieldContainer[BuildResults]
     rejected_builds: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, target: _Optional[_Union[RolloutTarget, _Mapping]] = ..., build: _Optional[str] = ..., state: _Optional[_Union[RolloutState, str]] = ..., percent: _Optional[int] = ..., tenants: _Optional[_Iterable[str]] = ..., fallback_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_failure_percent: _Optional[int] = ..., min_attempts: _Optional[int] = ..., started_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., automatic: bool = ..., builds: _Optional[_Iterable[_Union[BuildResults, _Mapping]]] = ..., rejected_builds: _Optional[_Iterable[str]] = ...) -> None: ...
+    stable_fallback: bool
+    problems: _containers.RepeatedCompositeFieldContainer[_jobs_pb2.RoutingProblem]
+    def __init__(self, target: _Optional[_Union[RolloutTarget, _Mapping]] = ..., build: _Optional[str] = ..., state: _Optional[_Union[RolloutState, str]] = ..., percent: _Optional[int] = ..., tenants: _Optional[_Iterable[str]] = ..., fallback_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_failure_percent: _Optional[int] = ..., min_attempts: _Optional[int] = ..., started_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., automatic: bool = ..., builds: _Optional[_Iterable[_Union[BuildResults, _Mapping]]] = ..., rejected_builds: _Optional[_Iterable[str]] = ..., stable_fallback: bool = ..., problems: _Optional[_Iterable[_Union[_jobs_pb2.RoutingProblem, _Mapping]]] = ...) -> None: ...
 
 class BuildResults(_message.Message):
     __slots__ = ("build", "workers", "succeeded", "failed", "failure_rate", "run")

@@ -1,0 +1,30 @@
+//! Formats the reason why connected workers do not receive the jobs of their kind.
+
+use muster_client::proto::RoutingProblem;
+use serde_json::{Value, json};
+
+use crate::output::message::{instant, optional, relative};
+
+/// The remedy, with the time of the fallback if there is one.
+pub(crate) fn remedy(problem: &RoutingProblem) -> String {
+    match problem.fallback_at {
+        None => problem.remedy.clone(),
+        at => format!("{} ({})", problem.remedy, relative(at)),
+    }
+}
+
+/// The reason and the remedy on one line.
+pub(crate) fn line(problem: &RoutingProblem) -> String {
+    format!("{}; {}", problem.reason, remedy(problem))
+}
+
+pub(crate) fn json(problem: &RoutingProblem) -> Value {
+    json!({
+        "cause": problem.cause().as_str_name().trim_start_matches("CAUSE_").to_lowercase(),
+        "kind": problem.kind,
+        "build": optional(&problem.build),
+        "fallback_at": instant(problem.fallback_at),
+        "reason": problem.reason,
+        "remedy": problem.remedy,
+    })
+}

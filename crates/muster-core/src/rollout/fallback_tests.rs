@@ -1,0 +1,351 @@
+//! Tests that a rollout neither strands nor kills jobs. Most of them also run under the rules of release 0.3, which must not change.
+
+use super::tests::*;
+use crate::testing::*;
+use crate::*;
+
+const GRACE: Millis = 5_000;
+
+/// The results of a scenario under the rules of release 0.3 and under the current rules.
+fn old_and_new<T>(scenario: impl Fn(u32) -> T) -> (T, T) {
+    (scenario(THIRD_RELEASE), scenario(LEVEL_MAX))
+}
+
+fn with_grace(percent: u32) -> RolloutSettings {
+    RolloutSettings {
+        fallback_after: Some(GRACE),
+        ..settings("v2", percent)
+    }
+}
+
+fn with_stable_fallback() -> RolloutSettings {
+    RolloutSettings {
+        stable_fallback: Some(true),
+        ..with_grace(0)
+    }
+}
+
+fn close(bed: &mut Harness, session: u128) {
+    bed.one(Command::CloseSession {
+        session: SessionId(session),
+    });
+}
+
+fn drain(bed: &mut Harness, session: u128) {
+    bed.one(Command::QuietSession {
+        session: SessionId(session),
+    });
+}
+
+fn advance(bed: &mut Harness, by: Millis) {
+    bed.now += by;
+    bed.one(Command::Tick);
+}
+
+fn upgrade(bed: &mut Harness) {
+    assert_eq!(bed.one(Command::SetLevel { level: LEVEL_MAX }), Reply::Done);
+}
+
+fn change_for_queue(bed: &mut Harness, action: RolloutAction) {
+    let command = RolloutCommand {
+        tenant: None,
+        level: LimitLevel::Queue,
+        name: job(1).queue,
+        action,
+    };
+    assert_eq!(bed.one(command.into()), Reply::Done);
+}
+
+fn rule_of(problem: &RoutingProblem) -> RolloutRule {
+    match problem.cause {
+        RoutingCause::Rollout { rule, .. } => rule,
+        RoutingCause::OtherQueues { .. } => panic!("{problem:?}"),
+    }
+}
+
+/// The rule by which a rollout leaves this job without a worker.
+fn explained(bed: &Harness, job: u128) -> Option<RolloutRule> {
+    bed.core
+        .explain(TenantId(1), JobId(job))
+        .unwrap()
+        .routing
+        .as_ref()
+        .map(rule_of)
+}
+
+fn warnings(bed: &Harness) -> Vec<(String, RolloutRule)> {
+    let problems = bed.core.rollout_problems(&rollout(bed), true);
+    problems
+        .iter()
+        .map(|problem| (problem.kind.to_string(), rule_of(problem)))
+        .collect()
+}
+
+/// Fails the running attempt of a job, and returns the session that receives the retry.
+fn retried_on(bed: &mut Harness, job: u128) -> Option<u128> {
+    bed.end(job, failed(true, 1));
+    advance(bed, 1);
+    bed.row(job).lease.map(|lease| lease.session.0)
+}
+
+#[test]
+fn starting_the_promoted_build_again_changes_nothing() {
+    let (old, new) = old_and_new(|level| {
+        let mut bed = started_at_level(level, 999, settings("v2", 10));
+        close(&mut bed, STABLE);
+        change(&mut bed, RolloutAction::Promote);
+        let promoted = rollout(&bed);
+        let raise = RolloutSettings {
+            percent: Some(50),
+            ..RolloutSettings::default()
+        };
+        for settings in [settings("v2", 10), raise] {
+            assert_eq!(change(&mut bed, RolloutAction::Set(settings)), Reply::Done);
+        }
+        let invalid = change(&mut bed, RolloutAction::Set(settings("v2", 101)));
+        assert!(matches!(invalid, Reply::Refused(_)));
+        enqueue(&mut bed, (1..=100).map(job));
+        (rollout(&bed) == promoted, assigned(&bed, CANARY).len() == 100)
+    });
+    assert_eq!((old, new), ((false, false), (true, true)));
+}
+
+#[test]
+fn the_promoted_build_stays_promoted_after_its_successor_is_rolled_back() {
+    let mut bed = started(99, settings("v2", 10));
+    close(&mut bed, STABLE);
+    change(&mut bed, RolloutAction::Promote);
+    connect(&mut bed, 3, "v3", 99);
+    change(&mut bed, RolloutAction::Set(settings("v3", 10)));
+    change(&mut bed, RolloutAction::RollBack);
+    change(&mut bed, RolloutAction::Set(settings("v2", 10)));
+    enqueue(&mut bed, (1..=20).map(job));
+    assert_eq!(assigned(&bed, CANARY).len(), 20);
+    assert_eq!(change(&mut bed, RolloutAction::Promote), Reply::Done);
+    assert_eq!(rollout(&bed).rejected, ["v3".into()]);
+}
+
+#[test]
+fn canary_jobs_fall_back_while_their_only_worker_is_draining() {
+    let (old, new) = old_and_new(|level| {
+        let mut bed = started_at_level(level, 9, with_grace(100));
+        drain(&mut bed, CANARY);
+        let deadline = bed.now + GRACE;
+        bed.enqueue(job(1));
+        advance(&mut bed, GRACE - 1);
+        let is_explained = explained(&bed, 1) == Some(RolloutRule::AwaitsNewBuild(deadline));
+        advance(&mut bed, 1);
+        (is_explained, assigned(&bed, STABLE).len())
+    });
+    assert_eq!((old, new), ((false, 0), (true, 1)));
+}
+
+#[test]
+fn the_wait_starts_when_the_last_undrained_worker_leaves() {
+    let mut bed = started(0, with_grace(100));
+    bed.report(STABLE, vec![], 9);
+    bed.enqueue(job(1));
+    drain(&mut bed, CANARY);
+    advance(&mut bed, 1_000);
+    connect(&mut bed, 3, "v2", 0);
+    advance(&mut bed, 1_000);
+    drain(&mut bed, 3);
+    advance(&mut bed, 1_000);
+    // The exit of draining workers does not restart the wait.
+    close(&mut bed, CANARY);
+    close(&mut bed, 3);
+    assert_eq!(bed.tick(), GRACE - 1_000);
+    assert_eq!(assigned(&bed, STABLE), [1].into());
+}
+
+#[test]
+fn a_retired_build_takes_over_from_a_draining_promoted_build() {
+    let (old, new) = old_and_new(|level| {
+        let mut bed = started_at_level(level, 9, settings("v2", 0));
+        change(&mut bed, RolloutAction::Promote);
+        connect(&mut bed, 3, "v3", 9);
+        change(&mut bed, RolloutAction::Set(settings("v3", 0)));
+        drain(&mut bed, CANARY);
+        bed.enqueue(job(1));
+        assigned(&bed, STABLE).len()
+    });
+    assert_eq!((old, new), (0, 1));
+}
+
+#[test]
+fn stable_jobs_run_on_the_new_build_only_with_the_option() {
+    let mut bed = started(9, with_grace(0));
+    assert_eq!(warnings(&bed), []);
+    drain(&mut bed, STABLE);
+    assert_eq!(warnings(&bed), [("mail".into(), RolloutRule::NoStableWorker)]);
+    bed.enqueue(job(1));
+    advance(&mut bed, 10 * GRACE);
+    assert_eq!(explained(&bed, 1), Some(RolloutRule::NoStableWorker));
+
+    change(&mut bed, RolloutAction::Set(with_stable_fallback()));
+    assert_eq!(warnings(&bed), []);
+    assert_eq!(
+        explained(&bed, 1),
+        Some(RolloutRule::AwaitsStableBuild(bed.now + GRACE))
+    );
+    assert_eq!(bed.tick(), GRACE);
+    assert_eq!(assigned(&bed, CANARY), [1].into());
+
+    connect(&mut bed, 3, "v1", 9);
+    bed.enqueue(job(2));
+    assert_eq!(assigned(&bed, 3), [2].into());
+    close(&mut bed, 3);
+    assert_eq!(bed.tick(), GRACE);
+    assert_eq!(assigned(&bed, CANARY), [2].into());
+}
+
+#[test]
+fn a_shorter_wait_applies_to_jobs_that_are_already_waiting() {
+    let mut bed = started(9, with_grace(100));
+    close(&mut bed, CANARY);
+    bed.enqueue(job(1));
+    advance(&mut bed, 1_000);
+    let shorter = RolloutSettings {
+        fallback_after: Some(1_000),
+        ..RolloutSettings::default()
+    };
+    change(&mut bed, RolloutAction::Set(shorter));
+    assert_eq!(assigned(&bed, STABLE), [1].into());
+}
+
+#[test]
+fn a_queue_rollout_reports_a_kind_that_only_the_new_build_handles() {
+    let mut bed = Harness::new();
+    connect(&mut bed, STABLE, "v1", 9);
+    let mut spec = hello(CANARY, bed.index);
+    spec.class.labels = vec![(BUILD_LABEL.into(), "v2".into())];
+    spec.class.kinds.push(KindVersions {
+        kind: "new".into(),
+        ..KindVersions::any()
+    });
+    bed.one(Command::OpenSession(Box::new(spec)));
+    bed.report(CANARY, vec![], 9);
+    change_for_queue(&mut bed, RolloutAction::Set(with_grace(0)));
+    assert_eq!(warnings(&bed), [("new".into(), RolloutRule::NoStableWorker)]);
+
+    change_for_queue(&mut bed, RolloutAction::Set(with_stable_fallback()));
+    bed.enqueue(JobSpec {
+        kind: "new".into(),
+        ..job(1)
+    });
+    assert_eq!(bed.tick(), GRACE);
+    assert_eq!(assigned(&bed, CANARY), [1].into());
+    bed.enqueue(job(2));
+    assert_eq!(assigned(&bed, STABLE), [2].into());
+}
+
+#[test]
+fn a_backlog_of_stable_jobs_is_reported_at_100_percent() {
+    let mut bed = started(9, settings("v2", 0));
+    close(&mut bed, STABLE);
+    bed.enqueue(job(1));
+    change(&mut bed, RolloutAction::Set(settings("v2", 100)));
+    assert_eq!(warnings(&bed), [("mail".into(), RolloutRule::NoStableWorker)]);
+}
+
+#[test]
+fn no_job_falls_back_to_a_build_that_was_rolled_back() {
+    let mut bed = started(9, with_stable_fallback());
+    close(&mut bed, STABLE);
+    change(&mut bed, RolloutAction::RollBack);
+    assert_eq!(warnings(&bed), [("mail".into(), RolloutRule::RolledBack)]);
+    bed.enqueue(job(1));
+    advance(&mut bed, 10 * GRACE);
+    assert_eq!(explained(&bed, 1), Some(RolloutRule::RolledBack));
+}
+
+#[test]
+fn a_rollback_also_applies_to_an_overlapping_rollout_of_the_same_build() {
+    let (old, new) = old_and_new(|level| {
+        let mut bed = started_at_level(level, 9, settings("v2", 100));
+        change_for_queue(&mut bed, RolloutAction::Set(settings("v2", 100)));
+        change(&mut bed, RolloutAction::RollBack);
+        bed.enqueue(job(1));
+        let after_rollback = assigned(&bed, CANARY).len();
+        change_for_queue(&mut bed, RolloutAction::Delete);
+        change_for_queue(&mut bed, RolloutAction::Set(settings("v2", 100)));
+        bed.enqueue(job(2));
+        (after_rollback, assigned(&bed, CANARY).len())
+    });
+    assert_eq!((old, new), ((1, 1), (0, 1)));
+}
+
+#[test]
+fn a_job_that_failed_on_the_canary_is_retried_on_the_stable_build() {
+    let (old, new) = old_and_new(|level| {
+        let mut bed = started_at_level(level, 9, settings("v2", 100));
+        bed.enqueue(job(1));
+        bed.end(1, AttemptOutcome::Preempted);
+        assert_eq!(assigned(&bed, CANARY), [1].into(), "a hand-back is not a failure");
+        retried_on(&mut bed, 1)
+    });
+    assert_eq!((old, new), (Some(CANARY), Some(STABLE)));
+}
+
+#[test]
+fn a_retry_returns_to_the_canary_if_no_stable_worker_can_run_it() {
+    let mut bed = started(9, with_grace(100));
+    close(&mut bed, STABLE);
+    bed.enqueue(job(1));
+    assert_eq!(retried_on(&mut bed, 1), None, "the stable workers may be restarting");
+    bed.tick();
+    assert_eq!(assigned(&bed, CANARY), [1].into());
+}
+
+#[test]
+fn feature_flags_and_rollouts_of_release_0_3_retry_on_the_canary() {
+    let for_tenant = RolloutSettings {
+        tenants: Some(vec!["default".into()]),
+        ..settings("v2", 0)
+    };
+    for mut bed in [
+        started(9, for_tenant),
+        started_at_level(THIRD_RELEASE, 9, settings("v2", 100)),
+    ] {
+        upgrade(&mut bed);
+        bed.enqueue(job(1));
+        assert_eq!(retried_on(&mut bed, 1), Some(CANARY));
+    }
+}
+
+#[test]
+fn the_upgrade_continues_waits_and_enables_the_option() {
+    for (leave, remaining) in [(close as fn(&mut Harness, u128), GRACE - 1_000), (drain, GRACE)] {
+        let mut bed = started_at_level(THIRD_RELEASE, 9, with_grace(100));
+        let rejected = change(&mut bed, RolloutAction::Set(with_stable_fallback()));
+        assert!(
+            format!("{rejected:?}").contains("muster cluster upgrade"),
+            "{rejected:?}"
+        );
+        leave(&mut bed, CANARY);
+        bed.enqueue(job(1));
+        advance(&mut bed, 1_000);
+        upgrade(&mut bed);
+        assert_eq!(bed.tick(), remaining);
+        assert_eq!(assigned(&bed, STABLE), [1].into());
+        assert_eq!(
+            change(&mut bed, RolloutAction::Set(with_stable_fallback())),
+            Reply::Done
+        );
+    }
+}
+
+#[test]
+fn departures_of_stable_workers_are_limited_and_do_not_displace_those_of_the_canary() {
+    let mut bed = started(9, with_grace(100));
+    close(&mut bed, CANARY);
+    bed.enqueue(job(1));
+    for session in 10..40 {
+        connect(&mut bed, session, &format!("old-{session}"), 0);
+        close(&mut bed, session);
+    }
+    assert_eq!(
+        (rollout(&bed).departures.len(), bed.state(1)),
+        (17, Some(JobState::Available))
+    );
+}

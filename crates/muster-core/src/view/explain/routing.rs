@@ -1,0 +1,157 @@
+//! Finds the reason why jobs have no worker although workers for their kind are connected.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::command::{ANY_KIND, WorkerClass};
+use crate::core::Core;
+use crate::dispatch::{Fit, Lane, fit};
+use crate::explain::{RolloutRule, RoutingCause, RoutingProblem, UnservedJob};
+use crate::ids::Name;
+use crate::limit::LimitLevel;
+use crate::rollout::{RolloutKey, RolloutRow, RolloutState, Side};
+use crate::rows::Stored;
+
+/// The most queues that a problem names.
+const QUEUES_MAX: usize = 5;
+/// The most problems that are reported for one rollout.
+const PROBLEMS_MAX: usize = 10;
+
+fn excluded_by(row: &RolloutRow, build: &Name, rule: RolloutRule) -> RoutingCause {
+    RoutingCause::Rollout {
+        key: row.key(),
+        build: build.clone(),
+        rule,
+    }
+}
+
+impl Core {
+    pub(in crate::view) fn routing_problem(&self, lane: u32) -> Option<RoutingProblem> {
+        let lane = &self.dispatch.lanes()[lane];
+        if !lane.classes.is_empty() {
+            return None;
+        }
+        Some(RoutingProblem {
+            cause: self.rollout_cause(lane).or_else(|| self.queue_cause(lane))?,
+            kind: self.dispatch.routes().get(lane.route).key.kind.clone(),
+        })
+    }
+
+    /// The rule that excludes the workers which accept the jobs of an unserved lane.
+    fn rollout_cause(&self, lane: &Lane) -> Option<RoutingCause> {
+        let rollout = self.rollout_of(lane)?;
+        let candidates = || {
+            self.rollout_candidates(lane)
+                .map(|class| &*self.dispatch.classes()[class].what)
+        };
+        if candidates().all(|class| self.rolled_back_by(lane, rollout, class).is_some()) {
+            let class = candidates().max()?;
+            let row = self.rolled_back_by(lane, rollout, class)?;
+            return Some(excluded_by(row, class.build()?, RolloutRule::RolledBack));
+        }
+        let fallback = self
+            .fallback_time(lane, rollout)
+            .filter(|_| rollout.permits_fallback(lane.canary));
+        let rule = match (fallback, rollout.side_of_mark(lane.canary)) {
+            (Some(at), Side::New) => RolloutRule::AwaitsNewBuild(at),
+            (Some(at), Side::Stable) => RolloutRule::AwaitsStableBuild(at),
+            (None, _) => RolloutRule::NoStableWorker,
+        };
+        Some(excluded_by(rollout, &rollout.build, rule))
+    }
+
+    /// The queues of the workers for a lane's kind, if none of them serves the lane's queue.
+    fn queue_cause(&self, lane: &Lane) -> Option<RoutingCause> {
+        let route = &self.dispatch.routes().get(lane.route).key;
+        let tenant = &self.tenants[lane.tenant as usize].row.name;
+        let classes = self.dispatch.classes().iter().map(|(_, class)| &*class.what);
+        let mut served = BTreeSet::new();
+        for class in
+            classes.filter(|class| class.accepts(tenant) && class.kinds.iter().any(|kind| kind.names(&route.kind)))
+        {
+            if fit(class, route) != Fit::No {
+                return None;
+            }
+            served.extend(&class.queues);
+        }
+        (!served.is_empty()).then(|| RoutingCause::OtherQueues {
+            queue: route.queue.clone(),
+            served: served.into_iter().take(QUEUES_MAX).cloned().collect(),
+        })
+    }
+
+    /// The kinds that a rollout leaves without a worker until an operator acts. They are derived from the kinds of the connected
+    /// workers, so no job has to be waiting yet. `with_backlog` also examines every lane, which covers versions, labels and tenants.
+    pub fn rollout_problems(&self, row: &RolloutRow, with_backlog: bool) -> Vec<RoutingProblem> {
+        let key = row.key();
+        let mut problems = self.uncovered_kinds(row, &key);
+        let lanes = with_backlog.then(|| self.dispatch.lanes().iter()).into_iter().flatten();
+        for (_, lane) in lanes.filter(|(_, lane)| lane.classes.is_empty() && lane.available() > 0) {
+            if let Some(cause) = self.rollout_cause(lane)
+                && matches!(&cause, RoutingCause::Rollout { key: own, rule: RolloutRule::NoStableWorker | RolloutRule::RolledBack, .. } if *own == key)
+            {
+                problems
+                    .entry(&self.dispatch.routes().get(lane.route).key.kind)
+                    .or_insert(cause);
+            }
+        }
+        let problems = problems.into_iter().take(PROBLEMS_MAX);
+        problems
+            .map(|(kind, cause)| RoutingProblem {
+                kind: kind.clone(),
+                cause,
+            })
+            .collect()
+    }
+
+    /// The kinds that only workers which the rollout excludes can run.
+    fn uncovered_kinds<'a>(&'a self, row: &'a RolloutRow, key: &RolloutKey) -> BTreeMap<&'a Name, RoutingCause> {
+        let strands_stable_jobs = row.state == RolloutState::Active && row.percent < 100 && !row.stable_fallback;
+        let cause = |class: &WorkerClass| match class.build() {
+            Some(build) if row.excludes(build) => Some(excluded_by(row, build, RolloutRule::RolledBack)),
+            Some(build) if *build == row.build && strands_stable_jobs => {
+                Some(excluded_by(row, build, RolloutRule::NoStableWorker))
+            }
+            _ => None,
+        };
+        let (mut covered, mut excluded) = (BTreeSet::new(), BTreeMap::new());
+        let classes = self.dispatch.classes().iter().map(|(_, class)| class);
+        for class in classes.filter(|class| !class.is_draining() && self.serves(&class.what, key)) {
+            let kinds: Vec<&Name> = match row.level {
+                LimitLevel::Kind => vec![&row.name],
+                _ => class.what.kinds.iter().map(|kind| &kind.kind).collect(),
+            };
+            match cause(&class.what) {
+                Some(cause) => excluded.extend(kinds.into_iter().map(|kind| (kind, cause.clone()))),
+                None => covered.extend(kinds.into_iter().map(|kind| &**kind)),
+            }
+        }
+        // A kind's own rollout can take precedence over that of the queue.
+        let applies = |kind| {
+            row.level == LimitLevel::Kind || self.rollouts.find(row.tenant, &row.name, kind).as_ref() == Some(key)
+        };
+        excluded.retain(|kind, _| !covered.contains(ANY_KIND) && !covered.contains(&***kind) && applies(*kind));
+        excluded
+    }
+
+    /// The next job of each lane under a rollout that no undrained worker serves, in the order of their ids.
+    pub fn unserved_jobs_in_rollouts(&self) -> Vec<UnservedJob> {
+        let unserved = |number: u32| {
+            let lane = &self.dispatch.lanes()[number];
+            let rollout = self.rollout_of(lane)?;
+            let is_served = lane
+                .classes
+                .iter()
+                .any(|class| !self.dispatch.classes()[*class].is_draining());
+            let (_, job) = lane.first(0).filter(|_| !is_served)?;
+            Some(UnservedJob {
+                job: self.jobs[job].spec.id,
+                fallback_after: rollout.fallback_after,
+                canary_only: (rollout.state == RolloutState::Active && !rollout.stable_fallback)
+                    .then(|| rollout.build.clone()),
+            })
+        };
+        let mut jobs: Vec<_> = self.lanes_in_rollouts().into_iter().filter_map(unserved).collect();
+        jobs.sort_unstable_by_key(|unserved| unserved.job);
+        jobs
+    }
+}
