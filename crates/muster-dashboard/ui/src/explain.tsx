@@ -8,6 +8,7 @@ import { gather } from './gather';
 import { useLive } from './live';
 import { JobLink, To } from './parts';
 import { PausedBy } from './pauses';
+import { Remedy } from './rollout-status';
 import type { Explanation, Job, LimitWait, Unroutable, WaitReason, WorkerMatch } from './types';
 
 export interface Sentence {
@@ -24,8 +25,8 @@ export const lack = (match: WorkerMatch | undefined, job: Pick<Job & Unroutable,
   if (!has(match?.tenant)) return 'no worker serves this tenant';
   if (!has(match?.queue)) return `no worker serves the queue ${job.queue}`;
   if (!has(match?.kind)) return `no worker has a handler for ${job.kind}`;
-  if (!has(match?.version)) return `no worker supports schema version ${job.schemaVersion ?? 1} of ${job.kind}`;
-  if (!has(match?.labels)) return `no worker for this kind has the labels ${pairs(job.requiredLabels)}`;
+  if (!has(match?.version)) return `no worker of this queue supports schema version ${job.schemaVersion ?? 1} of ${job.kind}`;
+  if (!has(match?.labels)) return `no worker for this queue and kind has the labels ${pairs(job.requiredLabels)}`;
   if (!has(match?.accept) && has(match?.otherBuild)) return 'a rollout excludes the builds of all matching workers';
   if (!has(match?.accept)) return `no worker has ${count(job.slots)} slots`;
   return 'all matching workers are draining or shutting down';
@@ -107,6 +108,10 @@ const sentence = (reason: WaitReason, told: Explanation): Sentence => {
             </>
           ),
         };
+  }
+  if (reason.noWorker && told.routing) {
+    const page = told.routing.build ? 'rollouts' : 'workers';
+    return { title: capital(told.routing.reason ?? ''), more: <Remedy of={told.routing} />, help: <To page={page} class="button">View {page}</To> };
   }
   if (reason.noWorker) {
     return { title: 'No connected worker can run this job', more: `${capital(lack(workers, job))}.`, help: <To page="workers" class="button">View workers</To> };

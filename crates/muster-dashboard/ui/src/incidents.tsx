@@ -1,4 +1,4 @@
-// Finds the firing alerts, failing kinds, expiring jobs and failing schedules that the overview lists under "Needs attention".
+// Finds the firing alerts, failing kinds and builds, expiring jobs and failing schedules that the overview lists under "Needs attention".
 
 import type { ComponentChildren, JSX } from 'preact';
 import { read } from './api';
@@ -6,6 +6,7 @@ import { ago, count, counted, failure, isId, millis, number, percent, plain, spa
 import { useLive } from './live';
 import { To } from './parts';
 import { seesAllTenants } from './range';
+import { failingBuilds } from './rollout-status';
 import { tenant } from './route';
 import { queryStats } from './statistics';
 import { formatTime } from './time';
@@ -84,14 +85,15 @@ const failingSchedules = ({ name, paused, lastRun }: Schedule): Incident[] => {
   }];
 };
 
-/** The failing kinds, the kinds with expired jobs, and the firing alerts. */
-const findIncidents = async (): Promise<Record<'failing' | 'expiring' | 'alerts', Incident[]>> => {
+/** The failing kinds and builds, the kinds with expired jobs, and the firing alerts. */
+const findIncidents = async (): Promise<Record<'failing' | 'builds' | 'expiring' | 'alerts', Incident[]>> => {
   const allTenants = seesAllTenants();
   const request: QueryStatsRequest = { allTenants, groupBy: ['STATS_DIMENSION_TENANT', 'STATS_DIMENSION_KIND'], limit: 200 };
-  const [hour, recent, { rules = [] }] = await Promise.all([
+  const [hour, recent, { rules = [] }, builds] = await Promise.all([
     queryStats({ ...request, since: '3600s' }),
     queryStats({ ...request, since: '300s' }),
     read<ListAlertsResponse>('AlertService/ListAlerts', { allTenants, firingOnly: true }),
+    failingBuilds(),
   ]);
   const kinds = hour.groups?.filter((group) => group.kind) ?? [];
   const failing = kinds.flatMap((group) => {
@@ -101,12 +103,12 @@ const findIncidents = async (): Promise<Record<'failing' | 'expiring' | 'alerts'
     const [activity, period] = finishedAttempts(latest) ? [latest, '5 minutes'] : [group.total, 'hour'];
     return number(activity?.failureRate) >= FAILING_RATE ? [failingKind(group, activity, period)] : [];
   });
-  return { failing, expiring: kinds.filter((group) => number(group.total?.expired)).map(expiringKind), alerts: rules.flatMap(firingAlerts) };
+  return { failing, builds, expiring: kinds.filter((group) => number(group.total?.expired)).map(expiringKind), alerts: rules.flatMap(firingAlerts) };
 };
 
 /** The incidents, in one list per type. `known` is false until they have been loaded. */
 export const useIncidents = (schedules: Schedule[] = []): { lists: Incident[][]; known: boolean; error?: Error } => {
   const { value, error } = useLive('incidents', findIncidents, { pause: 5000 });
-  const { alerts = [], failing = [], expiring = [] } = value ?? {};
-  return { lists: [alerts, failing, schedules.flatMap(failingSchedules), expiring], known: Boolean(value), error };
+  const { alerts = [], failing = [], builds = [], expiring = [] } = value ?? {};
+  return { lists: [alerts, failing, builds, schedules.flatMap(failingSchedules), expiring], known: Boolean(value), error };
 };

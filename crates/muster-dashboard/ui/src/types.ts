@@ -1393,7 +1393,19 @@ export type ExplainJobResponse = {
   freshness?: Freshness;
   gatherer?: AttemptHolder;
   backlog?: Backlog;
+  routing?: RoutingProblem;
 };
+
+export type RoutingProblem = {
+  cause?: RoutingProblem_Cause;
+  kind?: string;
+  build?: string;
+  fallbackAt?: Timestamp;
+  reason?: string;
+  remedy?: string;
+};
+
+export type RoutingProblem_Cause = "CAUSE_UNSPECIFIED" | "CAUSE_OTHER_QUEUES" | "CAUSE_NO_STABLE_WORKER" | "CAUSE_ROLLED_BACK" | "CAUSE_AWAITING_FALLBACK";
 
 export type Backlog = {
   before?: string;
@@ -1533,6 +1545,7 @@ export type UnroutableJobs = {
   oldestWait?: Duration;
   workers?: WorkerMatch;
   slots?: number;
+  routing?: RoutingProblem;
 };
 
 export type ListJobsRequest = {
@@ -1970,6 +1983,7 @@ export type SetRolloutRequest = {
   fallbackAfter?: Duration;
   maxFailurePercent?: number;
   minAttempts?: number;
+  stableFallback?: boolean;
 };
 
 export type TenantList = {
@@ -2026,6 +2040,8 @@ export type Rollout = {
   automatic?: boolean;
   builds?: BuildResults[];
   rejectedBuilds?: string[];
+  stableFallback?: boolean;
+  problems?: RoutingProblem[];
 };
 
 export type BuildResults = {
@@ -2365,6 +2381,7 @@ export type WorkerHello = {
   sessionTtl?: Duration;
   slots?: number;
   messageBytesMax?: number;
+  confirmsStarts?: boolean;
 };
 
 export type WorkerKind = {
@@ -2420,6 +2437,7 @@ export type Failed = {
   error?: JobError;
   notRetryable?: boolean;
   retryAfter?: Duration;
+  crashed?: boolean;
 };
 
 export type Preempted = {
@@ -2483,6 +2501,8 @@ export type LeasedJob = {
   parents?: ParentResult[];
   batch?: string;
   event?: ReceivedEvent;
+  suspect?: boolean;
+  isolation?: Isolation;
 };
 
 export type ReportAck = {
@@ -2510,6 +2530,7 @@ export type FetchJobsRequest = {
   wait?: Duration;
   leaseFor?: Duration;
   name?: string;
+  confirmsStarts?: boolean;
 };
 
 export type FetchJobsResponse = {
@@ -2531,6 +2552,15 @@ export type KeepStepRequest = {
 };
 
 export type KeepStepResponse = {
+};
+
+export type ConfirmStartRequest = {
+  jobId?: string;
+  fence?: string;
+};
+
+export type ConfirmStartResponse = {
+  timeLeft?: Duration;
 };
 
 export type ListWorkersRequest = {
@@ -2566,6 +2596,8 @@ export type DrainWorkerRequest = {
 export type DrainWorkerResponse = {
   running?: number;
 };
+
+export type Isolation = "ISOLATION_UNSPECIFIED" | "ISOLATION_PROCESS" | "ISOLATION_WORKER";
 
 export type WorkflowParent = {
   name: string;

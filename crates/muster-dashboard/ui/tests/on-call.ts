@@ -282,6 +282,12 @@ scenario('a rollout is started, compared, changed, promoted, rolled back and del
   await s.work('render');
   await s.see('tr:has(b:text-is("100%"))', 'v2');
   await s.see('tr:has(b:text-is("0%"))', 'v1');
+  for (const [path, selector] of [['', '.attention li'], ['kind?name=render', '.aside'], ['queue?name=default', '.aside']] as const) {
+    await s.visit(path);
+    await s.see(selector, 'The new build v2 caused every failure');
+    await s.see('.card', 'Active rollouts', 'Build v2 for kind render');
+  }
+  await s.visit('rollouts');
   assert.deepEqual(await barriers(s.page), []);
   for (const [action, state] of [['Promote', 'promoted'], ['Roll back', 'rolled back']] as const) {
     await s.click(action);
@@ -292,6 +298,29 @@ scenario('a rollout is started, compared, changed, promoted, rolled back and del
   await s.submit('Delete rollout');
   await s.see('.state', 'No rollouts');
   assert.deepEqual(await s.call<ListRolloutsResponse>('RolloutService/ListRollouts'), {});
+});
+
+scenario('jobs that a rollout or a mistyped queue leaves without a worker show the reason and the remedy', 'routing', async (s) => {
+  await s.enqueue({ kind: 'hold', queue: 'mail' });
+  await s.call('WorkerService/FetchJobs', { queues: ['mail'], kinds: [{ kind: 'hold' }, { kind: 'ping' }, { kind: 'send' }], labels: { 'muster.build': 'v2' } });
+  await s.enqueue({ kind: 'other' });
+  await s.work('other');
+  await s.call('RolloutService/SetRollout', { target: { kind: 'send' }, build: 'v2', fallbackAfter: '0.001s' });
+  const stranded = await s.enqueue({ kind: 'send', queue: 'mail' });
+  await s.enqueue({ kind: 'ping', queue: 'mial' });
+  await s.visit('');
+  await s.see('.attention li', 'the workers for ping do not serve the queue mial', 'they serve: mail');
+  await s.see('.attention li', 'only the new build v2 can run send', 'muster rollout promote --kind send');
+  assert.deepEqual(await barriers(s.page), []);
+  await s.visit(`job?id=${stranded}`);
+  await s.page.getByRole('link', { name: 'View rollouts' }).click();
+  await s.see('.aside', 'Jobs will wait indefinitely', '--stable-fallback');
+  await s.click('Change');
+  await s.page.getByLabel('Stable jobs').selectOption('fall back to the new build');
+  await s.submit('Save rollout');
+  await s.see('dd', 'Fall back to the new build');
+  await s.call('WorkerService/FetchJobs', { kinds: [{ kind: 'send' }], labels: { 'muster.build': 'v2' }, wait: '20s' });
+  assert.deepEqual((await s.jobs({ kind: 'send' })).map((job) => job.state), ['JOB_STATE_RUNNING']);
 });
 
 scenario('usage is priced, and names in its CSV file are not formulas', '-usage', async (s) => {

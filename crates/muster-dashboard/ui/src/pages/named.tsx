@@ -10,6 +10,7 @@ import { capital, count, LIVE } from '../format';
 import { useLive } from '../live';
 import { Card, Empty, type Fact, Facts, Pill, Shown, Title, To } from '../parts';
 import { PausedBy } from '../pauses';
+import { ActiveRollouts } from '../rollout-status';
 import { param } from '../route';
 import { ScalingAdvice } from '../scaling';
 import { ActivityCharts, PeriodChoice } from '../statistics';
@@ -48,6 +49,7 @@ export const Named = <T extends Queue>({ what, facts, children }: { what: 'queue
           </div>
         )}
       </Shown>
+      <ActiveRollouts {...own} />
       {children}
       <PeriodChoice />
       <ActivityCharts {...own} />

@@ -16,6 +16,7 @@ import { useLive } from '../live';
 import { Act, Bar, Card, Choice, Empty, Pill, Problem, Shown, Table, Title, To } from '../parts';
 import { PausedBy } from '../pauses';
 import { findQueues } from '../queues';
+import { ActiveRollouts, Remedy } from '../rollout-status';
 import { param, tenant } from '../route';
 import { findShares, type Share } from '../shares';
 import type { Kind, Queue, Schedule, Tenant, Unroutable } from '../types';
@@ -91,11 +92,11 @@ const Attention = ({ queues, kinds, own }: { queues?: Queue[]; kinds?: Kind[]; o
           <Line
             key={JSON.stringify([group.queue, group.kind, group.schemaVersion, group.requiredLabels, group.slots])}
             label="no worker"
-            title={<><b>{counted(group.jobs, 'job')}</b> of kind <b>{group.kind}</b> cannot start: {lack(group.workers, group)}</>}
-            more={`The oldest job in queue ${group.queue} has been waiting for ${span(millis(group.oldestWait))}`}
+            title={<><b>{counted(group.jobs, 'job')}</b> of kind <b>{group.kind}</b> cannot start: {group.routing?.reason ?? lack(group.workers, group)}</>}
+            more={<>The oldest job in queue {group.queue} has been waiting for {span(millis(group.oldestWait))}{group.routing && <>. <Remedy of={group.routing} /></>}</>}
           >
             <To page="jobs" query={{ kind: group.kind, queue: group.queue, state: 'available' }} class="button">View jobs</To>
-            <To page="workers" class="button wide">View workers</To>
+            {group.routing?.build ? <To page="rollouts" class="button wide">View rollout</To> : <To page="workers" class="button wide">View workers</To>}
           </Line>
         ))}
         {paused.slice(0, most).map((one) => (
@@ -196,6 +197,7 @@ const Whole = () => {
     <>
       <Title side={several && <>Statistics for <Choice name="figures" chosen={scope} options={{ own: tenant.value, all: 'all tenants' }} /></>}>Overview</Title>
       <Attention queues={queues.value?.queues} kinds={kinds.value && (kinds.value.kinds ?? [])} own={own.value?.tenant} />
+      <ActiveRollouts />
       <Figures key={all} all={all} queues={queues.value?.queues} busy={tenants.value && number(tenants.value.sums.runningSlots)} />
       <div class="two level">
         <Day all={all} />

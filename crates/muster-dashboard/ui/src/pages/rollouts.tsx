@@ -7,22 +7,21 @@ import { ago, count, counted, millis, number, percent, plain, readList, span } f
 import { useLive } from '../live';
 import { Act, Card, type Column, Empty, type Fact, Facts, May, Pill, Shown, Table, Title } from '../parts';
 import { seesAllTenants } from '../range';
+import { listRollouts, Remedy, share, targetName } from '../rollout-status';
 import { tenant } from '../route';
 import { formatTime } from '../time';
-import type { BuildResults, ListRolloutsResponse, Rollout, RolloutTarget, SetRolloutRequest, Worker } from '../types';
+import type { BuildResults, Rollout, SetRolloutRequest, SetRolloutResponse, Worker } from '../types';
 
 const ALL_TENANTS = 'all tenants';
-
-const targetName = ({ kind, queue, allTenants }: RolloutTarget): string => `${kind ? `kind ${kind}` : `queue ${queue}`}${allTenants ? ' in all tenants' : ''}`;
-
-const listRollouts = (): Promise<ListRolloutsResponse> => read('RolloutService/ListRollouts');
+const [WAIT, FALL_BACK] = ['wait for another build', 'fall back to the new build'];
 
 const settingsFields = (withTenants: boolean, rollout?: Rollout): Field[] => [
   { name: 'percent', label: 'Share of jobs for the new build (%)', least: 0, most: 100, value: String(rollout ? (rollout.percent ?? 0) : 10), required: true },
   ...(withTenants ? [{ name: 'tenants', label: 'Tenants that always use the new build', value: rollout?.tenants?.join(', '), hint: 'Only for a rollout in all tenants. Separate names with commas.' }] : []),
   { name: 'maxFailurePercent', label: 'Roll back automatically above this failure rate (%)', least: 1, most: 99, value: String(rollout?.maxFailurePercent ?? ''), hint: 'Leave empty to roll back only manually.' },
   { name: 'minAttempts', label: 'Attempts before an automatic rollback', least: 1, value: String(rollout?.minAttempts ?? 20), required: true },
-  { name: 'fallbackAfter', label: 'Fallback delay (seconds)', least: 0.001, value: String(millis(rollout?.fallbackAfter ?? '60s') / 1000), required: true, hint: 'If the new build has no workers for this long, other builds run its jobs.' },
+  { name: 'fallbackAfter', label: 'Fallback delay (seconds)', least: 0.001, value: String(millis(rollout?.fallbackAfter ?? '60s') / 1000), required: true, hint: 'If the new build has no undrained workers for this long, other builds run its jobs.' },
+  { name: 'stableFallback', label: 'Stable jobs that only the new build can run', options: [WAIT, FALL_BACK], value: rollout?.stableFallback ? FALL_BACK : WAIT },
 ];
 
 const optionalNumber = (text: string | undefined): number | undefined => (text === undefined ? undefined : Number(text));
@@ -34,6 +33,7 @@ const parseSettings = (values: Record<string, string | undefined>): SetRolloutRe
   maxFailurePercent: optionalNumber(values.maxFailurePercent),
   minAttempts: optionalNumber(values.minAttempts),
   fallbackAfter: values.fallbackAfter && `${values.fallbackAfter}s`,
+  stableFallback: values.stableFallback === undefined ? undefined : values.stableFallback === FALL_BACK,
 });
 
 const start = async (): Promise<void> => {
@@ -55,8 +55,8 @@ const start = async (): Promise<void> => {
         // SetRollout would change an active rollout instead of starting one.
         const active = (await listRollouts()).rollouts?.find((other) => plain(other.state) === 'active' && targetName(other.target) === targetName(target));
         if (active) throw new Error(`build ${active.build} is already being rolled out to ${targetName(target)}`);
-        await write('RolloutService/SetRollout', { target, build: build?.trim(), ...parseSettings({ ...values, tenants: tenants || undefined }) });
-        return `Rollout of ${build} started.`;
+        const { rollout } = await write<SetRolloutResponse>('RolloutService/SetRollout', { target, build: build?.trim(), ...parseSettings({ ...values, tenants: tenants || undefined }) });
+        return plain(rollout?.state) === 'promoted' ? `Build ${build} is already promoted.` : `Rollout of ${build} started.`;
       }),
   });
 };
@@ -114,10 +114,10 @@ const buildColumns = (newBuild: string): Column<BuildResults>[] => [
 
 const facts = (rollout: Rollout): Fact[] => {
   const state = plain(rollout.state);
-  const share = `${count(rollout.percent)}% of jobs${rollout.tenants ? `, and all jobs of ${rollout.tenants.join(', ')}` : ''}`;
   const threshold = rollout.maxFailurePercent ? `Above ${rollout.maxFailurePercent}% failures, after ${counted(rollout.minAttempts, 'attempt')}` : 'Off';
   return [
-    ['New build receives', { active: share, promoted: 'All jobs' }[state] ?? 'No jobs'],
+    ['New build receives', { active: share(rollout), promoted: 'All jobs' }[state] ?? 'No jobs'],
+    ['Stable jobs', state === 'active' && (rollout.stableFallback ? 'Fall back to the new build if no other build can run them' : 'Never run on the new build')],
     ['Automatic rollback', rollout.automatic ? `Triggered: more than ${rollout.maxFailurePercent}% of the attempts failed` : state === 'active' && threshold],
     ['Started', `${formatTime(rollout.startedAt)} (${ago(rollout.startedAt)})`],
     [state === 'promoted' ? 'Promoted' : 'Rolled back', rollout.endedAt && `${formatTime(rollout.endedAt)} (${ago(rollout.endedAt)})`],
@@ -137,6 +137,7 @@ const RolloutCard = ({ rollout }: { rollout: Rollout }): JSX.Element => {
   );
   return (
     <Card title={<>Build {rollout.build} for {targetName(rollout.target)} <Pill tone={state === 'active' ? 'run' : state === 'promoted' ? 'good' : 'bad'}>{state}</Pill></>} note={buttons}>
+      {rollout.problems?.map((problem) => <p key={problem.kind} class="aside warn">Jobs will wait indefinitely: {problem.reason}. <Remedy of={problem} /></p>)}
       {rollout.builds && <Table rows={rollout.builds} id={({ build = '' }) => build} columns={buildColumns(rollout.build)} />}
       <Facts of={facts(rollout)} />
     </Card>
