@@ -233,6 +233,12 @@ def test_unset_fields_stay_unset():
     assert stepped.result == {}
 
 
+def test_unset_fields_stay_unset_next_to_converted_values_but_not_in_a_dictionary():
+    received, _ = deliver(tuple[Patch, Any], (Patch(), ID))
+    assert (received[0].model_fields_set, received[1]) == (set(), str(ID))
+    assert deliver(tuple[Patch, Any], (Patch(), Patch()))[0][1] == {"name": None, "email": None}
+
+
 def test_recorded_job_matches_a_model_with_unset_fields():
     app, job = define(Patch, lambda value: value)
     with testing.record(app) as sent:

@@ -44,7 +44,11 @@ def keep_unset(value: object, annotation: Any) -> object:
     """Returns what to encode instead of `value`, so that the unset fields of its models are unset when decoded."""
     with contextlib.suppress(InvalidArgument, DecodeError, TypeError, ValueError, RecursionError):
         trimmed = _models.without_unset(value)
-        if _equal(value, _json.decode("value", _json.encode("value", trimmed), annotation)):
+        data = _json.encode("value", trimmed)
+        received = _json.decode("value", data, annotation)
+        verify("value", value, data, received)
+        # A model at a position without an annotation arrives as a dictionary, to which nothing restores the defaults.
+        if _equal(value, received) or _json.encode("value", received) == _json.encode("value", value):
             return trimmed
     return value
 
