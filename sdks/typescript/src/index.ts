@@ -33,6 +33,7 @@ export { Keyring } from "./core/keyring.js";
 export { Muster, type MusterOptions } from "./muster.js";
 export type { TlsOptions } from "./net/settings.js";
 export type { Handler, JobContext, Middleware, ParentResult, ReceivedEvent } from "./worker/context.js";
+export type { GroupedJob, GroupHandler, GroupOptions } from "./worker/group.js";
 export type { StopReason, WorkerStats } from "./worker/messages.js";
 export type { HandleOptions, Logger, RunOptions, WorkerOptions } from "./worker/options.js";
 export { JobStopped, Permanent, Retry, Snooze, Throttled } from "./worker/outcome.js";

@@ -111,6 +111,17 @@ describe("client", { concurrency: 4 }, () => {
     );
   });
 
+  test("unique.maxWait limits how long later calls postpone a debounced job", async () => {
+    const job = defineJob("debounced", { unique: { key: "d", onConflict: "debounce", maxWait: "1h" } });
+    const handle = await muster.enqueue(job, 1, { delay: "1h" });
+    const runAt = async () => (await cluster.call("JobService/GetJob", { id: handle.id })).job.availableAt;
+    const first = await runAt();
+    await muster.enqueue(job, 2, { delay: "1h" });
+    assert.ok(first);
+    assert.equal(await runAt(), first);
+    assert.throws(() => defineJob("plain", { unique: { key: "d", maxWait: "1h" } }), { field: "unique.maxWait" });
+  });
+
   test("a bulk enqueue reports each job, and an atomic one enqueues nothing on a conflict", async () => {
     const job = defineJob("bulk");
     const requests = (key) => [job.with(1, { unique: { key } }), job.with(2, { unique: { key } })];

@@ -57,8 +57,8 @@ export function start(command, args, env = {}, options = {}) {
   child.output = "";
   for (const stream of [child.stdout, child.stderr]) stream.on("data", (data) => (child.output += data));
   child.exited = once(child, "close").then(([code]) => code);
-  child.printed = (text) =>
-    until(`the process prints "${text}"`, () => child.output.includes(text)).catch((error) => {
+  child.printed = (text, times = 1) =>
+    until(`the process prints "${text}"`, () => child.output.split(text).length > times).catch((error) => {
       throw new Error(`${error.message}:\n${child.output}`);
     });
   child.destroy = () => {

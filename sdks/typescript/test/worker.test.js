@@ -261,6 +261,37 @@ describe("worker", { concurrency: 4 }, () => {
     assert.deepEqual([seen.toSorted((a, b) => a - b), most, (await done).succeeded], [all, 8, all.length]);
   });
 
+  test("a group handler receives full groups at once, and gives each job its own outcome", async (t) => {
+    const job = defineJob("grouped", { input: z.string(), maxAttempts: 1 });
+    const inputs = [5, "succeed", "fail", "forget", "succeed", "throw", "throw"];
+    const requests = inputs.map((input) => defineJob(job.kind, job.options).with(input));
+    const handles = await muster.enqueueMany(requests, { atomic: true });
+    const sizes = [];
+    const handler = (jobs) => {
+      sizes.push(jobs.length);
+      for (const { input, context, succeed, fail } of jobs) {
+        if (input === "throw") throw new RangeError("the whole group");
+        if (input === "succeed") succeed(context.id);
+        if (input === "fail") fail(new Permanent("one job"));
+      }
+    };
+    void run(t, worker().handleGroup(job, handler, { maxSize: 3, maxWait: "1m" }));
+    const infos = await Promise.all(handles.map((handle) => handle.wait(WAIT)));
+    assert.deepEqual(
+      infos.map(({ id, result, error }) => error?.class ?? result === id),
+      ["InvalidPayload", true, "Permanent", "NoOutcome", true, "RangeError", "RangeError"],
+    );
+    assert.deepEqual(sizes, [3, 3]);
+  });
+
+  test("a group that is not full runs after maxWait", async (t) => {
+    const job = defineJob("partial");
+    const handler = (jobs) => jobs.forEach(({ succeed }) => succeed(jobs.length));
+    void run(t, worker().handleGroup(job, handler, { maxSize: 100, maxWait: 10 }));
+    assert.equal((await finish(job, {})).result, 1);
+    assert.throws(() => worker().handleGroup(job, handler, { maxSize: 0, maxWait: 10 }), { field: "maxSize" });
+  });
+
   test("a worker that an operator drains can stop by itself", async (t) => {
     const done = run(
       t,

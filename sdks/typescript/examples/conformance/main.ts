@@ -1,11 +1,13 @@
 // The TypeScript test program of the conformance suite. sdks/conformance/README.md specifies its behaviour.
 
+import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { existsSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import {
   defineJob,
+  type EnqueueOptions,
   type JobContext,
   type JobStopped,
   Muster,
@@ -109,6 +111,7 @@ async function handle(input: unknown, job: JobContext): Promise<unknown> {
   const bytes = input instanceof Uint8Array ? Buffer.from(input) : Buffer.from(JSON.stringify(input) ?? "");
   emit("started", {
     fence,
+    pid: process.pid,
     time_left: job.timeLeft() / 1000, // JSON turns Infinity into null.
     checkpoint: job.resume() ?? null,
     payload: instructions ? null : bytes.toString("base64"),
@@ -122,7 +125,13 @@ async function handle(input: unknown, job: JobContext): Promise<unknown> {
 
 async function work(): Promise<never> {
   const worker = muster
-    .worker({ concurrency: setting("SLOTS"), prefetch: setting("PREFETCH"), drainTimeout: 1000 * setting("DRAIN") })
+    .worker({
+      concurrency: setting("SLOTS"),
+      prefetch: setting("PREFETCH"),
+      drainTimeout: 1000 * setting("DRAIN"),
+      stopGrace: 1000 * setting("GRACE"),
+      healthAddress: process.env.CONFORMANCE_HEALTH,
+    })
     .handle(noop, () => {}, { versions: [1, 2] })
     .handleAny(handle);
   try {
@@ -151,4 +160,45 @@ async function produce(): Promise<void> {
   await muster.close();
 }
 
-await (process.argv[2] === "work" ? work() : produce());
+async function enqueueWithAllOptions(): Promise<void> {
+  const options: EnqueueOptions[] = [
+    {
+      queue: "mail",
+      priority: "high",
+      delay: "1s",
+      key: "key",
+      maxAttempts: 2,
+      maxCrashes: 2,
+      timeout: "1m",
+      heartbeatTimeout: "10s",
+      expiresIn: "1h",
+      deadline: "1d",
+      requiredLabels: { region: "eu" },
+      preferredLabels: { zone: "a" },
+      metadata: { user: "17" },
+      tags: ["tag"],
+      limitKeys: [{ key: "api", cost: 2 }],
+      cost: 2,
+      slots: 2,
+      tenant: "other",
+      batch: randomUUID(),
+      onCancel: noop.with({}),
+      backoff: { type: "fixed", delay: "1s" },
+      unique: { key: "key", until: "started", onConflict: "debounce", maxWait: "1m" },
+    },
+    { backoff: { type: "linear", base: "1s", cap: "1m" }, unique: { key: "key", holdFor: "1m" }, runAt: new Date() },
+    {
+      backoff: { type: "exponential", base: "1s", cap: "1m", jitterPercent: 10 },
+      orderingKey: "key",
+      orderingPolicy: "strict",
+    },
+    {
+      backoff: { type: "list", delays: ["1s"] },
+      waitFor: { name: "paid", key: "17", timeout: "1m", runOnTimeout: true, onlyNew: true },
+    },
+  ];
+  for (const item of options) await muster.enqueue(noop, {}, item);
+}
+
+const mode = process.argv[2];
+await (mode === "work" ? work() : mode === "options" ? enqueueWithAllOptions() : produce());

@@ -110,7 +110,7 @@ export async function runAttempt<State>(
   memory.onStep.set(recorded.id, (name, result) => (run.steps[name] = decodeJson("result", fromBase64(result))));
   const runner = worker.runner(new Scope(memory, PLAIN, worker.scope.middleware, job.tenant));
   const timeout = check.milliseconds("timeout", recorded.options.timeout ?? "10m");
-  const attempt = runner.create({ job: toLease(job, options), deadline: now() + timeout }, host);
+  const attempt = runner.create({ job: toLease(job, options), deadline: now() + timeout, ticket: 0 }, host);
   const cancel = (): void => attempt.stop("cancel");
   if (options.signal?.aborted) cancel();
   options.signal?.addEventListener("abort", cancel);

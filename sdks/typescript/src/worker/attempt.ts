@@ -1,6 +1,6 @@
 import { format } from "node:util";
 import { buildAll, CALL_JOBS_MAX } from "../client/enqueue.js";
-import { failure, type JobState } from "../client/info.js";
+import { failure, type JobFailure, type JobState } from "../client/info.js";
 import type { AnyJob, EnqueueOptions, JobRequest } from "../client/job.js";
 import type { Scope } from "../client/scope.js";
 import * as check from "../core/check.js";
@@ -17,7 +17,7 @@ import { type LeasedJob, WorkerService } from "../gen/muster/v1/workers_pb.js";
 import { Children } from "./children.js";
 import type { Handler, JobContext, Middleware, ParentResult, ReceivedEvent } from "./context.js";
 import type { Note, Outcome, Start, StopReason } from "./messages.js";
-import { failureOutcome, JobStopped, Permanent, Retry, workerError } from "./outcome.js";
+import { failureOutcome, JobStopped, Permanent, Retry, sealFailure, workerError } from "./outcome.js";
 
 const RESULT_BYTES_MAX = 64 << 10;
 const LINE_BYTES_MAX = 4 << 10;
@@ -77,6 +77,7 @@ export class Attempt<State> implements JobContext<State> {
   readonly debug: boolean;
   /** The error that ended the attempt. */
   thrown: unknown;
+  started = false;
 
   constructor(
     { job, deadline }: Start,
@@ -103,6 +104,10 @@ export class Attempt<State> implements JobContext<State> {
     this.batch = job.batch || undefined;
     this.replayOf = replayOf(job.metadata);
     this.debug = isDebug(job.metadata);
+  }
+
+  get host(): Host {
+    return this.#host;
   }
 
   get stopped(): boolean {
@@ -239,8 +244,14 @@ export class Attempt<State> implements JobContext<State> {
     this.#controller?.abort(this.#stopped);
   }
 
+  /** The outcome of this attempt if its process exits with this error. */
+  crashed(error: JobFailure): Outcome {
+    return { type: "failed", error: sealFailure(error, this.#scope.codec, this), permanent: false, crashed: true };
+  }
+
   /** Runs the handler inside the middleware. Never rejects. */
   run(registration: Registration<State> | undefined, middleware: readonly Middleware<State>[]): Promise<Outcome> {
+    this.started = true;
     return traceProcess(
       this,
       () => this.#run(registration, middleware),

@@ -25,3 +25,8 @@ export function captureConsole<T>(log: Log | undefined, run: () => T): T {
   if (!installed) install();
   return currentLog.run(log, run);
 }
+
+/** Runs code that does not belong to the current job. */
+export function withoutCapture<T>(run: () => T): T {
+  return currentLog.getStore() ? currentLog.run(undefined, run) : run();
+}

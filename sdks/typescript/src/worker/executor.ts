@@ -1,14 +1,31 @@
-// The main thread's half of a running worker: it starts the attempts that the stream thread assigns.
+// The part of a worker that runs handlers, on a process's main thread. Its helper thread either holds the session
+// (thread/main.ts) or relays messages to the supervisor that does (supervisor/relay.ts).
 
 import { join } from "node:path";
 import { setImmediate } from "node:timers";
 import { MessageChannel, type MessagePort, receiveMessageOnPort, Worker as Thread } from "node:worker_threads";
+import { unpack } from "../core/clone.js";
 import commonjs from "../core/commonjs.cjs";
 import { MusterError, NotDoneError } from "../core/errors.js";
+import { SECOND } from "../core/time.js";
 import type { Attempt, Host } from "./attempt.js";
-import type { FromThread, Note, Outcome, Start, ThreadConfig, ToThread, WorkerStats } from "./messages.js";
+import { describeExit, observeExit, type Uncaught } from "./exit.js";
+import { Gate } from "./gate.js";
+import type {
+  FromHandlers,
+  Note,
+  Outcome,
+  Start,
+  ThreadConfig,
+  ThreadData,
+  ToHandlers,
+  WorkerStats,
+} from "./messages.js";
 import type { Logger } from "./options.js";
 import { describe } from "./outcome.js";
+
+/** How long an exiting process waits for its last reports to be delivered. */
+const EXIT_TIME = 3 * SECOND;
 
 export interface Runner<State> {
   create(start: Start, host: Host): Attempt<State>;
@@ -19,25 +36,31 @@ export class Executor<State> implements Host {
   /** Settles when the worker has stopped. */
   readonly done: Promise<WorkerStats>;
   readonly #port: MessagePort;
+  readonly #gate = new Gate();
   readonly #attempts = new Map<bigint, Attempt<State>>();
-  readonly #unstarted: Attempt<State>[] = [];
-  readonly #ended: [bigint, Outcome][] = [];
+  readonly #unstarted: [ticket: number, Attempt<State>][] = [];
+  readonly #ended: [Attempt<State>, Outcome][] = [];
   /** Messages that `poll` received inside a handler and left for the event loop. */
-  readonly #deferred: FromThread[] = [];
+  readonly #deferred: ToHandlers[] = [];
+  /** The tenant of all jobs so far, or `null` if there have been several tenants. */
+  #onlyTenant: string | null | undefined;
+  #stopObserving: (() => void) | undefined;
+  #pinged = false;
   #stopping = false;
   #finish: (result: WorkerStats | Error) => void = () => {};
 
   constructor(
-    config: ThreadConfig,
+    private readonly config: ThreadConfig,
     private readonly runner: Runner<State>,
     private readonly logger: Logger,
     private readonly onNode: (address: string) => void,
   ) {
     const { port1, port2 } = new MessageChannel();
     this.#port = port1;
+    const entry = config.supervised ? "../worker/supervisor/relay.js" : "../worker/thread/main.js";
     // The application's flags, such as loaders and --input-type, do not apply to the thread.
-    const thread = new Thread(join(commonjs.directory(), "../worker/thread/main.js"), {
-      workerData: { config, port: port2 },
+    const thread = new Thread(join(commonjs.directory(), entry), {
+      workerData: { config, port: port2, memory: this.#gate.memory } satisfies ThreadData,
       transferList: [port2],
       execArgv: [],
     });
@@ -45,6 +68,7 @@ export class Executor<State> implements Host {
       this.#finish = (result) => (result instanceof Error ? reject(result) : resolve(result));
     }).finally(async () => {
       this.#stopping = true;
+      this.#stopObserving?.();
       for (const attempt of this.#attempts.values()) attempt.stop("leaseLost");
       port1.close();
       await thread.terminate();
@@ -52,7 +76,9 @@ export class Executor<State> implements Host {
     thread.on("error", (cause) =>
       this.#finish(new MusterError(`The worker's stream thread failed: ${cause.message}`, { cause })),
     );
-    port1.on("message", (message: FromThread) => {
+    // An exit does not wait for a thread that has not started.
+    port1.once("message", () => (this.#stopObserving = observeExit(this.#onExit)));
+    port1.on("message", (message: ToHandlers) => {
       this.#deferred.push(message);
       this.#accept(message);
       this.#process();
@@ -77,19 +103,23 @@ export class Executor<State> implements Host {
     }
   }
 
-  #send(message: ToThread): void {
+  #send(message: FromHandlers): void {
     this.#port.postMessage(message);
   }
 
   /** The part of a message that takes effect at once, even inside a handler. */
-  #accept(message: FromThread): void {
+  #accept(message: ToHandlers): void {
     if (message.type === "stop") {
       this.#attempts.get(message.fence)?.stop(message.reason);
+    } else if (message.type === "ping") {
+      this.#pinged = true;
     } else if (message.type === "start") {
-      for (const start of message.jobs) {
+      for (const start of Array.isArray(message.jobs) ? message.jobs : unpack<Start[]>(message.jobs)) {
         const attempt = this.runner.create(start, this);
         this.#attempts.set(attempt.fence, attempt);
-        this.#unstarted.push(attempt);
+        this.#unstarted.push([start.ticket, attempt]);
+        if (this.#onlyTenant !== attempt.tenant)
+          this.#onlyTenant = this.#onlyTenant === undefined ? attempt.tenant : null;
       }
     }
   }
@@ -98,22 +128,33 @@ export class Executor<State> implements Host {
     for (const message of this.#deferred.splice(0)) {
       if (message.type === "log") this.logger[message.level](message.message);
       else if (message.type === "node") this.onNode(message.address);
-      else if (message.type === "done")
-        this.#finish(message.rejection ? new NotDoneError(message.rejection) : message.stats);
+      else if (message.type === "done") {
+        const { stats, rejection, failure } = message;
+        this.#finish(rejection ? new NotDoneError(rejection) : failure ? new MusterError(failure) : stats);
+      }
     }
     // The next handler may block, so finished attempts are reported first.
     this.#flush();
-    for (const attempt of this.#unstarted.splice(0)) {
-      // The previous handler may have blocked for long enough that this job was cancelled or lost its lease.
+    for (const [ticket, attempt] of this.#unstarted.splice(0)) {
+      // The previous handler may have blocked for long enough that this job was cancelled, lost or handed back.
       this.poll();
-      if (attempt.stopped || this.#stopping) this.#end(attempt, { type: "unstarted" });
+      this.#respond();
+      if (!this.#gate.claim(ticket)) this.#attempts.delete(attempt.fence);
+      else if (attempt.stopped || this.#stopping) this.#end(attempt, { type: "unstarted" });
       else void this.runner.run(attempt).then((outcome) => this.#end(attempt, outcome));
     }
+    this.#respond();
+  }
+
+  #respond(): void {
+    if (!this.#pinged) return;
+    this.#pinged = false;
+    this.#send({ type: "pong", memory: this.config.supervised ? process.memoryUsage.rss() : 0 });
   }
 
   #end(attempt: Attempt<State>, outcome: Outcome): void {
     this.#attempts.delete(attempt.fence);
-    if (this.#ended.push([attempt.fence, outcome]) === 1) setImmediate(() => this.#flush());
+    if (this.#ended.push([attempt, outcome]) === 1) setImmediate(() => this.#flush());
     if (outcome.type === "failed" && !attempt.stopped) {
       const error = describe(attempt.thrown);
       this.logger.warn(
@@ -123,6 +164,19 @@ export class Executor<State> implements Host {
   }
 
   #flush(): void {
-    if (this.#ended.length > 0) this.#send({ type: "ended", attempts: this.#ended.splice(0) });
+    if (this.#ended.length === 0) return;
+    this.#send({ type: "ended", attempts: this.#ended.splice(0).map(([{ fence }, outcome]) => [fence, outcome]) });
   }
+
+  /** Reports the attempts that have started as crashed. All other jobs are handed back. */
+  readonly #onExit = (status: number, uncaught: Uncaught | undefined): void => {
+    // A handler that has just returned may have left the unhandled rejection behind, so its outcome is not trusted.
+    if (!uncaught) this.#flush();
+    const error = describeExit(status, uncaught, this.#onlyTenant !== null);
+    const attempts = [...this.#attempts.values(), ...this.#ended.map(([attempt]) => attempt)]
+      .filter((attempt) => attempt.started)
+      .map((attempt): [bigint, Outcome] => [attempt.fence, attempt.crashed(error)]);
+    this.#send({ type: "exiting", attempts, uncaught: uncaught !== undefined });
+    this.#gate.awaitExit(EXIT_TIME);
+  };
 }

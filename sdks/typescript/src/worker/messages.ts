@@ -1,5 +1,6 @@
-// Messages between the main thread, which runs handlers, and the stream thread, which holds the session.
+// Messages between a main thread that runs handlers and the thread or supervisor that holds the session.
 
+import type { MessagePort } from "node:worker_threads";
 import type { JobFailure, Progress } from "../client/info.js";
 import type { ErrorDetails } from "../core/errors.js";
 import type { JobSpecJson } from "../gen/muster/v1/jobs_pb.js";
@@ -14,25 +15,47 @@ export type WorkerStats = Record<
   number
 >;
 
+export interface KindRange {
+  kind: string;
+  minVersion: number;
+  maxVersion: number;
+}
+
 export interface ThreadConfig {
   settings: Settings;
   tenant: string | undefined;
   name: string;
   tenants: string[];
   queues: string[];
-  kinds: { kind: string; minVersion: number; maxVersion: number }[];
+  kinds: KindRange[];
+  /** The registered handlers, and whether each needs a process of its own. */
+  routes: (KindRange & { isolate: boolean })[];
   labels: Record<string, string>;
   concurrency: number;
   prefetch: number;
   sessionTtl: number;
   drainTimeout: number;
+  stopGrace: number;
   stopWhenDrained: boolean;
+  healthAddress: { host: string; port: number } | undefined;
+  hasLogger: boolean;
+  /** False if the event loop may be paused on purpose, by a debugger or a test. */
+  detectsBlocking: boolean;
+  /** Whether a supervisor in another process holds the session. */
+  supervised: boolean;
+}
+
+/** The `workerData` of a helper thread. `memory` belongs to a `Gate`. */
+export interface ThreadData {
+  config: ThreadConfig;
+  port: MessagePort;
+  memory: SharedArrayBuffer;
 }
 
 /** How an attempt ended. Its data is already encrypted, and times are in milliseconds. */
 export type Outcome =
   | { type: "succeeded"; result?: Uint8Array; children?: JobSpecJson[] }
-  | { type: "failed"; error: JobFailure; permanent: boolean; after?: number }
+  | { type: "failed"; error: JobFailure; permanent: boolean; after?: number; crashed?: boolean }
   | { type: "snoozed"; error: JobFailure; after: number }
   | { type: "throttled"; error: JobFailure; after: number; key: string }
   | { type: "unstarted" };
@@ -48,16 +71,31 @@ export interface Start {
   job: LeasedJob;
   /** The attempt's deadline on the monotonic clock. */
   deadline: number;
+  /** The job may start only if the `Gate` accepts this ticket. */
+  ticket: number;
 }
 
-export type ToThread =
+export type FromHandlers =
   | { type: "ended"; attempts: [fence: bigint, outcome: Outcome][] }
   | { type: "note"; fence: bigint; note: Note }
-  | { type: "shutdown"; immediate: boolean };
+  | { type: "shutdown"; immediate: boolean }
+  // `memory` is the resident size of a supervised process, in bytes.
+  | { type: "pong"; memory: number }
+  // The process is about to exit. `attempts` lists every attempt that had started.
+  | { type: "exiting"; attempts: [fence: bigint, outcome: Outcome][]; uncaught: boolean }
+  // The jobs with tickets from `first` up to, but not including, `end` will not start.
+  | { type: "recalled"; first: number; end: number }
+  // A supervised process has loaded the application.
+  | { type: "ready"; config: ThreadConfig };
 
-export type FromThread =
-  | { type: "start"; jobs: Start[] }
+export type ToHandlers =
+  // A supervisor packs the jobs, so that the relay thread does not have to decode them.
+  | { type: "start"; jobs: Start[] | Uint8Array }
   | { type: "stop"; fence: bigint; reason: StopReason }
+  | { type: "ping" }
+  // The helper thread responds to this message itself, with `recalled`.
+  | { type: "recall"; end: number }
   | { type: "node"; address: string }
   | { type: "log"; level: "info" | "warn"; message: string }
-  | { type: "done"; stats: WorkerStats; rejection?: ErrorDetails };
+  // `failure` explains why the worker could not continue.
+  | { type: "done"; stats: WorkerStats; rejection?: ErrorDetails; failure?: string };

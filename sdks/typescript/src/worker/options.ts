@@ -31,6 +31,13 @@ export interface WorkerOptions<State = undefined> {
   sessionTtl?: check.Duration;
   /** How long running jobs may continue during a shutdown. Default: 25 s. */
   drainTimeout?: check.Duration;
+  /**
+   * How long a handler may continue after its job has timed out or lost its lease before it counts as stuck.
+   * Default: 10 s under `muster-jobs work`, and 5 minutes with `run()`, which cannot replace its process.
+   */
+  stopGrace?: check.Duration;
+  /** `HOST:PORT` on which to serve `GET /live` and `GET /ready`. Default: none. */
+  healthAddress?: string;
   /** Stop once an operator has drained this worker and its jobs have finished. */
   stopWhenDrained?: boolean;
   /** Copy `console` output from handlers to their job's log. `console.debug` is copied only in debug mode. */
@@ -42,12 +49,17 @@ export interface WorkerOptions<State = undefined> {
 export interface HandleOptions {
   /** The lowest and highest schema version that the handler accepts. Default: only the definition's version. */
   versions?: readonly [min: number, max: number];
+  /** Give each attempt a process to itself, which is killed if the attempt times out. It requires `muster-jobs work`. */
+  isolate?: boolean;
 }
 
-export interface RunOptions extends Pick<WorkerOptions, "concurrency" | "queues" | "build"> {
+export interface RunOptions extends Pick<WorkerOptions, "concurrency" | "queues" | "build" | "healthAddress"> {
   /** Whether SIGTERM and SIGINT start a shutdown. Default: true. */
   handleSignals?: boolean;
 }
+
+/** The key under which `muster-jobs work` marks the `RunOptions` of a supervised process. All copies of the package share it. */
+export const SUPERVISED = Symbol.for("muster-jobs.supervised");
 
 const KNOWN = [
   "concurrency",
@@ -60,6 +72,8 @@ const KNOWN = [
   "state",
   "sessionTtl",
   "drainTimeout",
+  "stopGrace",
+  "healthAddress",
   "stopWhenDrained",
   "captureConsole",
   "logger",
@@ -84,7 +98,18 @@ function labelsOf(options: WorkerOptions<unknown>): Record<string, string> {
   return check.pairs("labels", { ...labels, [BUILD_LABEL]: check.text("build", build, 128, 1) });
 }
 
-export function resolveOptions(options: WorkerOptions<unknown>): Omit<ThreadConfig, "settings" | "tenant" | "kinds"> {
+function listenAddress(field: string, value: unknown): ThreadConfig["healthAddress"] {
+  const [, name, ipv6, port] =
+    (typeof value === "string" && /^(?:([\w.-]+)|\[([\da-f:.]+)\]):(\d+)$/i.exec(value)) || [];
+  const host = name ?? ipv6;
+  if (host && Number(port) >= 1 && Number(port) <= 65_535) return { host, port: Number(port) };
+  return check.invalid(field, value, "HOST:PORT with a port from 1 to 65535, such as 0.0.0.0:8080");
+}
+
+export function resolveOptions(
+  options: WorkerOptions<unknown>,
+  supervised = false,
+): Omit<ThreadConfig, "settings" | "tenant" | "kinds" | "routes" | "detectsBlocking"> {
   check.options("options", options, KNOWN);
   check.optional(check.boolean, "captureConsole", options.captureConsole);
   if (options.logger !== undefined) {
@@ -104,9 +129,17 @@ export function resolveOptions(options: WorkerOptions<unknown>): Omit<ThreadConf
       .list("tenants", options.tenants ?? [], 1000)
       .map((tenant) => (tenant === "*" ? tenant : check.name("tenants", tenant))),
     labels: labelsOf(options),
-    name: check.text("name", options.name ?? `${hostname().slice(0, 100)}:${process.pid}`, 128),
+    name: check.text(
+      "name",
+      options.name ?? `${hostname().slice(0, 100)}:${supervised ? process.ppid : process.pid}`,
+      128,
+    ),
     sessionTtl: check.milliseconds("sessionTtl", options.sessionTtl ?? "10s", SECOND, 600 * SECOND),
     drainTimeout: check.milliseconds("drainTimeout", options.drainTimeout ?? "25s"),
+    stopGrace: check.milliseconds("stopGrace", options.stopGrace ?? (supervised ? "10s" : "5m")),
+    healthAddress: check.optional(listenAddress, "healthAddress", options.healthAddress),
+    hasLogger: options.logger !== undefined,
+    supervised,
     stopWhenDrained: check.boolean("stopWhenDrained", options.stopWhenDrained ?? false),
   };
 }

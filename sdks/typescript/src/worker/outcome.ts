@@ -111,13 +111,17 @@ export function describe(thrown: unknown): JobFailure {
   }
 }
 
-export function failureOutcome(thrown: unknown, codec: Codec, job: Owner & { limitKeys: string[] }): Outcome {
-  const described = describe(thrown);
-  const error = {
-    class: truncate(described.class, CLASS_BYTES_MAX),
-    message: codec.sealText(job, truncate(described.message, MESSAGE_BYTES_MAX)),
-    details: codec.sealDetails(job, described.details),
+/** Truncates an error to the cluster's limits and encrypts it. */
+export function sealFailure(error: JobFailure, codec: Codec, job: Owner): JobFailure {
+  return {
+    class: truncate(error.class, CLASS_BYTES_MAX),
+    message: codec.sealText(job, truncate(error.message, MESSAGE_BYTES_MAX)),
+    details: codec.sealDetails(job, error.details),
   };
+}
+
+export function failureOutcome(thrown: unknown, codec: Codec, job: Owner & { limitKeys: string[] }): Outcome {
+  const error = sealFailure(describe(thrown), codec, job);
   if (thrown instanceof Snooze) return { type: "snoozed", error, after: thrown.after };
   if (thrown instanceof Throttled) {
     return { type: "throttled", error, after: thrown.after, key: job.limitKeys.includes(thrown.key) ? thrown.key : "" };

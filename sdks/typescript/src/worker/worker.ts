@@ -1,14 +1,23 @@
 import { checkDefinition, type JobDefinition, VERSION_MAX } from "../client/job.js";
 import { Scope } from "../client/scope.js";
 import * as check from "../core/check.js";
+import commonjs from "../core/commonjs.cjs";
 import { InvalidArgumentError, MusterError } from "../core/errors.js";
 import type { Backend } from "../net/backend.js";
 import { Attempt, type Registration } from "./attempt.js";
 import { captureConsole } from "./console.js";
 import type { Handler, Middleware } from "./context.js";
 import { Executor, type Runner } from "./executor.js";
-import type { ThreadConfig, WorkerStats } from "./messages.js";
-import { type HandleOptions, resolveOptions, type RunOptions, STDERR_LOGGER, type WorkerOptions } from "./options.js";
+import { type GroupHandler, grouping, type GroupOptions } from "./group.js";
+import type { KindRange, WorkerStats } from "./messages.js";
+import {
+  type HandleOptions,
+  resolveOptions,
+  type RunOptions,
+  STDERR_LOGGER,
+  SUPERVISED,
+  type WorkerOptions,
+} from "./options.js";
 
 const SIGNALS = ["SIGTERM", "SIGINT"] as const;
 const ANY_KIND = "*";
@@ -16,10 +25,11 @@ const ANY_KIND = "*";
 interface Route<State> extends Registration<State> {
   minVersion: number;
   maxVersion: number;
+  isolate: boolean;
 }
 
 /** A worker announces one range of versions per kind, so its handlers must cover that range without gaps. */
-function versionRange<State>(kind: string, routes: Route<State>[]): ThreadConfig["kinds"][number] {
+function versionRange<State>(kind: string, routes: Route<State>[]): KindRange {
   const minVersion = Math.min(...routes.map((route) => route.minVersion));
   const maxVersion = Math.max(...routes.map((route) => route.maxVersion));
   const gap = routes.find(
@@ -42,6 +52,7 @@ export class Worker<State = undefined> {
   readonly #routes = new Map<string, Route<State>[]>();
   readonly #middleware: Middleware<State>[] = [];
   #executor: Executor<State> | undefined;
+  #isTestCopy = false;
 
   /** @internal */
   constructor(scope: Scope, options: WorkerOptions<State>) {
@@ -59,7 +70,7 @@ export class Worker<State = undefined> {
     const { kind, version } = checkDefinition(job);
     const [min, max] = check.list(
       "versions",
-      check.options("options", options, ["versions"]).versions ?? [version, version],
+      check.options("options", options, ["versions", "isolate"]).versions ?? [version, version],
       2,
       2,
     );
@@ -69,12 +80,23 @@ export class Worker<State = undefined> {
       handler,
       minVersion,
       maxVersion: check.integer("versions", max, minVersion, VERSION_MAX),
+      isolate: check.boolean("isolate", options.isolate ?? false),
     });
   }
 
+  /** Registers a handler that receives several jobs of a kind at once. Each job has its own slot and outcome. */
+  handleGroup<Parsed, Output>(
+    job: JobDefinition<never, Parsed, Output, unknown>,
+    handler: GroupHandler<NoInfer<Parsed>, NoInfer<Output>, State>,
+    options: GroupOptions,
+  ): this {
+    return this.handle(job, grouping(handler, options), { versions: options.versions });
+  }
+
   /** Registers a handler for all jobs that have no handler of their own. */
-  handleAny(handler: Handler<unknown, unknown, State>): this {
-    return this.#add(ANY_KIND, { job: undefined, handler, minVersion: 1, maxVersion: VERSION_MAX });
+  handleAny(handler: Handler<unknown, unknown, State>, options: Pick<HandleOptions, "isolate"> = {}): this {
+    const isolate = check.boolean("isolate", check.options("options", options, ["isolate"]).isolate ?? false);
+    return this.#add(ANY_KIND, { job: undefined, handler, minVersion: 1, maxVersion: VERSION_MAX, isolate });
   }
 
   /** Adds middleware. The first one added is the outermost. */
@@ -86,27 +108,42 @@ export class Worker<State = undefined> {
 
   /**
    * Runs jobs until SIGTERM, SIGINT or `stop`, and reconnects for as long as that takes.
-   * It rejects with a `NotDoneError` if the cluster rejects the worker, for example because its key is invalid.
+   * It rejects with a `NotDoneError` if the cluster rejects the worker, for example because its key is invalid,
+   * and with a `MusterError` if stuck handlers occupy half of the slots.
    */
   async run(options: RunOptions = {}): Promise<WorkerStats> {
     this.#requireStopped();
     const { settings } = this.scope.backend;
     if (!settings)
       throw new MusterError("A TestMuster has no cluster; use its drain() or runInline() instead of run()");
-    check.options("options", options, ["concurrency", "queues", "build", "handleSignals"]);
+    check.options("options", options, ["concurrency", "queues", "build", "healthAddress", "handleSignals"]);
     const {
       concurrency = this.#options.concurrency,
       queues = this.#options.queues,
       build = this.#options.build,
+      healthAddress = this.#options.healthAddress,
       handleSignals = true,
     } = options;
-    const signals = check.boolean("handleSignals", handleSignals) ? SIGNALS : [];
+    const supervised = SUPERVISED in options;
+    const signals = check.boolean("handleSignals", handleSignals) && !supervised ? SIGNALS : [];
     const kinds = [...this.#routes].map(([kind, routes]) => versionRange(kind, routes));
     if (kinds.length === 0)
       throw new InvalidArgumentError("handlers", "register at least one handler before calling run()");
+    const routes = [...this.#routes].flatMap(([kind, list]) =>
+      list.map(({ minVersion, maxVersion, isolate }) => ({ kind, minVersion, maxVersion, isolate })),
+    );
+    const isolated = routes.find((route) => route.isolate);
+    if (isolated && !supervised) {
+      throw new InvalidArgumentError(
+        "isolate",
+        `the handler of kind ${isolated.kind} needs a process of its own; start the worker with \`muster-jobs work\``,
+      );
+    }
     const config = {
-      ...resolveOptions({ ...this.#options, concurrency, queues, build }),
+      ...resolveOptions({ ...this.#options, concurrency, queues, build, healthAddress }, supervised),
       kinds,
+      routes,
+      detectsBlocking: !this.#isTestCopy && !commonjs.isDebugging(),
       settings,
       tenant: this.scope.tenant,
     };
@@ -135,14 +172,23 @@ export class Worker<State = undefined> {
   }
 
   /**
-   * A stopped worker with the same handlers and middleware that uses another backend.
+   * A stopped worker with the same handlers and middleware that uses another backend. It isolates no handler.
    * @internal
    */
   copy(backend: Backend, options: WorkerOptions<State>): Worker<State> {
     const { codec, middleware, tenant } = this.scope;
-    const copy = new Worker(new Scope(backend, codec, middleware, tenant), { ...this.#options, ...options });
-    for (const [kind, routes] of this.#routes) copy.#routes.set(kind, routes);
+    const copy = new Worker(new Scope(backend, codec, middleware, tenant), {
+      ...this.#options,
+      healthAddress: undefined,
+      ...options,
+    });
+    for (const [kind, routes] of this.#routes)
+      copy.#routes.set(
+        kind,
+        routes.map((route) => ({ ...route, isolate: false })),
+      );
     copy.#middleware.push(...this.#middleware);
+    copy.#isTestCopy = true;
     return copy;
   }
 

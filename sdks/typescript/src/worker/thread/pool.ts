@@ -1,6 +1,7 @@
 // The worker's leases, from their arrival until the cluster acknowledges their outcome.
 
-import { durationMs } from "@bufbuild/protobuf/wkt";
+import { type Duration, durationMs } from "@bufbuild/protobuf/wkt";
+import type { JobFailure } from "../../client/info.js";
 import { NO_BYTES } from "../../core/text.js";
 import { now, SECOND } from "../../core/time.js";
 import { JobState } from "../../gen/muster/v1/jobs_pb.js";
@@ -11,9 +12,13 @@ import {
   ReportAck_Result,
   StopAttempt_Reason,
 } from "../../gen/muster/v1/workers_pb.js";
-import type { FromThread, Note, Outcome, Start, StopReason, WorkerStats } from "../messages.js";
+import { precedes } from "../gate.js";
+import type { Note, Outcome, StopReason, ThreadConfig, WorkerStats } from "../messages.js";
+import type { Lease } from "./lease.js";
 import { Notes, type WireNote } from "./notes.js";
-import { type Report, toReport } from "./report.js";
+import type { HandlerProcess, Processes } from "./process.js";
+import { toReport } from "./report.js";
+import { Scheduler, UNSTARTED } from "./scheduler.js";
 import type { Frame, Session } from "./session.js";
 
 /** A node accepts frames of up to 20 MiB. A larger one would end the session and then be sent again. */
@@ -21,14 +26,6 @@ const REPORT_BYTES_MAX = 8 << 20;
 const REPORTS_MAX = 10_000;
 const NOTE_BYTES_MAX = 2 << 20;
 const NOTE_INTERVAL = SECOND;
-
-interface Lease extends Start {
-  readonly session: Session;
-  readonly slots: number;
-  stop?: StopReason;
-  notes?: Notes;
-  report?: Report;
-}
 
 /** Decoded bytes are views of their whole frame, which a message to the main thread would copy for each job. */
 function detachBytes(job: LeasedJob): void {
@@ -38,7 +35,13 @@ function detachBytes(job: LeasedJob): void {
   for (const item of [...job.steps, ...job.parents]) item.result = copy(item.result);
 }
 
+function timeLimit(timeLeft: Duration | undefined): Pick<Lease, "timeout" | "deadline"> {
+  const timeout = timeLeft ? durationMs(timeLeft) : Infinity;
+  return { timeout, deadline: now() + timeout };
+}
+
 export class Pool {
+  readonly scheduler: Scheduler;
   readonly stats: WorkerStats = {
     succeeded: 0,
     failed: 0,
@@ -53,28 +56,26 @@ export class Pool {
   readonly #leases = new Map<bigint, Lease>();
   /** The newest of those for each job id. */
   readonly #newest = new Map<string, Lease>();
-  readonly #waiting = new Set<Lease>();
-  /** Attempts whose handler has not returned, by job id and by fence. Their lease may be lost or handed back already. */
-  readonly #runningJobs = new Set<string>();
-  readonly #running = new Map<bigint, Lease>();
   readonly #unsentReports = new Set<Lease>();
   readonly #unsentNotes = new Set<Lease>();
   /** The leases whose notes go out in the current round. Later notes wait for the next round, so no job starves. */
   #round: Lease[] = [];
   #roundAt = -Infinity;
   #unacknowledged = 0;
-  #runningSlots = 0;
-  #waitingSlots = 0;
   #accepting = true;
 
+  /** `confirm` calls ConfirmStart for a suspect, and then one of `confirmed`, `lose` and `stop`. */
   constructor(
-    private readonly concurrency: number,
-    private readonly prefetch: number,
-    private readonly post: (message: FromThread) => void,
-  ) {}
-
-  get freeSlots(): number {
-    return this.concurrency + this.prefetch - this.#runningSlots - this.#waitingSlots;
+    config: ThreadConfig,
+    private readonly processes: Processes,
+    confirm: (lease: Lease) => void,
+  ) {
+    this.scheduler = new Scheduler(config.concurrency, config.prefetch, processes, {
+      confirm,
+      report: (lease, outcome) => this.#report(lease, outcome),
+      isSettled: (lease) => !this.#leases.has(lease.job.fence),
+      hasUnacknowledgedReports: () => this.#unacknowledged > 0,
+    });
   }
 
   /** Every lease has a report. */
@@ -92,22 +93,44 @@ export class Pool {
     for (const job of frame.jobs) this.#arrive(session, job);
     for (const { fence, reason } of frame.stops) {
       const lease = this.#leases.get(fence);
-      if (lease && reason === StopAttempt_Reason.CANCEL) this.#stop(lease, "cancel");
-      if (lease && reason === StopAttempt_Reason.LEASE_LOST) this.#lose(lease);
+      if (lease && reason === StopAttempt_Reason.CANCEL) this.stop(lease, "cancel");
+      if (lease && reason === StopAttempt_Reason.LEASE_LOST) this.lose(lease);
     }
-    this.#startWaiting();
+  }
+
+  /** Whether the lease is neither lost nor reported. */
+  isOpen(lease: Lease): boolean {
+    return !lease.report && this.#leases.get(lease.job.fence) === lease;
+  }
+
+  confirmed(lease: Lease, timeLeft: Duration | undefined): void {
+    Object.assign(lease, timeLimit(timeLeft), { confirmation: "done" });
   }
 
   end(attempts: [bigint, Outcome][]): void {
-    for (const [fence, outcome] of attempts) {
-      const lease = this.#running.get(fence);
-      if (!lease) continue;
-      this.#running.delete(fence);
-      this.#runningJobs.delete(lease.job.id);
-      this.#runningSlots -= lease.slots;
-      if (this.#leases.has(fence)) this.#report(lease, outcome);
+    for (const [fence, outcome] of attempts) this.scheduler.end(fence, outcome);
+  }
+
+  /** Hands back the jobs that a blocked process had not started. */
+  recalled(process: HandlerProcess, first: number, end: number): void {
+    for (const { job, ticket } of process.attempts) {
+      if (ticket !== undefined && !precedes(ticket, first) && precedes(ticket, end))
+        this.scheduler.end(job.fence, UNSTARTED);
     }
-    this.#startWaiting();
+  }
+
+  /** Reports the attempts that may have started in a process as crashed. They occupy their slots until `vacate`. */
+  crash(process: HandlerProcess, error: JobFailure): void {
+    for (const lease of process.attempts) {
+      if (lease.ticket === undefined) continue;
+      this.#report(lease, { type: "failed", error, permanent: false, crashed: true });
+      this.scheduler.signal(lease, "leaseLost");
+    }
+  }
+
+  /** Frees the slots of a process that is gone, and hands back its jobs that have no report. */
+  vacate(process: HandlerProcess): void {
+    for (const { job } of process.attempts) this.scheduler.end(job.fence, UNSTARTED);
   }
 
   note(fence: bigint, note: Note): void {
@@ -128,24 +151,23 @@ export class Pool {
 
   /** Stops the attempts of a session whose leases have expired. */
   expire(session: Session): void {
-    for (const lease of this.#leases.values()) if (lease.session === session) this.#lose(lease);
-    this.#startWaiting();
+    for (const lease of this.#leases.values()) if (lease.session === session) this.lose(lease);
   }
 
   /** Hands back unstarted jobs, including jobs that arrive from now on. */
   stopAccepting(): void {
     this.#accepting = false;
-    for (const lease of this.#waiting) this.#stop(lease, "shutdown");
+    for (const lease of this.#leases.values()) if (lease.ticket === undefined) this.stop(lease, "shutdown");
   }
 
   signalAll(): void {
-    for (const lease of this.#leases.values()) this.#stop(lease, "shutdown");
+    for (const lease of this.#leases.values()) this.stop(lease, "shutdown");
   }
 
   /** Hands back all jobs without waiting for their handlers. */
   preemptAll(): void {
     this.signalAll();
-    for (const lease of this.#leases.values()) this.#report(lease, { type: "unstarted" });
+    for (const lease of this.#leases.values()) this.#report(lease, UNSTARTED);
   }
 
   /** The reports and notes for the next frame. */
@@ -178,60 +200,39 @@ export class Pool {
     const slots = Math.max(1, job.slots);
     session.credits -= slots;
     const earlier = this.#newest.get(job.id);
-    if (this.#running.has(job.fence) || (earlier && earlier.job.fence >= job.fence)) return;
+    if (this.scheduler.occupiesSlots(job.fence) || (earlier && earlier.job.fence >= job.fence)) return;
     // A job has one lease at a time, so the new one proves that the earlier one is over.
-    if (earlier) this.#lose(earlier);
+    if (earlier) this.lose(earlier);
     detachBytes(job);
-    const lease: Lease = { job, session, slots, deadline: job.timeLeft ? now() + durationMs(job.timeLeft) : Infinity };
+    const lease: Lease = { job, session, slots, ...timeLimit(job.timeLeft) };
+    // Handlers do not use these, and each would be copied to their thread.
+    job.timeLeft = job.deadline = job.availableAt = job.heartbeatTimeout = undefined;
     this.#leases.set(job.fence, lease);
     this.#newest.set(job.id, lease);
-    this.#waiting.add(lease);
-    this.#waitingSlots += slots;
+    this.scheduler.add(lease);
     session.leases++;
-    if (!this.#accepting) this.#stop(lease, "shutdown");
+    if (!this.#accepting) this.stop(lease, "shutdown");
   }
 
-  /** Starts jobs in order while slots are free. A job whose earlier attempt still runs here is passed over. */
-  #startWaiting(): void {
-    const jobs: Start[] = [];
-    for (const lease of this.#waiting) {
-      const { job, deadline, slots } = lease;
-      if (this.#runningJobs.has(job.id)) continue;
-      if (this.#runningSlots > 0 && this.#runningSlots + slots > this.concurrency) break;
-      this.#removeWaiting(lease);
-      this.#running.set(job.fence, lease);
-      this.#runningJobs.add(job.id);
-      this.#runningSlots += slots;
-      jobs.push({ job, deadline });
-    }
-    if (jobs.length > 0) this.post({ type: "start", jobs });
-  }
-
-  #removeWaiting(lease: Lease): boolean {
-    const removed = this.#waiting.delete(lease);
-    if (removed) this.#waitingSlots -= lease.slots;
-    return removed;
-  }
-
-  #stop(lease: Lease, reason: StopReason): void {
+  stop(lease: Lease, reason: StopReason): void {
     if (lease.report || lease.stop === reason || lease.stop === "cancel") return;
     lease.stop = reason;
-    if (this.#removeWaiting(lease)) this.#report(lease, { type: "unstarted" });
-    else this.post({ type: "stop", fence: lease.job.fence, reason });
+    if (this.scheduler.withdraw(lease)) this.#report(lease, UNSTARTED);
+    else this.scheduler.signal(lease, reason);
   }
 
   /** The attempt must stop and is not reported. A report that exists already waits for its acknowledgement. */
-  #lose(lease: Lease): void {
+  lose(lease: Lease): void {
     if (lease.report) return;
-    const { id, kind, fence } = lease.job;
-    if (!this.#removeWaiting(lease)) this.post({ type: "stop", fence, reason: "leaseLost" });
+    const { id, kind } = lease.job;
+    if (!this.scheduler.withdraw(lease)) this.scheduler.signal(lease, "leaseLost");
     this.#forget(lease);
     this.stats.leasesLost++;
     this.#warn(`Job ${id} (${kind}) lost its lease; its handler is being stopped`);
   }
 
   #report(lease: Lease, outcome: Outcome): void {
-    if (lease.report) return;
+    if (!this.isOpen(lease)) return;
     lease.report = toReport(outcome, lease.stop);
     this.#unsentReports.add(lease);
     this.#unacknowledged++;
@@ -269,6 +270,6 @@ export class Pool {
   }
 
   #warn(message: string): void {
-    this.post({ type: "log", level: "warn", message });
+    this.processes.post({ type: "log", level: "warn", message });
   }
 }

@@ -32,7 +32,10 @@ export function toReport(outcome: Outcome, stop: StopReason | undefined): Report
   switch (outcome.type) {
     case "failed":
       return {
-        outcome: { case: "failed", value: { error, notRetryable: outcome.permanent, retryAfter: after } },
+        outcome: {
+          case: "failed",
+          value: { error, notRetryable: outcome.permanent, retryAfter: after, crashed: outcome.crashed },
+        },
         bytes: ERROR_BYTES,
       };
     case "snoozed":

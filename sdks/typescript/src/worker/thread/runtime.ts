@@ -1,17 +1,22 @@
 // Opens one session after another, and runs the shutdown.
 
 import type { ErrorDetails } from "../../core/errors.js";
-import { backoff, now, SECOND } from "../../core/time.js";
+import { backoff, now, pause, SECOND } from "../../core/time.js";
 import type { NodeFrame } from "../../gen/muster/v1/workers_pb.js";
 import type { Failure } from "../../net/failure.js";
 import { Nodes } from "../../net/nodes.js";
-import type { FromThread, ThreadConfig, ToThread } from "../messages.js";
+import type { FromHandlers, ThreadConfig } from "../messages.js";
 import { probe } from "./connection.js";
+import { serveHealth } from "./health.js";
+import type { Lease } from "./lease.js";
 import { Pool } from "./pool.js";
+import type { HandlerProcess, Processes } from "./process.js";
 import { type Frame, Session, type SessionOwner } from "./session.js";
 
 /** The resolution of all timeouts. */
 const TICK = 50;
+/** A longer gap between ticks means that the whole worker was suspended, which is not the silence of a handler. */
+const TICK_GAP_MAX = 500;
 /** The time between signalling handlers and handing their jobs back. */
 const STOP_GRACE = 500;
 /** The time for the last reports and the goodbye. */
@@ -22,9 +27,10 @@ const WARNING_INTERVAL = 10 * SECOND;
 type Phase = "working" | "draining" | "stopping" | "leaving" | "done";
 
 export class Runtime implements SessionOwner {
-  readonly #pool: Pool;
+  readonly pool: Pool;
   readonly #nodes: Nodes;
   readonly #timer = setInterval(() => this.#tick(), TICK);
+  readonly #closeHealth: (() => void) | undefined;
   /** The session that takes new jobs. It may still be opening. */
   #current: Session | undefined;
   /** Sessions on drained nodes, which stay open until their jobs have finished. */
@@ -40,51 +46,87 @@ export class Runtime implements SessionOwner {
   #failures = 0;
   #connectAt = 0;
   #warnedAt = -Infinity;
+  #tickedAt = now();
+  #wasBlocked = false;
+  #failure: string | undefined;
 
   constructor(
     private readonly config: ThreadConfig,
-    private readonly post: (message: FromThread) => void,
+    private readonly processes: Processes,
   ) {
-    this.#pool = new Pool(config.concurrency, config.prefetch, post);
+    this.pool = new Pool(config, processes, (lease) => void this.#confirm(lease));
     this.#nodes = new Nodes(
       config.settings,
       (address) => probe(address, config.settings),
-      (address) => post({ type: "node", address }),
+      (address) => processes.post({ type: "node", address }),
     );
-    this.#advance();
+    const checks = { "/live": () => this.#whyNotLive(), "/ready": () => this.#whyNotReady() };
+    this.#closeHealth = config.healthAddress && serveHealth(config.healthAddress, checks, (error) => this.fail(error));
+    this.advance();
   }
 
-  receive(message: ToThread): void {
-    if (message.type === "note") return this.#pool.note(message.fence, message.note);
-    if (message.type === "ended") this.#pool.end(message.attempts);
-    else this.#shutdown(message.immediate);
-    this.#advance();
+  /** Whether the worker is not shutting down. */
+  get isWorking(): boolean {
+    return this.#phase === "working";
+  }
+
+  receive(process: HandlerProcess, message: FromHandlers): void {
+    switch (message.type) {
+      case "note":
+        return this.pool.note(message.fence, message.note);
+      case "ended":
+        this.pool.end(message.attempts);
+        break;
+      case "exiting":
+        this.pool.end(message.attempts);
+        this.pool.vacate(process);
+        break;
+      case "recalled":
+        this.pool.recalled(process, message.first, message.end);
+        break;
+      case "pong":
+        process.responded();
+        break;
+      case "shutdown":
+        this.shutdown(message.immediate);
+    }
+    this.advance();
+  }
+
+  /** Shuts down gracefully, and then finishes with this error. */
+  fail(failure: string): void {
+    this.#failure ??= failure;
+    this.shutdown(false);
+  }
+
+  log(level: "info" | "warn", message: string): void {
+    this.processes.post({ type: "log", level, message });
   }
 
   opened(session: Session): void {
-    if (this.#connected) this.#pool.stats.reconnects++;
+    if (this.#connected) this.pool.stats.reconnects++;
     this.#connected = true;
     this.#warnedAt = -Infinity;
     this.#nodes.succeeded(session.address);
     void this.#nodes.refresh(session.address);
-    this.post({ type: "log", level: "info", message: `Connected to ${session.address}` });
-    this.#advance();
+    this.log("info", `Connected to ${session.address}`);
+    this.advance();
   }
 
   received(session: Session, frame: NodeFrame): void {
     if (frame.jobs.length > 0 || frame.acks.length > 0) this.#failures = 0;
     if (frame.drained && !this.#drained) {
       this.#drained = true;
-      this.post({ type: "log", level: "info", message: "An operator drained this worker; it takes no more jobs" });
+      this.log("info", "An operator drained this worker; it takes no more jobs");
     }
-    this.#pool.receive(session, frame);
+    this.pool.receive(session, frame);
     if (frame.goElsewhere && session === this.#current && this.#phase === "working") {
-      this.post({ type: "log", level: "info", message: `${session.address} is being drained; moving to another node` });
+      this.log("info", `${session.address} is being drained; moving to another node`);
       this.#nodes.avoid(session.address);
       this.#retiring.add(session);
       this.#current = undefined;
     }
-    this.#advance();
+    this.advance();
   }
 
   closed(session: Session, failure: Failure): void {
@@ -98,11 +140,7 @@ export class Runtime implements SessionOwner {
       this.#connectAt = now() + backoff(++this.#failures, SECOND);
       if (!session.saidBye && now() - this.#warnedAt >= WARNING_INTERVAL) {
         this.#warnedAt = now();
-        this.post({
-          type: "log",
-          level: "warn",
-          message: `${wasOpen ? "Lost the session" : "Cannot connect"}; retrying. ${failure.message}`,
-        });
+        this.log("warn", `${wasOpen ? "Lost the session" : "Cannot connect"}; retrying. ${failure.message}`);
       }
     }
     this.#tick();
@@ -114,16 +152,16 @@ export class Runtime implements SessionOwner {
       this.#current?.state === "open" ? this.#current : [...this.#retiring].find((other) => !other.saidBye);
     if (session === reporter && session !== this.#reporter) {
       this.#reporter = session;
-      this.#pool.resend();
+      this.pool.resend();
     }
-    const { reports, notes } = session === reporter ? this.#pool.take() : { reports: [], notes: [] };
+    const { reports, notes } = session === reporter ? this.pool.take() : { reports: [], notes: [] };
     const retiring = session !== this.#current;
     const quiet = retiring || this.#drained || this.#phase !== "working";
-    const credits = quiet ? 0 : Math.max(0, this.#pool.freeSlots - session.credits);
+    const credits = quiet ? 0 : Math.max(0, this.pool.scheduler.freeSlots - session.credits);
     session.credits += credits;
     const bye = retiring
       ? session.leases === 0 && reports.length === 0
-      : this.#phase === "leaving" && this.#pool.isEmpty;
+      : this.#phase === "leaving" && this.pool.isEmpty;
     const due =
       heartbeatDue || bye || quiet !== session.saidQuiet || credits > 0 || reports.length > 0 || notes.length > 0;
     return due ? { reports, notes, credits, quiet, bye } : undefined;
@@ -140,25 +178,76 @@ export class Runtime implements SessionOwner {
     return Promise.race([Promise.any(probes).catch(() => false), timeout]);
   }
 
+  #whyNotLive(): string | undefined {
+    const { shared } = this.processes;
+    if (shared?.stuck.size) return shared.describeStuck();
+    // A blocked process that has attempts is dealt with at their timeout, and they may still succeed until then.
+    const hopeless = shared?.blocked && shared.attempts.size === 0 && shared.silence >= this.config.stopGrace;
+    return hopeless ? "The event loop is blocked" : undefined;
+  }
+
+  #whyNotReady(): string | undefined {
+    const { shared } = this.processes;
+    if (this.#phase !== "working") return "The worker is shutting down";
+    if (this.#drained) return "An operator has drained the worker";
+    if (this.#current?.state !== "open") return "The worker is not connected to the cluster";
+    if (!shared?.ready) return "The handlers' process is starting";
+    return shared.blocked ? "The handlers' event loop is blocked" : undefined;
+  }
+
+  /** Retries temporary errors for as long as the lease lasts. */
+  async #confirm(lease: Lease): Promise<void> {
+    for (let failures = 1; this.pool.isOpen(lease) && this.#phase !== "done"; failures++) {
+      try {
+        const session = this.#sessions.find(({ state }) => state === "open");
+        if (session) {
+          this.pool.confirmed(lease, await session.confirmStart(lease.job));
+          return this.advance();
+        }
+      } catch (error) {
+        const { verdict, details, message } = error as Failure;
+        if (verdict === "rejected" && this.pool.isOpen(lease)) {
+          if (details.reason === "LEASE_LOST") return this.pool.lose(lease);
+          this.log("warn", `The start of job ${lease.job.id} cannot be confirmed, so it is handed back. ${message}`);
+          return this.pool.stop(lease, "shutdown");
+        }
+      }
+      await pause(backoff(failures, SECOND));
+    }
+  }
+
+  #checkProcesses(): void {
+    const time = now();
+    this.processes.tick(Math.min(time - this.#tickedAt, TICK_GAP_MAX));
+    this.#tickedAt = time;
+    this.pool.scheduler.tick();
+    const blocked = this.processes.shared?.blocked ?? false;
+    if (blocked && !this.#wasBlocked)
+      this.log("warn", "The event loop is blocked; no jobs are taken until it responds");
+    this.#wasBlocked = blocked;
+  }
+
   get #sessions(): Session[] {
     return this.#current ? [this.#current, ...this.#retiring] : [...this.#retiring];
   }
 
   #tick(): void {
+    if (this.#phase === "done") return;
+    this.#checkProcesses();
     const time = now() + TICK;
     for (const session of this.#sessions) session.tick(time);
     for (const session of this.#expiring) {
       if (session.leases > 0 && time < session.leasesUntil) continue;
       this.#expiring.delete(session);
-      this.#pool.expire(session);
+      this.pool.expire(session);
     }
     if (this.#current?.state === "open") void this.#nodes.refresh(this.#current.address);
-    this.#advance();
+    this.advance();
   }
 
-  #shutdown(immediate: boolean): void {
+  shutdown(immediate: boolean): void {
     if (this.#phase === "working") {
-      this.post({ type: "log", level: "info", message: "Shutting down; no new jobs are taken" });
+      this.log("info", "Shutting down; no new jobs are taken");
       this.#enter("draining", this.config.drainTimeout);
     }
     if (immediate && (this.#phase === "draining" || this.#phase === "stopping")) this.#enter("leaving", BYE_TIME);
@@ -167,34 +256,36 @@ export class Runtime implements SessionOwner {
   #enter(phase: Phase, duration: number): void {
     this.#phase = phase;
     this.#phaseEnds = now() + duration;
-    this.#pool.stopAccepting();
-    if (phase === "stopping") this.#pool.signalAll();
-    if (phase === "leaving") this.#pool.preemptAll();
+    this.pool.stopAccepting();
+    if (phase === "stopping") this.pool.signalAll();
+    if (phase === "leaving") this.pool.preemptAll();
   }
 
-  /** Moves the shutdown forward, reconnects if necessary, and lets the sessions send. */
-  #advance(): void {
+  /** Starts jobs, moves the shutdown forward, reconnects if necessary, and lets the sessions send. */
+  advance(): void {
     if (this.#phase === "done") return;
+    this.pool.scheduler.start();
     const overdue = now() >= this.#phaseEnds;
     if (this.#phase === "leaving") {
-      if (overdue || (this.#pool.isEmpty && !this.#sessions.some((session) => session.state === "open")))
+      if (overdue || (this.pool.isEmpty && !this.#sessions.some((session) => session.state === "open")))
         return this.#finish();
-    } else if (this.#pool.isIdle && (this.#phase !== "working" || (this.#drained && this.config.stopWhenDrained))) {
+    } else if (this.pool.isIdle && (this.#phase !== "working" || (this.#drained && this.config.stopWhenDrained))) {
       this.#enter("leaving", BYE_TIME);
     } else if (overdue) {
       if (this.#phase === "draining") this.#enter("stopping", STOP_GRACE);
       else this.#enter("leaving", BYE_TIME);
     }
-    const needsSession = this.#phase === "working" || !this.#pool.isEmpty;
+    const needsSession = this.#phase === "working" || !this.pool.isEmpty;
     if (!this.#current && needsSession && now() >= this.#connectAt)
       this.#current = new Session(this.#nodes.pick(), this.config, this);
     for (const session of this.#sessions) session.wake();
   }
 
-  /** The main thread terminates this thread, which closes its connections. */
   #finish(rejection?: ErrorDetails): void {
     this.#phase = "done";
     clearInterval(this.#timer);
-    this.post({ type: "done", stats: this.#pool.stats, rejection });
+    this.#closeHealth?.();
+    for (const session of this.#sessions) session.abort();
+    this.processes.post({ type: "done", stats: this.pool.stats, rejection, failure: this.#failure });
   }
 }

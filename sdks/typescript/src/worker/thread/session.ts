@@ -1,8 +1,9 @@
 import type { MessageInitShape } from "@bufbuild/protobuf";
-import { durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
+import { type Duration, durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
 import { createClient } from "@connectrpc/connect";
 import { now } from "../../core/time.js";
 import {
+  type LeasedJob,
   type NodeFrame,
   type WorkerFrameSchema,
   WorkerService,
@@ -75,15 +76,31 @@ export class Session {
     }
   }
 
+  /** Confirms the start of a suspect, and returns the new time limit of its attempt. Rejects with a `Failure`. */
+  async confirmStart({ id, fence, tenant }: LeasedJob): Promise<Duration | undefined> {
+    const options = { headers: headers(this.config.settings, tenant), timeoutMs: RESPONSE_TIME };
+    try {
+      const client = createClient(WorkerService, this.#connection.transport);
+      return (await client.confirmStart({ jobId: id, fence }, options)).timeLeft;
+    } catch (error) {
+      throw this.#connection.failure(error);
+    }
+  }
+
   close(failure: Failure): void {
     if (this.state === "closed") return;
-    this.state = "closed";
     // A session that the cluster closed has no leases any more.
     if (failure.fromCluster) this.#aliveAt = -Infinity;
+    this.abort();
+    this.owner.closed(this, failure);
+  }
+
+  /** Closes the connection without notifying the owner. */
+  abort(): void {
+    this.state = "closed";
     this.wake();
     this.#abort.abort();
     this.#connection.close();
-    this.owner.closed(this, failure);
   }
 
   async #poll(): Promise<void> {
@@ -140,6 +157,7 @@ export class Session {
       slots: concurrency,
       sessionTtl: durationFromMs(sessionTtl),
       messageBytesMax: MESSAGE_BYTES_MAX,
+      confirmsStarts: true,
     };
     yield { frame: { case: "hello", value: hello } };
     while (this.state !== "closed" && !this.saidBye) {

@@ -1,0 +1,44 @@
+// Messages over the socket between a supervisor and a handler process. Each has a 32-bit length prefix.
+
+import type { Duplex } from "node:stream";
+import { pack, unpack } from "../../core/clone.js";
+
+/** The socket's file descriptor in the handler process. */
+export const CHANNEL_FD = 3;
+const HEADER_BYTES = 4;
+
+export function writeMessage(socket: Duplex, message: unknown, onWritten?: () => void): void {
+  const body = pack(message);
+  const frame = Buffer.allocUnsafe(HEADER_BYTES + body.length);
+  body.copy(frame, frame.writeUInt32LE(body.length));
+  socket.write(frame, onWritten);
+}
+
+export function readMessages<Message>(socket: Duplex, receive: (message: Message) => void): void {
+  let chunks: Buffer[] = [];
+  let size = 0;
+  let needed = HEADER_BYTES;
+  socket.on("data", (chunk: Buffer) => {
+    chunks.push(chunk);
+    size += chunk.length;
+    if (size < needed) return;
+    let rest = chunks.length === 1 ? chunk : Buffer.concat(chunks);
+    for (;;) {
+      needed = HEADER_BYTES + (rest.length < HEADER_BYTES ? 0 : rest.readUInt32LE());
+      if (rest.length < needed) break;
+      receive(unpack(rest.subarray(HEADER_BYTES, needed)));
+      rest = rest.subarray(needed);
+    }
+    chunks = rest.length > 0 ? [rest] : [];
+    size = rest.length;
+  });
+}
+
+/** Kills a handler process together with its subprocesses. */
+export function killGroup(pid: number): void {
+  try {
+    process.kill(process.platform === "win32" ? pid : -pid, "SIGKILL");
+  } catch {
+    // All processes of the group have exited.
+  }
+}

@@ -1,0 +1,24 @@
+// Entry point of the helper thread of a supervised process. It relays messages while handlers block the main thread.
+
+import { Socket } from "node:net";
+import { workerData } from "node:worker_threads";
+import { Gate } from "../gate.js";
+import type { FromHandlers, ThreadData, ToHandlers } from "../messages.js";
+import { CHANNEL_FD, killGroup, readMessages, writeMessage } from "./channel.js";
+
+const { config, port, memory } = workerData as ThreadData;
+const gate = new Gate(memory);
+const socket = new Socket({ fd: CHANNEL_FD });
+
+function send(message: FromHandlers): void {
+  writeMessage(socket, message, message.type === "exiting" ? () => gate.allowExit() : undefined);
+}
+
+// Without the supervisor the leases are lost, and the handlers would run alongside their jobs' next attempts.
+socket.on("error", () => {}).on("close", () => killGroup(process.pid));
+readMessages(socket, (message: ToHandlers) => {
+  if (message.type === "recall") send({ type: "recalled", first: gate.recall(message.end), end: message.end });
+  else port.postMessage(message);
+});
+port.on("message", send);
+send({ type: "ready", config });
