@@ -235,6 +235,7 @@ fn a_failure_keeps_its_error_whatever_its_time() {
         }),
         not_retryable: true,
         retry_after: seconds(-1),
+        crashed: false,
     };
     let outcome = reported(Some(v1::attempt_report::Outcome::Failed(failed)));
     let AttemptOutcome::Failed {
