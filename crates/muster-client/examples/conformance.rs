@@ -4,12 +4,15 @@ use std::env;
 use std::error::Error;
 use std::future::ready;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use muster_client::{Client, Context, Enqueue, Job, JobError, JobId, Keyring, RawJob, RawPayload, StopReason, Worker};
+use muster_client::{
+    Backoff, Client, Context, Enqueue, Job, JobError, JobId, Keyring, OnConflict, OrderingPolicy, Priority, RawJob,
+    RawPayload, StopReason, UniqueUntil, WaitFor, Worker,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::task::{JoinSet, block_in_place};
@@ -84,6 +87,7 @@ async fn handle(payload: RawPayload, context: Context) -> Result<Bytes, JobError
     emit(json!({
         "event": "started",
         "fence": fence,
+        "pid": std::process::id(),
         "time_left": time_left,
         "checkpoint": checkpoint,
         "payload": data,
@@ -101,7 +105,8 @@ async fn handle(payload: RawPayload, context: Context) -> Result<Bytes, JobError
             "wait" => {
                 context.cancelled().await;
             }
-            "hold" | "block" => block_in_place(|| wait_for_file(text)),
+            "hold" => block_in_place(|| wait_for_file(text)),
+            "block" => wait_for_file(text),
             "sleep" => tokio::time::sleep(delay).await,
             "heartbeat" => context.heartbeat(),
             "progress" => context.progress(number, 0, "", ""),
@@ -134,7 +139,12 @@ fn setting(name: &str) -> Result<u32, Box<dyn Error>> {
 }
 
 async fn work(client: Client) -> Result<(), Box<dyn Error>> {
-    let worker = Worker::builder(&client)
+    let mut builder = Worker::builder(&client);
+    if let Ok(address) = env::var("CONFORMANCE_HEALTH") {
+        builder = builder.health_address(address);
+    }
+    let worker = builder
+        .stuck_after(Duration::from_secs(setting("CONFORMANCE_GRACE")?.into()))
         .concurrency(setting("CONFORMANCE_SLOTS")?)
         .prefetch(setting("CONFORMANCE_PREFETCH")?)
         .drain(Duration::from_secs(setting("CONFORMANCE_DRAIN")?.into()))
@@ -190,7 +200,54 @@ async fn produce(client: Client) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-#[tokio::main]
+async fn set_all_options(client: Client) -> Result<(), Box<dyn Error>> {
+    let (base, cap) = (Duration::from_secs(10), Duration::from_mins(1));
+    let mut event = WaitFor::new("paid", "order-17").or_run(cap);
+    event.only_new = true;
+    let general = Enqueue::new()
+        .tenant("other")
+        .priority(Priority::High)
+        .delay(base)
+        .idempotency_key("key")
+        .max_attempts(2)
+        .max_crashes(2)
+        .backoff(Backoff::Fixed(base))
+        .attempt_timeout(cap)
+        .heartbeat_timeout(base)
+        .expires_in(cap)
+        .job_deadline(cap)
+        .required_label("region", "eu")
+        .preferred_label("zone", "a")
+        .tag("vip")
+        .limit_key_costing("service", 2)
+        .cost(2)
+        .slots(2)
+        .ordered("account", OrderingPolicy::Strict)
+        .on_cancel(&Noop {}, Enqueue::new())?
+        .batch(JobId::new())
+        .wait_for(event);
+    let unique = Enqueue::new().unique("document");
+    let debounced = unique
+        .clone()
+        .unique_until(UniqueUntil::Started)
+        .on_conflict(OnConflict::Debounce);
+    for options in [
+        general,
+        debounced.debounce_max_wait(cap).backoff(Backoff::Linear { base, cap }),
+        unique.unique_until(UniqueUntil::For(cap)).backoff_list([base, cap]),
+        Enqueue::new().run_at(SystemTime::now()).backoff(Backoff::Exponential {
+            base,
+            cap,
+            jitter_percent: 10,
+        }),
+    ] {
+        client.enqueue_with(Noop {}, options).await?;
+    }
+    Ok(())
+}
+
+// With one thread, the instruction `block` blocks the whole runtime.
+#[tokio::main(worker_threads = 1)]
 async fn main() -> Result<(), Box<dyn Error>> {
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let mut builder = Client::builder()
@@ -205,6 +262,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     match mode.as_str() {
         "work" => work(client).await,
         "produce" => produce(client).await,
-        _ => Err("usage: conformance work|produce".into()),
+        "options" => set_all_options(client).await,
+        _ => Err("usage: conformance work|produce|options".into()),
     }
 }

@@ -205,6 +205,11 @@ impl Members {
         Self { discovery, ..self }
     }
 
+    #[cfg(feature = "worker")]
+    pub(crate) fn has_custom_connector(&self) -> bool {
+        matches!(self.connector, Connector::Own(_))
+    }
+
     pub(crate) fn timing(&self) -> Timing {
         self.timing
     }

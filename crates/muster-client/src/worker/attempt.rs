@@ -3,92 +3,176 @@
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
 use muster_proto::v1;
-use tokio::sync::mpsc;
+use muster_proto::v1::worker_service_client::WorkerServiceClient;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::Notify;
 use tokio::task::AbortHandle;
-use tracing::Instrument;
+use tracing::{Instrument, Span};
 
 use super::context::Context;
 use super::failure::JobError;
 use super::handler::{RawPayload, Registered};
 use super::stats::{Counters, add};
 use crate::compression;
-use crate::encryption::codec::{Codec, Encrypted};
+use crate::connection::rpc::rpc;
+use crate::encryption::codec::Encrypted;
 use crate::spans;
 
-/// An attempt that ended. `None`: it was dropped.
+/// The delay before `ConfirmStart` is called again, after the client has given up retrying it.
+const CONFIRM_RETRY: Duration = Duration::from_secs(1);
+
+/// A finished attempt. It has no result if its task was aborted or its lease was lost before it started.
 pub(super) struct Ended {
     pub(super) fence: u64,
     pub(super) result: Option<Result<Bytes, JobError>>,
 }
 
-/// Tells the pool when the attempt's task ends, in whatever way.
+/// Starts attempts on the handlers' runtime, and collects the finished ones.
+pub(super) struct Launcher {
+    runtime: Handle,
+    counters: Arc<Counters>,
+    ended: Mutex<Vec<Ended>>,
+    wake: Notify,
+}
+
+/// Notifies the pool when an attempt's task finishes or is aborted.
 struct Slot {
-    ended: mpsc::UnboundedSender<Ended>,
-    fence: u64,
-    result: Option<Result<Bytes, JobError>>,
+    launcher: Arc<Launcher>,
+    /// `None` once the result has been recorded.
+    fence: Option<u64>,
 }
 
 impl Slot {
-    fn end(mut self, result: Result<Bytes, JobError>) {
-        self.result = Some(result);
+    fn record(&mut self, result: Option<Result<Bytes, JobError>>) {
+        if let Some(fence) = self.fence.take() {
+            self.launcher.ended.lock().push(Ended { fence, result });
+        }
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let _ = self.ended.send(Ended {
-            fence: self.fence,
-            result: self.result.take(),
-        });
+        self.record(None);
+        self.launcher.wake.notify_one();
     }
 }
 
-/// Begins an attempt. `None`: it blocks a thread and cannot be dropped midway.
-pub(super) fn begin(
-    handler: Arc<Registered>,
-    payload: v1::Payload,
-    codec: Codec,
-    context: Context,
-    counters: Arc<Counters>,
-    ended: mpsc::UnboundedSender<Ended>,
-) -> Option<AbortHandle> {
+impl Launcher {
+    pub(super) fn new(runtime: Handle, counters: Arc<Counters>) -> Arc<Self> {
+        Arc::new(Self {
+            runtime,
+            counters,
+            ended: Mutex::default(),
+            wake: Notify::new(),
+        })
+    }
+
+    pub(super) fn launch(
+        self: &Arc<Self>,
+        handler: Arc<Registered>,
+        payload: v1::Payload,
+        context: Context,
+    ) -> AbortHandle {
+        let span = span(&context);
+        let slot = Slot {
+            launcher: Arc::clone(self),
+            fence: Some(context.fence()),
+        };
+        let task = async move {
+            // As the first local variable, it is dropped after the handler.
+            let mut slot = slot;
+            // Boxed, so that the tasks of other jobs stay small.
+            if context.is_suspect() && !Box::pin(confirm_start(&context)).await {
+                return;
+            }
+            if !context.claim() {
+                return;
+            }
+            add(&slot.launcher.counters.started);
+            let result = run(&handler, payload, &context, &slot.launcher.counters).await;
+            slot.record(Some(result));
+            // Attempts that are about to finish can then be reported in the same frame.
+            tokio::task::yield_now().await;
+        };
+        self.runtime.spawn(task.instrument(span)).abort_handle()
+    }
+
+    /// Waits until an attempt has finished. Cancel-safe.
+    pub(super) async fn some_ended(&self) {
+        while self.ended.lock().is_empty() {
+            self.wake.notified().await;
+        }
+    }
+
+    pub(super) fn take_ended(&self) -> Vec<Ended> {
+        std::mem::take(&mut self.ended.lock())
+    }
+}
+
+pub(super) fn span(context: &Context) -> Span {
     let id = context.job_id();
     let span = tracing::info_span!("job", %id, kind = context.kind(), attempt = context.attempt());
     #[cfg(feature = "log-layer")]
-    super::layer::attach(&span, &context);
-    let slot = Slot {
-        ended,
+    super::layer::attach(&span, context);
+    span
+}
+
+/// Tells the cluster that a suspect is about to start. Returns false if the lease is lost. Otherwise it retries until the
+/// pool aborts the task.
+async fn confirm_start(context: &Context) -> bool {
+    let request = v1::ConfirmStartRequest {
+        job_id: context.job_id().to_string(),
         fence: context.fence(),
-        result: None,
     };
-    let blocking = handler.blocking;
-    let task = async move {
-        let own = context.clone();
-        let run = async {
-            if let Some(key) = own.event().and_then(|event| event.payload_key()) {
-                return Err(Encrypted::NoKey { key: key.to_owned() }.into());
-            }
-            let encoding = payload.encoding();
-            let (data, content_type) = codec.open_job_payload(
-                own.tenant(),
-                own.kind(),
-                own.metadata(),
-                payload.data,
-                payload.content_type,
-            )?;
-            let data = compression::decode(data, encoding).map_err(|error| {
-                JobError::retry(format!("cannot decompress the payload: {error}")).with_class("Decode")
-            })?;
-            handler.run(RawPayload { data, content_type }, own).await
+    loop {
+        let call = async {
+            let client = context.steps().client().with_tenant(context.tenant())?;
+            client
+                .call(rpc!(WorkerServiceClient::confirm_start), request.clone())
+                .await
         };
-        slot.end(spans::process(&context, caught(&context, &counters, run)).await);
+        match call.await {
+            Ok(response) => {
+                context.restart_timeout(response.time_left.and_then(|left| left.try_into().ok()));
+                return true;
+            }
+            Err(error) if error.reason().is_some_and(|reason| reason.reason == "LEASE_LOST") => return false,
+            Err(error) => tracing::warn!(%error, "cannot confirm the start of the attempt; retrying"),
+        }
+        tokio::time::sleep(CONFIRM_RETRY).await;
+    }
+}
+
+/// Decrypts and decompresses the payload, and runs the handler.
+pub(super) async fn run(
+    handler: &Registered,
+    payload: v1::Payload,
+    context: &Context,
+    counters: &Counters,
+) -> Result<Bytes, JobError> {
+    let run = async {
+        if let Some(key) = context.event().and_then(|event| event.payload_key()) {
+            return Err(Encrypted::NoKey { key: key.to_owned() }.into());
+        }
+        let encoding = payload.encoding();
+        let (data, content_type) = context.steps().codec().open_job_payload(
+            context.tenant(),
+            context.kind(),
+            context.metadata(),
+            payload.data,
+            payload.content_type,
+        )?;
+        let data = compression::decode(data, encoding)
+            .map_err(|error| JobError::invalid_payload(format!("cannot decompress the payload: {error}")))?;
+        handler.run(RawPayload { data, content_type }, context.clone()).await
     };
-    let task = tokio::spawn(task.instrument(span));
-    (!blocking).then(|| task.abort_handle())
+    spans::process(context, caught(context, counters, run)).await
 }
 
 /// A panic is a failure of the attempt, not of the worker.

@@ -33,6 +33,8 @@ const BUILD_LABEL: &str = "muster.build";
 const LINGER_MAX: Duration = Duration::from_mins(1);
 /// Orchestrators give a process 30 s to end.
 const DRAIN: Duration = Duration::from_secs(25);
+const STOP_GRACE: Duration = Duration::from_millis(500);
+const STUCK_AFTER: Duration = Duration::from_secs(30);
 
 /// Stands for every kind.
 pub(super) const EVERY: &str = "*";
@@ -56,6 +58,9 @@ pub struct Worker {
     pub(super) concurrency: u32,
     pub(super) prefetch: u32,
     pub(super) drain: Duration,
+    pub(super) stop_grace: Duration,
+    pub(super) stuck_after: Duration,
+    pub(super) health_address: Option<String>,
     pub(super) counters: Arc<Counters>,
     /// Cancelled when an operator drains the worker.
     pub(super) drained: CancellationToken,
@@ -73,7 +78,7 @@ impl std::fmt::Debug for Worker {
 }
 
 impl Worker {
-    /// Returns a builder for a worker that serves the client's tenant and shares its connections.
+    /// Returns a builder for a worker that serves the client's tenant, with the client's addresses and credentials.
     pub fn builder(client: &Client) -> WorkerBuilder {
         WorkerBuilder {
             client: client.clone(),
@@ -93,6 +98,9 @@ impl Worker {
             prefetch: 0,
             ttl: Duration::from_secs(10),
             drain: DRAIN,
+            stop_grace: STOP_GRACE,
+            stuck_after: STUCK_AFTER,
+            health_address: None,
             end_when_drained: false,
         }
     }
@@ -135,6 +143,9 @@ pub struct WorkerBuilder {
     prefetch: u32,
     ttl: Duration,
     drain: Duration,
+    stop_grace: Duration,
+    stuck_after: Duration,
+    health_address: Option<String>,
     end_when_drained: bool,
 }
 
@@ -207,6 +218,33 @@ impl WorkerBuilder {
         self
     }
 
+    /// Sets how long handlers have to return after the drain period has elapsed and they were asked to stop. The worker then
+    /// hands their jobs back and drops them. Defaults to 500 milliseconds.
+    pub fn stop_grace(mut self, grace: Duration) -> Self {
+        self.stop_grace = grace;
+        self
+    }
+
+    /// Sets how long a handler may keep running after its attempt has timed out or lost its lease. Defaults to 30 seconds.
+    ///
+    /// Only a handler that blocks its thread can do so, and only a new process frees its slots. If such handlers hold at least
+    /// half of the slots or keep the worker from taking jobs, the worker shuts down gracefully and **exits the process** with
+    /// status 70, so that its process manager restarts it. With [`Duration::MAX`], the worker waits for them indefinitely.
+    pub fn stuck_after(mut self, grace: Duration) -> Self {
+        self.stuck_after = grace;
+        self
+    }
+
+    /// Serves `GET /live` and `GET /ready` over HTTP on this address, such as `0.0.0.0:8080`. Each returns 200, or 503 with the
+    /// reason as text. [`Worker::run_until`] fails if it cannot listen on the address.
+    ///
+    /// The worker is live unless a handler has exceeded [`Self::stuck_after`]. It is ready if it is live, has a session, and is
+    /// neither blocked, drained nor shutting down.
+    pub fn health_address(mut self, address: impl Into<String>) -> Self {
+        self.health_address = Some(address.into());
+        self
+    }
+
     /// Makes [`Worker::run_until`] return once an operator has drained the worker and all of its jobs have finished.
     ///
     /// By default, a drained worker stays connected without receiving jobs, so that a supervisor does not undo the
@@ -231,7 +269,8 @@ impl WorkerBuilder {
     ///
     /// A blocking handler cannot be interrupted, so it should check [`Context::stop_reason`] periodically and return an
     /// error if a reason is set. Otherwise, it keeps running after its lease is lost, although its result is ignored,
-    /// and this worker does not start the job's next attempt until the handler returns.
+    /// and this worker does not start the job's next attempt until the handler returns. See also
+    /// [`Self::stuck_after`].
     ///
     /// A blocking handler also delays process exit, because the runtime waits for blocking threads when `main` returns.
     /// To guarantee a timely exit, call [`std::process::exit`] after [`Worker::run_until`], or create the runtime
@@ -430,7 +469,7 @@ impl WorkerBuilder {
             session_ttl: Some(length("session_ttl", self.ttl)?),
             slots: self.concurrency,
             message_bytes_max: MESSAGE_MAX as u32,
-            confirms_starts: false,
+            confirms_starts: true,
         };
         Ok(Worker {
             client: self.client,
@@ -440,6 +479,9 @@ impl WorkerBuilder {
             concurrency: self.concurrency,
             prefetch: self.prefetch,
             drain: self.drain,
+            stop_grace: self.stop_grace,
+            stuck_after: self.stuck_after,
+            health_address: self.health_address,
             counters,
             drained: CancellationToken::new(),
             end_when_drained: self.end_when_drained,

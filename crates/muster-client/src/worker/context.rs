@@ -56,9 +56,10 @@ struct Inner {
     attempt: u32,
     max_attempts: u32,
     fence: u64,
-    /// By this machine's clocks, whatever they show.
-    deadline: Option<SystemTime>,
-    times_out_at: Option<Instant>,
+    timeout: Mutex<Option<Timeout>>,
+    /// An earlier attempt was lost with its worker, so the start of this one must be confirmed.
+    suspect: bool,
+    claimed: AtomicBool,
     available_at: Option<SystemTime>,
     metadata: HashMap<String, String>,
     limit_keys: Vec<String>,
@@ -68,6 +69,8 @@ struct Inner {
     notes: Arc<Notes>,
     lines: Lines,
     checkpoint: Bytes,
+    /// The latest checkpoint of this attempt, which is resent on a new session.
+    saved_checkpoint: Mutex<Option<Bytes>>,
     heartbeat_timeout: Option<Duration>,
     steps: Steps,
     parents: Vec<ParentResult>,
@@ -80,10 +83,25 @@ struct Inner {
     in_call: AtomicBool,
 }
 
+/// The time at which an attempt times out, on this machine's system clock and monotonic clock.
+#[derive(Clone, Copy, Debug)]
+struct Timeout {
+    deadline: Option<SystemTime>,
+    at: Instant,
+}
+
+impl Timeout {
+    fn after(left: Duration) -> Self {
+        Self {
+            deadline: SystemTime::now().checked_add(left),
+            at: after(Instant::now(), left),
+        }
+    }
+}
+
 impl Context {
     pub(super) fn new(id: JobId, job: v1::LeasedJob, state: Arc<State>, notes: Arc<Notes>, client: Client) -> Self {
-        let now = SystemTime::now();
-        let left = time_left(&job, now);
+        let timeout = time_left(&job, SystemTime::now()).map(Timeout::after);
         let parents = job.parents.into_iter();
         let parents = parents.map(|parent| ParentResult::opened(parent, &job.tenant, client.codec()));
         let parents = parents.collect();
@@ -104,8 +122,9 @@ impl Context {
                 attempt: job.attempt,
                 max_attempts: job.max_attempts,
                 fence: job.fence,
-                deadline: left.and_then(|left| now.checked_add(left)),
-                times_out_at: left.map(|left| after(Instant::now(), left)),
+                timeout: Mutex::new(timeout),
+                suspect: job.suspect,
+                claimed: AtomicBool::new(false),
                 available_at: time(job.available_at),
                 metadata: job.metadata,
                 limit_keys: job.limit_keys,
@@ -115,6 +134,7 @@ impl Context {
                 notes,
                 lines: Lines::default(),
                 checkpoint: job.checkpoint,
+                saved_checkpoint: Mutex::default(),
                 heartbeat_timeout,
                 steps: Steps::new(client, job.steps),
                 parents,
@@ -136,6 +156,20 @@ impl Context {
 
     pub(super) fn steps(&self) -> &Steps {
         &self.inner.steps
+    }
+
+    pub(super) fn is_suspect(&self) -> bool {
+        self.inner.suspect
+    }
+
+    /// Returns true for the first caller only. The attempt's task calls it to start the handler, and the pool calls it to
+    /// hand the job back, so a job that was handed back never starts.
+    pub(super) fn claim(&self) -> bool {
+        !self.inner.claimed.swap(true, Ordering::AcqRel)
+    }
+
+    pub(super) fn restart_timeout(&self, left: Option<Duration>) {
+        *self.inner.timeout.lock() = left.map(Timeout::after);
     }
 
     /// Returns the job's ID.
@@ -185,13 +219,13 @@ impl Context {
     /// Returns the time at which the attempt times out, or `None` if it has no timeout. The time is computed from this
     /// machine's clock when the job arrives.
     pub fn deadline(&self) -> Option<SystemTime> {
-        self.inner.deadline
+        (*self.inner.timeout.lock())?.deadline
     }
 
     /// Returns the time until the attempt times out, or `None` if it has no timeout. It is not affected by changes to
     /// the system clock.
     pub fn time_left(&self) -> Option<Duration> {
-        let times_out_at = self.inner.times_out_at?;
+        let times_out_at = (*self.inner.timeout.lock())?.at;
         Some(times_out_at.saturating_duration_since(Instant::now()))
     }
 
@@ -304,7 +338,10 @@ impl Context {
     pub fn checkpoint(&self, state: impl Into<Bytes>) -> Result<(), JobError> {
         let state = state.into();
         notes::check_checkpoint(state.len())?;
-        self.inner.notes.say(self.fence(), |note| note.checkpoint = Some(state));
+        self.inner.notes.say(self.fence(), |note| {
+            *self.inner.saved_checkpoint.lock() = Some(state.clone());
+            note.checkpoint = Some(state);
+        });
         Ok(())
     }
 
@@ -363,10 +400,17 @@ impl Context {
         self.inner.lines.take()
     }
 
-    /// A session broke, which may have taken lines along.
-    pub(super) fn say_lines_again(&self) {
+    /// Queues the log lines and the checkpoint again, because a broken stream may have lost them.
+    pub(super) fn resend_notes(&self) {
         if self.inner.lines.again() {
             self.say_lines();
+        }
+        let saved = &self.inner.saved_checkpoint;
+        if saved.lock().is_some() {
+            // Read while the notes are locked, so that it cannot replace a newer checkpoint.
+            self.inner
+                .notes
+                .say(self.fence(), |note| note.checkpoint.clone_from(&saved.lock()));
         }
     }
 

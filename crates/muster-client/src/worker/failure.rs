@@ -35,6 +35,8 @@ enum Disposition {
     Snooze(Duration),
     Throttled(String, Duration),
     Cancelled,
+    Preempted,
+    Crashed,
 }
 
 impl JobError {
@@ -80,6 +82,23 @@ impl JobError {
         Self::new(Disposition::Cancelled, "Cancelled", "")
     }
 
+    /// Hands the job back unfinished, because something other than the job interrupted it. The job becomes available
+    /// immediately, and the attempt does not count.
+    pub fn preempted() -> Self {
+        Self::new(Disposition::Preempted, "Preempted", "")
+    }
+
+    pub(super) fn invalid_payload(message: String) -> Self {
+        Self::new(Disposition::Permanent, "InvalidPayload", message)
+    }
+
+    /// The attempt was running while the handlers' runtime was blocked. The cluster counts a crash instead of a failure.
+    pub(super) fn blocked() -> Self {
+        let message = "the worker's Tokio runtime was blocked while this attempt was running; use `blocking_handler` or \
+            `spawn_blocking` for code that blocks its thread";
+        Self::new(Disposition::Crashed, "WorkerBlocked", message)
+    }
+
     /// Sets the error class, which is used to group dead jobs. It is truncated to 128 bytes.
     pub fn with_class(mut self, class: impl Into<String>) -> Self {
         self.class = class.into();
@@ -114,10 +133,13 @@ impl JobError {
         &self.message
     }
 
-    /// Returns true if the job was snoozed or throttled, which is not a failure.
+    /// Returns true if the job was snoozed, throttled or handed back, which is not a failure.
     #[cfg(feature = "opentelemetry")]
     pub(crate) fn is_postponement(&self) -> bool {
-        matches!(self.fate, Disposition::Snooze(_) | Disposition::Throttled(..))
+        matches!(
+            self.fate,
+            Disposition::Snooze(_) | Disposition::Throttled(..) | Disposition::Preempted
+        )
     }
 
     pub(super) fn panicked(payload: &(dyn std::any::Any + Send)) -> Self {
@@ -136,7 +158,7 @@ impl JobError {
             message = match &self.fate {
                 Disposition::Snooze(_) => "snoozed by the handler".to_owned(),
                 Disposition::Throttled(key, _) => format!("throttled on limit key {key}"),
-                Disposition::Retry(_) | Disposition::Permanent | Disposition::Cancelled => message,
+                _ => message,
             };
         }
         let error = Some(v1::JobError {
@@ -144,16 +166,19 @@ impl JobError {
             message: cut(message, MESSAGE_MAX),
             details: truncate_middle(self.details, DETAILS_MAX),
         });
+        let crashed = self.fate == Disposition::Crashed;
         let failed = |not_retryable, retry_after| v1::Failed {
             error: error.clone(),
             not_retryable,
             retry_after,
-            crashed: false,
+            crashed,
         };
         match self.fate {
             Disposition::Permanent => Outcome::Failed(failed(true, None)),
             Disposition::Retry(after) => Outcome::Failed(failed(false, after.and_then(wait))),
+            Disposition::Crashed => Outcome::Failed(failed(false, None)),
             Disposition::Cancelled => Outcome::Cancelled(v1::AttemptCancelled {}),
+            Disposition::Preempted => Outcome::Preempted(v1::Preempted {}),
             Disposition::Snooze(delay) => Outcome::Snoozed(v1::Snoozed {
                 delay: wait(delay),
                 error,

@@ -200,10 +200,8 @@ impl Registered {
 }
 
 fn decode<J: Job>(payload: &RawPayload) -> Result<J, JobError> {
-    // Not permanent: a worker of another build may well understand it.
-    serde_json::from_slice(&payload.data).map_err(|error| {
-        JobError::retry(format!("cannot decode the payload for kind {}: {error}", J::KIND)).with_class("Decode")
-    })
+    serde_json::from_slice(&payload.data)
+        .map_err(|error| JobError::invalid_payload(format!("cannot decode the payload for kind {}: {error}", J::KIND)))
 }
 
 pub(super) fn encode<T: serde::Serialize>(output: &T) -> Result<Bytes, JobError> {

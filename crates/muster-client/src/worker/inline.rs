@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use muster_proto::v1;
-use tokio::sync::mpsc;
+use tracing::Instrument;
 
 use super::attempt;
 use super::builder::{Handlers, Worker, find_handler};
 use super::context::Context;
 use super::failure::JobError;
 use super::state::State;
+use super::stats::Counters;
 use crate::client::Client;
 use crate::jobs::id::JobId;
 
@@ -37,15 +38,14 @@ impl InlineWorker {
         mut job: v1::LeasedJob,
     ) -> Result<(Bytes, Vec<v1::JobSpec>), JobError> {
         let payload = job.payload.take().unwrap_or_default();
-        let codec = client.codec().clone();
         let context = Context::new(id, job, Arc::clone(&self.state), Arc::default(), client);
         let Some(handler) = find_handler(&self.handlers, &context) else {
             return Err(JobError::retry(format!("no handler for kind {:?}", context.kind())).with_class("NoHandler"));
         };
-        let (sender, mut ended) = mpsc::unbounded_channel();
-        attempt::begin(handler, payload, codec, context.clone(), Arc::default(), sender);
-        let result = ended.recv().await.and_then(|ended| ended.result);
-        let result = result.unwrap_or_else(|| Err(JobError::retry("the runtime is shutting down")))?;
+        let own = context.clone();
+        let task = async move { attempt::run(&handler, payload, &own, &Counters::default()).await };
+        let result = tokio::spawn(task.instrument(attempt::span(&context))).await;
+        let result = result.unwrap_or_else(|_| Err(JobError::retry("the runtime is shutting down")))?;
         Ok((result, std::mem::take(&mut context.children().lock().jobs)))
     }
 }

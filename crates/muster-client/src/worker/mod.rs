@@ -11,6 +11,9 @@
 //! A worker never runs two attempts of a job at once: a new lease stops the previous attempt and waits for it to
 //! finish.
 //!
+//! The main loop runs on its own thread, and handlers run on the caller's runtime. The loop can therefore keep the session
+//! alive and hand jobs back while handlers block that runtime.
+//!
 //! A node that is being drained asks its workers to move. The worker then takes new jobs through a session on another
 //! node, and closes the old session only after that session's jobs have finished.
 
@@ -23,6 +26,7 @@ mod failure;
 mod fetch;
 mod group;
 mod handler;
+mod health;
 mod inline;
 mod journal;
 #[cfg(feature = "log-layer")]
@@ -39,6 +43,8 @@ mod state;
 mod stats;
 mod step;
 mod test_context;
+mod thread;
+mod watchdog;
 
 pub use builder::{Worker, WorkerBuilder};
 pub use context::{Context, StopReason};

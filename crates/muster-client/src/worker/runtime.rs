@@ -1,9 +1,11 @@
 //! The worker's main loop: it opens and serves sessions until shutdown, and then drains.
 
 use std::future::Future;
-use std::sync::Arc;
+use std::io::Write;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -11,15 +13,18 @@ use tokio_util::sync::CancellationToken;
 
 use super::builder::Worker;
 use super::closing::{ClosingSession, Left};
+use super::health::{self, Health};
 use super::pool::Pool;
 use super::session::{self, Session, SessionEvent, work};
-use super::signal;
 use super::stats::{WorkerStats, add};
+use super::watchdog::Watchdog;
+use super::{signal, thread};
 use crate::duration::after;
-use crate::error::{Attempt, Result, settle};
+use crate::error::{Attempt, Result, local, settle};
 
-/// Between asking attempts to stop and handing them back.
-const STOP_GRACE: Duration = Duration::from_millis(500);
+/// The exit status of a stuck worker: `EX_SOFTWARE` in `sysexits.h`.
+const EXIT_STUCK: i32 = 70;
+const NO_SESSION: &str = "the worker has no session with the cluster";
 /// For the last reports and the goodbye.
 const BYE_TIME: Duration = Duration::from_secs(2);
 /// A node that sent the worker elsewhere is left alone for so long.
@@ -69,7 +74,11 @@ impl Worker {
     /// immediately.
     ///
     /// A [blocking handler](super::WorkerBuilder::blocking_handler) cannot be interrupted. Its job is handed back on
-    /// time, but the runtime waits for its thread when `main` returns.
+    /// time, but the runtime waits for its thread when `main` returns. If such handlers outlive their leases, the worker
+    /// may [exit the process](super::WorkerBuilder::stuck_after).
+    ///
+    /// Handlers run on the caller's runtime. The worker talks to the cluster from a thread of its own, unless the client has a
+    /// [custom connector](crate::ClientBuilder::connector), which may depend on the caller's runtime.
     pub async fn run_until(self, shutdown: impl Future<Output = ()> + Send + 'static) -> Result<WorkerStats> {
         let stop = CancellationToken::new();
         let asked = stop.clone();
@@ -79,26 +88,50 @@ impl Worker {
             shutdown.await;
             asked.cancel();
         });
+        let has_custom_connector = self.client.members().has_custom_connector();
+        let supervised = self.supervise(Handle::current(), stop);
+        let (worker, result) = if has_custom_connector {
+            supervised.await
+        } else {
+            thread::run(supervised).await.map_err(|error| {
+                let message = format!("cannot start the worker's thread: {error}");
+                settle(
+                    local(tonic::Code::ResourceExhausted, "WORKER_NOT_STARTED", message),
+                    false,
+                )
+            })?
+        };
+        result.map(|()| worker.counters.snapshot())
+    }
+
+    /// Runs the main loop. It returns the worker, so that the handlers' state is dropped on the handlers' runtime.
+    async fn supervise(self, handlers: Handle, stop: CancellationToken) -> (Self, Result<()>) {
         let (heard, left) = mpsc::unbounded_channel();
         let mut life = Life {
             farewells: Vec::new(),
             heard,
             left,
-            pool: Pool::new(
-                self.handlers.clone(),
-                Arc::clone(&self.state),
-                self.client.clone(),
-                self.counters.clone(),
-                self.concurrency,
-                self.prefetch,
-            ),
+            pool: Pool::new(&self, handlers.clone()),
             phase: Phase::Working,
             stop,
             again: signal::again(),
+            watchdog: Watchdog::new(handlers),
+            health: watch::Sender::new(Health {
+                not_live: None,
+                not_ready: Some(NO_SESSION),
+            }),
+            has_session: false,
+            stuck: None,
             worker: self,
         };
         let result = life.run().await;
-        result.map(|()| life.worker.counters.snapshot())
+        if let Some(reason) = &life.stuck {
+            // Returning would not end the process, because the runtime waits for its blocked threads. The application may
+            // have no tracing subscriber, so the reason also goes to standard error.
+            let _ = writeln!(std::io::stderr(), "muster: the worker is exiting because {reason}");
+            std::process::exit(EXIT_STUCK);
+        }
+        (life.worker, result)
     }
 }
 
@@ -112,10 +145,19 @@ struct Life {
     phase: Phase,
     stop: CancellationToken,
     again: watch::Receiver<()>,
+    watchdog: Watchdog,
+    health: watch::Sender<Health>,
+    has_session: bool,
+    /// The reason why the process exits after the shutdown.
+    stuck: Option<String>,
 }
 
 impl Life {
     async fn run(&mut self) -> Result<()> {
+        let mut endpoint = JoinSet::new();
+        if let Some(address) = &self.worker.health_address {
+            endpoint.spawn(health::serve(health::bind(address).await?, self.health.subscribe()));
+        }
         let mut first = true;
         loop {
             let Some(session) = self.connect(first).await? else {
@@ -127,7 +169,10 @@ impl Life {
             first = false;
             tracing::info!(address = session.address, "worker session opened");
             let address = session.address.clone();
-            match self.serve(session).await {
+            self.has_session = true;
+            let end = self.serve(session).await;
+            self.has_session = false;
+            match end {
                 End::Done => return Ok(()),
                 End::Leaving(session) => {
                     let running = self.pool.running();
@@ -165,7 +210,7 @@ impl Life {
                     Some(left) = self.left.recv() => self.hear(left),
                     () = self.stop.cancelled(), if matches!(self.phase, Phase::Working) => self.begin_drain(),
                     () = signal::further(&mut self.again), if self.may_hurry() => self.hand_back(),
-                    () = at(wake) => {}
+                    () = tokio::time::sleep_until(wake) => {}
                 }
             };
             let failure = match opened {
@@ -249,11 +294,7 @@ impl Life {
                     }
                     SessionEvent::Over { leases_until } => return End::Over { leases_until },
                 },
-                () = self.pool.some_ended() => {
-                    // Others that are about to end can go with the same frame.
-                    tokio::task::yield_now().await;
-                    self.pool.take_ended();
-                }
+                () = self.pool.some_ended() => self.pool.take_ended(),
                 Some(left) = self.left.recv() => self.hear(left),
                 () = notes.some() => {}
                 permit = outgoing.reserve(), if send_due => {
@@ -281,7 +322,7 @@ impl Life {
                     // A program that only works learns of new nodes here.
                     self.worker.client.members().refresh_if_due();
                 }
-                () = at(wake) => {}
+                () = tokio::time::sleep_until(wake) => {}
             }
             self.say_byes();
             if said_bye {
@@ -330,16 +371,56 @@ impl Life {
     }
 
     /// When there will be something to do although nothing happens.
-    fn wakes_at(&self) -> Option<Instant> {
+    fn wakes_at(&self) -> Instant {
         // What is due already goes out as soon as the stream has room.
         let notes = self.pool.notes_due_at().filter(|at| *at > Instant::now());
         let ends = self.pool.leases_end().into_iter().chain(self.phase.ends());
-        ends.chain(notes).min()
+        ends.chain(notes).fold(self.watchdog.due_at(), Instant::min)
+    }
+
+    /// Checks the handlers' runtime and the abandoned handlers, and publishes the result to the health endpoint.
+    fn check_health(&mut self, now: Instant) {
+        let started = self.worker.counters.started.load(Ordering::Relaxed);
+        let blocked = self.watchdog.check(now, started);
+        match (self.pool.is_blocked(), blocked) {
+            (false, true) => tracing::warn!("the handlers' runtime is blocked; taking no jobs until it responds"),
+            (true, false) => tracing::info!("the handlers' runtime responds again"),
+            _ => {}
+        }
+        self.pool.set_blocked(blocked);
+        let overdue = self.pool.describe_overdue(self.worker.stuck_after);
+        if let Some(reason) = &overdue {
+            if matches!(self.phase, Phase::Working) && self.pool.is_stuck(self.worker.stuck_after) {
+                tracing::error!(reason, "the worker is stuck; shutting down and exiting the process");
+                self.stuck = Some(reason.clone());
+                if blocked {
+                    self.pool.report_blocked();
+                }
+                self.begin_drain();
+            } else if self.health.borrow().not_live.is_none() {
+                tracing::warn!(reason, "abandoned handlers are holding slots");
+            }
+        }
+        let problems = [
+            (!matches!(self.phase, Phase::Working), "the worker is shutting down"),
+            (blocked, "the handlers' runtime is blocked"),
+            (self.worker.drained.is_cancelled(), "an operator has drained the worker"),
+            (!self.has_session, NO_SESSION),
+        ];
+        self.health.send_replace(Health {
+            not_live: overdue,
+            not_ready: problems
+                .into_iter()
+                .find_map(|(applies, reason)| applies.then_some(reason)),
+        });
     }
 
     /// Ends leases whose time is over, and moves a shutdown on. True: the time for last answers is over.
     fn is_over(&mut self, now: Instant) -> bool {
         self.pool.expire_leases(now);
+        if self.watchdog.due_at() <= now {
+            self.check_health(now);
+        }
         match self.phase {
             Phase::Working => {
                 if self.worker.end_when_drained && self.worker.drained.is_cancelled() && self.pool.is_idle() {
@@ -351,7 +432,7 @@ impl Life {
                     self.phase = Phase::Leaving(now + BYE_TIME);
                 } else if until <= now {
                     self.pool.ask_to_stop();
-                    self.phase = Phase::Stopping(now + STOP_GRACE);
+                    self.phase = Phase::Stopping(after(now, self.worker.stop_grace));
                 }
             }
             Phase::Stopping(until) => {
@@ -368,14 +449,6 @@ impl Life {
     }
 }
 
-/// Then; never, without an instant.
-async fn at(instant: Option<Instant>) {
-    match instant {
-        Some(instant) => tokio::time::sleep_until(instant).await,
-        None => std::future::pending().await,
-    }
-}
-
 #[cfg(test)]
 mod tests {
 
@@ -388,7 +461,8 @@ mod tests {
             .connect_lazy()
             .unwrap();
         let worker = Worker::builder(&client).fallback_handler(|payload, _| async move { Ok(payload.data) });
-        let longest = worker.build().unwrap().drain + STOP_GRACE + BYE_TIME;
+        let worker = worker.build().unwrap();
+        let longest = worker.drain + worker.stop_grace + BYE_TIME;
         assert!(longest < Duration::from_secs(30), "{longest:?}");
     }
 }

@@ -22,7 +22,7 @@ pub struct WorkerStats {
     pub throttled: u64,
     /// Number of attempts that stopped in response to a cancellation request.
     pub cancelled: u64,
-    /// Number of attempts that were handed back during shutdown.
+    /// Number of attempts that were handed back, for example during shutdown.
     pub preempted: u64,
     /// Number of attempts that lost their lease and were stopped or reported too late. Their jobs are reassigned.
     pub leases_lost: u64,

@@ -1,6 +1,6 @@
 //! Durable steps, whose results are stored with the job so that later attempts do not repeat them.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::future::Future;
 
 use bytes::Bytes;
@@ -22,6 +22,23 @@ use crate::encryption::codec::Codec;
 pub(super) struct Steps {
     client: Client,
     done: Mutex<HashMap<String, Bytes>>,
+    /// The names of the steps that this attempt is running or has returned from.
+    used: Mutex<HashSet<String>>,
+}
+
+/// Frees a step's name if the step fails or is dropped, so that the handler can try it again.
+struct Reservation<'a> {
+    steps: &'a Steps,
+    name: &'a str,
+    succeeded: bool,
+}
+
+impl Drop for Reservation<'_> {
+    fn drop(&mut self) {
+        if !self.succeeded {
+            self.steps.used.lock().remove(self.name);
+        }
+    }
 }
 
 impl Steps {
@@ -30,7 +47,25 @@ impl Steps {
         Self {
             client,
             done: Mutex::new(done.collect()),
+            used: Mutex::default(),
         }
+    }
+
+    fn reserve<'a>(&'a self, name: &'a str) -> Result<Reservation<'a>, JobError> {
+        if !self.used.lock().insert(name.to_owned()) {
+            let message =
+                format!("the step name {name:?} was already used in this attempt; give each step its own name");
+            return Err(JobError::permanent(message).with_class("StepNotKept"));
+        }
+        Ok(Reservation {
+            steps: self,
+            name,
+            succeeded: false,
+        })
+    }
+
+    pub(super) fn free_names(&self) {
+        self.used.lock().clear();
     }
 
     pub(super) fn results(&self) -> HashMap<String, Bytes> {
@@ -56,7 +91,8 @@ impl Context {
     /// acknowledged, the next attempt runs it again.
     ///
     /// A step's name must be unique within the job and is limited to 128 bytes. A job can have up to 100 steps, whose
-    /// JSON results total at most 64 KiB. A step that exceeds these limits fails the job permanently.
+    /// JSON results total at most 64 KiB. A step that exceeds these limits, or repeats the name of a step that
+    /// succeeded in this attempt, fails the job permanently.
     ///
     /// ```
     /// # use muster_client::{Context, JobError};
@@ -66,6 +102,18 @@ impl Context {
     /// # Ok(()) }
     /// ```
     pub async fn step<T, E, Fut>(&self, name: &str, run: impl FnOnce() -> Fut) -> Result<T, JobError>
+    where
+        T: Serialize + DeserializeOwned,
+        Fut: Future<Output = Result<T, E>>,
+        JobError: From<E>,
+    {
+        let mut reservation = self.steps().reserve(name)?;
+        let result = self.run_or_read_step(name, run).await;
+        reservation.succeeded = result.is_ok();
+        result
+    }
+
+    async fn run_or_read_step<T, E, Fut>(&self, name: &str, run: impl FnOnce() -> Fut) -> Result<T, JobError>
     where
         T: Serialize + DeserializeOwned,
         Fut: Future<Output = Result<T, E>>,

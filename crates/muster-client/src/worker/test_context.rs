@@ -144,7 +144,10 @@ impl TestContext {
             let (state, notes) = (Arc::new(self.state.clone()), Arc::clone(&self.notes));
             Context::new(self.id, self.job.clone(), state, notes, self.recorder.client())
         };
-        self.context.get_or_init(create).clone()
+        let context = self.context.get_or_init(create).clone();
+        // A test may call its handler again to check that completed steps are skipped.
+        context.steps().free_names();
+        context
     }
 
     /// Asks the handler to stop, as a cancellation, a lost lease or a shutdown would.
@@ -210,7 +213,7 @@ impl TestContext {
     /// Returns the lines of the attempt's log.
     pub fn log(&self) -> Vec<String> {
         let context = self.context();
-        context.say_lines_again();
+        context.resend_notes();
         let lines = context.take_lines().unwrap_or_default().lines;
         lines.into_iter().map(|line| line.text).collect()
     }

@@ -4,9 +4,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::super::handler::Registered;
 use super::*;
 use crate::jobs::definition::Job;
+use crate::worker::failure::JobError;
 
 const TTL: Duration = Duration::from_secs(10);
 
@@ -23,22 +23,20 @@ fn pool() -> (Pool, Receiver<u64>, Sender<()>) {
     let (begun, begins) = channel();
     let (go, gate) = channel::<()>();
     let (begun, gate) = (Mutex::new(begun), Mutex::new(gate));
-    let kind = v1::WorkerKind {
-        kind: "stuck".into(),
-        ..v1::WorkerKind::default()
-    };
-    let stuck = Registered::raw(kind, |_, _| std::future::pending::<Result<Bytes, JobError>>());
-    let block = Registered::blocking(move |_: Block, context: Context| {
+    let block = move |_: Block, context: Context| {
         begun.lock().send(context.fence())?;
         gate.lock().recv()?;
         Ok(())
-    });
-    let handlers = [stuck, block].map(|handler| (handler.kind.kind.clone(), Arc::new(handler)));
+    };
     let client = Client::builder()
         .addresses(["http://127.0.0.1:1"])
         .connect_lazy()
         .unwrap();
-    let mut pool = Pool::new(Arc::new(handlers.into()), Arc::default(), client, Arc::default(), 4, 0);
+    let worker = Worker::builder(&client)
+        .concurrency(4)
+        .raw_handler("stuck", |_, _| std::future::pending())
+        .blocking_handler(block);
+    let mut pool = Pool::new(&worker.build().unwrap(), Handle::current());
     pool.session_opened();
     (pool, begins, go)
 }
@@ -154,4 +152,20 @@ fn the_size_estimate_of_a_report_includes_its_stack_trace() {
         ..v1::AttemptReport::default()
     };
     assert!(report_bytes(&report) > (4 + 16) << 10);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn worker_is_stuck_once_overdue_handlers_hold_half_of_its_slots() {
+    let (mut pool, begins, _go) = pool();
+    for (fence, is_stuck) in [(1, false), (2, true)] {
+        get(&mut pool, "block", JobId::new(), fence);
+        assert_eq!(begins.recv(), Ok(fence));
+        pool.lease_lost(fence);
+        assert!(pool.describe_overdue(Duration::ZERO).unwrap().contains("of kind block"));
+        assert_eq!(pool.is_stuck(Duration::ZERO), is_stuck);
+    }
+    assert_eq!(
+        (pool.describe_overdue(Duration::MAX), pool.is_stuck(Duration::MAX)),
+        (None, false)
+    );
 }

@@ -1,20 +1,22 @@
 //! Tracks a worker's attempts, leases and pending reports, independently of any stream.
 
+mod admission;
+mod recovery;
+
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use muster_proto::v1;
 use muster_proto::v1::attempt_report::Outcome;
-use tokio::sync::mpsc;
+use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-use super::attempt::{self, Ended};
-use super::builder::{Handlers, find_handler};
+use super::attempt::Launcher;
+use super::builder::{Handlers, Worker};
 use super::children::spec_bytes;
 use super::context::{Context, StopReason};
-use super::failure::JobError;
 use super::notes::Notes;
 use super::state::State;
 use super::stats::{Counters, add};
@@ -38,14 +40,30 @@ struct Waiting {
 
 struct Running {
     context: Context,
-    /// `None`: blocks a thread, cannot be dropped.
-    abort: Option<AbortHandle>,
+    task: AbortHandle,
+    /// The handler runs on its own thread, and cannot be interrupted.
+    blocking: bool,
     /// Which of the worker's sessions got it.
     session: u64,
     /// Slots that it takes.
     slots: u32,
-    /// Its end is of no interest any more, or was reported already.
-    silent: bool,
+    /// The time since which the handler's result is ignored, because the lease is lost or was already reported.
+    abandoned_at: Option<Instant>,
+}
+
+impl Running {
+    /// Stops the handler as far as possible. It keeps its slots until it has actually stopped.
+    fn abandon(&mut self, reason: StopReason) {
+        self.abandoned_at.get_or_insert_with(Instant::now);
+        self.context.stop(reason);
+        if !self.blocking {
+            self.task.abort();
+        }
+    }
+
+    fn is_abandoned(&self) -> bool {
+        self.abandoned_at.is_some()
+    }
 }
 
 /// A lease whose end the cluster has yet to hear of.
@@ -69,9 +87,11 @@ pub(super) struct Pool {
     slots: u32,
     /// Oldest first.
     waiting: VecDeque<Waiting>,
-    ended: mpsc::UnboundedSender<Ended>,
-    ends: mpsc::UnboundedReceiver<Ended>,
-    collected: Vec<Ended>,
+    /// The fences of suspects that must run alone, from their arrival until their reports are acknowledged.
+    isolated: Vec<u64>,
+    /// The handlers' runtime does not respond.
+    blocked: bool,
+    launcher: Arc<Launcher>,
     /// To be sent.
     reports: Vec<v1::AttemptReport>,
     credits: u32,
@@ -106,43 +126,36 @@ fn report_bytes(report: &v1::AttemptReport) -> usize {
 }
 
 impl Pool {
-    pub(super) fn new(
-        handlers: Arc<Handlers>,
-        state: Arc<State>,
-        client: Client,
-        counters: Arc<Counters>,
-        concurrency: u32,
-        prefetch: u32,
-    ) -> Self {
-        let (ended, ends) = mpsc::unbounded_channel();
+    /// Creates a pool whose handlers run on `runtime`.
+    pub(super) fn new(worker: &Worker, runtime: Handle) -> Self {
         Self {
-            handlers,
-            state,
-            codec: client.codec().clone(),
-            client,
-            counters,
+            handlers: Arc::clone(&worker.handlers),
+            state: Arc::clone(&worker.state),
+            codec: worker.client.codec().clone(),
+            client: worker.client.clone(),
+            counters: Arc::clone(&worker.counters),
             running: BTreeMap::new(),
             jobs: HashMap::new(),
             busy: 0,
-            slots: concurrency,
+            slots: worker.concurrency,
             waiting: VecDeque::new(),
-            ended,
-            ends,
-            collected: Vec::new(),
+            isolated: Vec::new(),
+            blocked: false,
+            launcher: Launcher::new(runtime, Arc::clone(&worker.counters)),
             reports: Vec::new(),
             credits: 0,
             unacknowledged: BTreeMap::new(),
             leases: HashMap::new(),
             session: 0,
             over: BTreeMap::new(),
-            room: concurrency + prefetch,
+            room: worker.concurrency + worker.prefetch,
             notes: Arc::default(),
         }
     }
 
     /// Nothing is here whose end matters.
     pub(super) fn is_idle(&self) -> bool {
-        self.waiting.is_empty() && self.running.values().all(|running| running.silent)
+        self.waiting.is_empty() && self.running.values().all(Running::is_abandoned)
     }
 
     /// Is there a lease whose end the cluster has yet to hear of?
@@ -156,7 +169,9 @@ impl Pool {
     }
 
     pub(super) fn has_news(&self) -> bool {
-        !self.reports.is_empty() || self.credits > 0 || self.notes.due_at().is_some_and(|at| at <= Instant::now())
+        !self.reports.is_empty()
+            || self.credits > 0 && !self.is_paused()
+            || self.notes.due_at().is_some_and(|at| at <= Instant::now())
     }
 
     /// When something that handlers said is to be sent.
@@ -196,7 +211,7 @@ impl Pool {
         self.reports
             .extend(std::mem::take(&mut self.unacknowledged).into_values());
         for lease in self.leases.values() {
-            lease.context.say_lines_again();
+            lease.context.resend_notes();
         }
     }
 
@@ -226,10 +241,15 @@ impl Pool {
         let notes = self
             .notes
             .take(reports.iter().map(|report| report.fence), lease, &self.codec);
+        let credits = if self.is_paused() {
+            0
+        } else {
+            std::mem::take(&mut self.credits)
+        };
         v1::WorkerFrame {
             notes,
             reports,
-            credits: std::mem::take(&mut self.credits),
+            credits,
             quiet: false,
             bye: false,
         }
@@ -244,10 +264,10 @@ impl Pool {
             match stop.reason() {
                 v1::stop_attempt::Reason::LeaseLost => self.lease_lost(stop.fence),
                 v1::stop_attempt::Reason::Cancel => {
-                    if let Some(running) = self.running.get(&stop.fence) {
+                    if let Some(context) = self.withdraw(stop.fence) {
+                        self.report(&context, Outcome::Cancelled(v1::AttemptCancelled {}));
+                    } else if let Some(running) = self.running.get(&stop.fence) {
                         running.context.stop(StopReason::Cancel);
-                    } else if let Some(waiting) = self.take_waiting(stop.fence) {
-                        self.report(&waiting.context, Outcome::Cancelled(v1::AttemptCancelled {}));
                     }
                 }
                 v1::stop_attempt::Reason::Unspecified => {}
@@ -267,6 +287,10 @@ impl Pool {
             self.credits += slots;
             return;
         };
+        // All handlers share this process, so every kind of isolation means running alone.
+        if job.isolation != i32::from(v1::Isolation::Unspecified) {
+            self.isolated.push(fence);
+        }
         let payload = job.payload.take().unwrap_or_default();
         job.checkpoint = secret::open_checkpoint(&self.codec, &mut job);
         let (state, notes) = (Arc::clone(&self.state), Arc::clone(&self.notes));
@@ -302,50 +326,6 @@ impl Pool {
             for fence in earlier {
                 self.lease_lost(fence);
             }
-        }
-    }
-
-    /// Starts what waits, in turn, as far as there are slots. A job that takes more than there are runs alone. One of which an
-    /// earlier attempt has yet to end is passed over: a worker never runs a job twice at once.
-    fn start_waiting(&mut self) {
-        let mut at = 0;
-        while let Some(next) = self.waiting.get(at) {
-            if self.jobs.contains_key(&next.context.job_id()) {
-                at += 1;
-                continue;
-            }
-            if self.busy > 0 && self.busy + next.slots > self.slots {
-                return;
-            }
-            if let Some(next) = self.waiting.remove(at) {
-                self.start(next);
-            }
-        }
-    }
-
-    /// Takes out a job that did not start, and gives its slots back.
-    fn take_waiting(&mut self, fence: u64) -> Option<Waiting> {
-        let at = self
-            .waiting
-            .iter()
-            .position(|waiting| waiting.context.fence() == fence)?;
-        let waiting = self.waiting.remove(at)?;
-        self.credits += waiting.slots;
-        Some(waiting)
-    }
-
-    /// Hands back all that has not started.
-    pub(super) fn return_waiting(&mut self) {
-        for running in self.running.values() {
-            let handler = self.handlers.get(running.context.kind());
-            let in_groups = handler.is_some_and(|handler| handler.group.is_some());
-            if in_groups && !running.context.is_in_call() {
-                running.context.stop(StopReason::Shutdown);
-            }
-        }
-        for waiting in std::mem::take(&mut self.waiting) {
-            self.credits += waiting.slots;
-            self.report(&waiting.context, Outcome::Preempted(v1::Preempted {}));
         }
     }
 
@@ -386,69 +366,37 @@ impl Pool {
         }
     }
 
-    fn start(&mut self, next: Waiting) {
-        let (context, slots) = (next.context, next.slots);
-        let Some(handler) = find_handler(&self.handlers, &context) else {
-            // Cannot happen with a server that keeps to the protocol.
-            let error = JobError::retry(format!("no handler for kind {:?}", context.kind())).with_class("NoHandler");
-            self.credits += slots;
-            self.report(&context, error.into_outcome(&[]));
-            return;
-        };
-        let abort = attempt::begin(
-            handler,
-            next.payload,
-            self.codec.clone(),
-            context.clone(),
-            Arc::clone(&self.counters),
-            self.ended.clone(),
-        );
-        self.jobs.insert(context.job_id(), context.fence());
-        let running = Running {
-            context,
-            abort,
-            session: next.session,
-            slots,
-            silent: false,
-        };
-        self.running.insert(running.context.fence(), running);
-        self.busy += slots;
-        add(&self.counters.started);
-        self.count_running();
-    }
-
     fn count_running(&self) {
         let running = self.running.len() as u64;
         self.counters.running.store(running, Ordering::Relaxed);
     }
 
-    /// Waits until an attempt ends, then takes all that have. Cancel-safe.
-    pub(super) async fn some_ended(&mut self) {
-        if self.collected.is_empty() && self.ends.recv_many(&mut self.collected, REPORTS_MAX).await == 0 {
-            // The pool holds a sender itself.
-            std::future::pending::<()>().await;
-        }
+    /// Waits until an attempt has finished. Cancel-safe.
+    pub(super) async fn some_ended(&self) {
+        self.launcher.some_ended().await;
     }
 
-    /// Turns what ended into reports.
+    /// Removes an attempt whose handler has stopped or will never start, and frees its slots.
+    fn take_running(&mut self, fence: u64) -> Option<Running> {
+        let running = self.running.remove(&fence)?;
+        self.jobs.remove(&running.context.job_id());
+        self.credits += running.slots;
+        self.busy -= running.slots;
+        self.count_running();
+        Some(running)
+    }
+
+    /// Turns finished attempts into reports.
     pub(super) fn take_ended(&mut self) {
-        while let Ok(ended) = self.ends.try_recv() {
-            self.collected.push(ended);
-        }
-        for ended in std::mem::take(&mut self.collected) {
-            let Some(running) = self.running.remove(&ended.fence) else {
+        for ended in self.launcher.take_ended() {
+            let Some(running) = self.take_running(ended.fence).filter(|running| !running.is_abandoned()) else {
                 continue;
             };
-            self.jobs.remove(&running.context.job_id());
-            self.credits += running.slots;
-            self.busy -= running.slots;
-            if running.silent {
-                continue;
-            }
             let stop = running.context.stop_reason();
             let outcome = match ended.result {
                 None => {
                     self.leases.remove(&ended.fence);
+                    add(&self.counters.leases_lost);
                     continue;
                 }
                 Some(Ok(result)) => Outcome::Succeeded(v1::Succeeded {
@@ -463,7 +411,6 @@ impl Pool {
             self.report(&running.context, outcome);
         }
         self.start_waiting();
-        self.count_running();
     }
 
     fn report(&mut self, context: &Context, outcome: Outcome) {
@@ -485,21 +432,17 @@ impl Pool {
 
     /// The attempt must have no further effect and wants no report.
     fn lease_lost(&mut self, fence: u64) {
-        if self.take_waiting(fence).is_some() {
+        if self.withdraw(fence).is_some() {
             self.leases.remove(&fence);
             add(&self.counters.leases_lost);
         }
         if let Some(running) = self.running.get_mut(&fence)
-            && !running.silent
+            && !running.is_abandoned()
         {
-            running.silent = true;
             self.leases.remove(&fence);
-            running.context.stop(StopReason::LeaseLost);
-            if let Some(abort) = &running.abort {
-                abort.abort();
-            }
             add(&self.counters.leases_lost);
-            journal::lease_lost(&running.context, running.abort.is_none());
+            running.abandon(StopReason::LeaseLost);
+            journal::lease_lost(&running.context, running.blocking);
         }
     }
 
@@ -521,6 +464,7 @@ impl Pool {
         for fence in gone {
             self.lease_lost(fence);
         }
+        self.start_waiting();
     }
 
     /// Asks all attempts to stop because the worker does.
@@ -533,36 +477,29 @@ impl Pool {
     /// Hands back all attempts that still run.
     pub(super) fn preempt_all(&mut self) {
         self.return_waiting();
-        let mut handed_back = Vec::new();
-        for running in self.running.values_mut() {
-            if running.silent {
-                continue;
-            }
-            running.silent = true;
-            running.context.stop(StopReason::Shutdown);
-            if let Some(abort) = &running.abort {
-                abort.abort();
-            }
-            handed_back.push(running.context.clone());
-        }
-        for context in handed_back {
+        for context in self.abandon_all(StopReason::Shutdown) {
             self.report(&context, Outcome::Preempted(v1::Preempted {}));
         }
+    }
+
+    /// Abandons the running attempts, and returns those that still need a report.
+    fn abandon_all(&mut self, reason: StopReason) -> Vec<Context> {
+        let active = self.running.values_mut().filter(|running| !running.is_abandoned());
+        let abandoned = active.map(|running| {
+            running.abandon(reason);
+            running.context.clone()
+        });
+        abandoned.collect()
     }
 }
 
 impl Drop for Pool {
-    /// Attempts that still run belong to nobody now.
+    /// Stops the remaining attempts, because nothing renews their leases any more.
     fn drop(&mut self) {
-        for running in self.running.values() {
-            running.context.stop(StopReason::LeaseLost);
-            if let Some(abort) = &running.abort {
-                abort.abort();
-            }
-        }
+        self.withdraw_launched(|_| true);
+        self.abandon_all(StopReason::LeaseLost);
     }
 }
 
 #[cfg(test)]
-#[path = "pool_tests.rs"]
 mod tests;

@@ -1,0 +1,73 @@
+//! Protects jobs from a blocked runtime, and from handlers that do not stop.
+
+use std::time::Duration;
+
+use muster_proto::v1;
+use muster_proto::v1::attempt_report::Outcome;
+
+use super::{Pool, Running};
+use crate::worker::context::StopReason;
+use crate::worker::failure::JobError;
+
+/// How long before an attempt's timeout a blocked runtime is reported. It covers the interval between two checks and the
+/// delivery of the report.
+const REPORT_MARGIN: Duration = Duration::from_millis(750);
+
+impl Pool {
+    pub(in crate::worker) fn is_blocked(&self) -> bool {
+        self.blocked
+    }
+
+    /// Records whether the handlers' runtime is blocked. While it is, unstarted jobs are handed back, and the running ones
+    /// are reported as crashed once one of them is about to time out.
+    pub(in crate::worker) fn set_blocked(&mut self, blocked: bool) {
+        self.blocked = blocked;
+        self.take_ended();
+        if !blocked {
+            return;
+        }
+        for context in self.withdraw_launched(|_| true) {
+            self.report(&context, Outcome::Preempted(v1::Preempted {}));
+        }
+        let is_expiring = |running: &Running| {
+            !running.is_abandoned() && running.context.time_left().is_some_and(|left| left <= REPORT_MARGIN)
+        };
+        if self.running.values().any(is_expiring) {
+            self.report_blocked();
+        }
+    }
+
+    /// Reports the running attempts as crashed. The worker cannot tell which of them blocks the runtime.
+    pub(in crate::worker) fn report_blocked(&mut self) {
+        for context in self.abandon_all(StopReason::LeaseLost) {
+            let error = if self.awaits_group(&context) {
+                JobError::preempted()
+            } else {
+                JobError::blocked()
+            };
+            self.report(&context, error.into_outcome(&[]));
+        }
+    }
+
+    fn overdue(&self, grace: Duration) -> impl Iterator<Item = &Running> {
+        let is_overdue = move |running: &&Running| running.abandoned_at.is_some_and(|at| at.elapsed() >= grace);
+        self.running.values().filter(is_overdue)
+    }
+
+    /// Describes the handlers that have outlived their leases by `grace`, if there are any.
+    pub(in crate::worker) fn describe_overdue(&self, grace: Duration) -> Option<String> {
+        let first = &self.overdue(grace).next()?.context;
+        Some(format!(
+            "{} handler(s) did not stop within {grace:?} of losing their lease, including job {} of kind {}",
+            self.overdue(grace).count(),
+            first.job_id(),
+            first.kind()
+        ))
+    }
+
+    /// Returns true if overdue handlers hold at least half of the slots, or keep the worker from taking jobs.
+    pub(in crate::worker) fn is_stuck(&self, grace: Duration) -> bool {
+        let held: u32 = self.overdue(grace).map(|running| running.slots).sum();
+        held > 0 && (self.is_paused() || 2 * held >= self.slots)
+    }
+}
