@@ -275,7 +275,7 @@ describe("worker", { concurrency: 4 }, () => {
         if (input === "fail") fail(new Permanent("one job"));
       }
     };
-    void run(t, worker().handleGroup(job, handler, { maxSize: 3, maxWait: "1m" }));
+    void run(t, worker().handleGroup(job, handler, { size: 3, wait: "1m" }));
     const infos = await Promise.all(handles.map((handle) => handle.wait(WAIT)));
     assert.deepEqual(
       infos.map(({ id, result, error }) => error?.class ?? result === id),
@@ -284,12 +284,12 @@ describe("worker", { concurrency: 4 }, () => {
     assert.deepEqual(sizes, [3, 3]);
   });
 
-  test("a group that is not full runs after maxWait", async (t) => {
+  test("a group that is not full runs after its wait", async (t) => {
     const job = defineJob("partial");
     const handler = (jobs) => jobs.forEach(({ succeed }) => succeed(jobs.length));
-    void run(t, worker().handleGroup(job, handler, { maxSize: 100, maxWait: 10 }));
+    void run(t, worker().handleGroup(job, handler, { size: 100, wait: 10 }));
     assert.equal((await finish(job, {})).result, 1);
-    assert.throws(() => worker().handleGroup(job, handler, { maxSize: 0, maxWait: 10 }), { field: "maxSize" });
+    assert.throws(() => worker().handleGroup(job, handler, { size: 0, wait: 10 }), { field: "size" });
   });
 
   test("a worker that an operator drains can stop by itself", async (t) => {

@@ -12,6 +12,7 @@ import { now } from "../core/time.js";
 import type { JobJson } from "../gen/muster/v1/jobs_pb.js";
 import { type LeasedJob, LeasedJobSchema } from "../gen/muster/v1/workers_pb.js";
 import type { Host } from "../worker/attempt.js";
+import { fromStart, toStart } from "../worker/start.js";
 import type { Worker } from "../worker/worker.js";
 import { type MemoryBackend, PLAIN, type RecordedJob, type StoredJob } from "./memory.js";
 
@@ -110,7 +111,7 @@ export async function runAttempt<State>(
   memory.onStep.set(recorded.id, (name, result) => (run.steps[name] = decodeJson("result", fromBase64(result))));
   const runner = worker.runner(new Scope(memory, PLAIN, worker.scope.middleware, job.tenant));
   const timeout = check.milliseconds("timeout", recorded.options.timeout ?? "10m");
-  const attempt = runner.create({ job: toLease(job, options), deadline: now() + timeout, ticket: 0 }, host);
+  const attempt = runner.create(fromStart(toStart(toLease(job, options), now() + timeout, 0)), host);
   const cancel = (): void => attempt.stop("cancel");
   if (options.signal?.aborted) cancel();
   options.signal?.addEventListener("abort", cancel);

@@ -4,20 +4,21 @@ import { failure, type JobFailure, type JobState } from "../client/info.js";
 import type { AnyJob, EnqueueOptions, JobRequest } from "../client/job.js";
 import type { Scope } from "../client/scope.js";
 import * as check from "../core/check.js";
-import { eventOwner, fromPayload, type Payload } from "../core/codec.js";
+import { eventOwner, fromPayload } from "../core/codec.js";
 import { DecryptionError, InvalidArgumentError, messageOf, RequestError } from "../core/errors.js";
 import { decodeJson, decodeJsonOrBytes, encodeJson, validate } from "../core/json.js";
 import { isDebug, replayOf } from "../core/metadata.js";
-import { NO_BYTES, toBase64, truncate } from "../core/text.js";
+import { toBase64, truncate } from "../core/text.js";
 import { now } from "../core/time.js";
 import { traceProcess, traceSend } from "../core/tracing.js";
 import { BatchService } from "../gen/muster/v1/batches_pb.js";
-import { Encoding, JobState as WireState, type Payload as WirePayload } from "../gen/muster/v1/jobs_pb.js";
-import { type LeasedJob, WorkerService } from "../gen/muster/v1/workers_pb.js";
+import { JobState as WireState } from "../gen/muster/v1/jobs_pb.js";
+import { WorkerService } from "../gen/muster/v1/workers_pb.js";
 import { Children } from "./children.js";
 import type { Handler, JobContext, Middleware, ParentResult, ReceivedEvent } from "./context.js";
-import type { Note, Outcome, Start, StopReason } from "./messages.js";
+import type { Note, Outcome, StopReason } from "./messages.js";
 import { failureOutcome, JobStopped, Permanent, Retry, sealFailure, workerError } from "./outcome.js";
+import { payloadOf, type StartedJob } from "./start.js";
 
 const RESULT_BYTES_MAX = 64 << 10;
 const LINE_BYTES_MAX = 4 << 10;
@@ -39,18 +40,9 @@ export interface Host {
   poll(): void;
 }
 
-function payloadOf(payload: WirePayload | undefined): Payload {
-  return {
-    data: payload?.data ?? NO_BYTES,
-    contentType: payload?.contentType ?? "",
-    compressed: payload?.encoding === Encoding.ZSTD,
-  };
-}
-
 /** One run of a handler. It is also the context that the handler receives. */
 export class Attempt<State> implements JobContext<State> {
-  readonly #job: LeasedJob;
-  readonly #deadline: number;
+  readonly #job: StartedJob;
   readonly #scope: Scope;
   readonly #host: Host;
   #controller: AbortController | undefined;
@@ -80,13 +72,12 @@ export class Attempt<State> implements JobContext<State> {
   started = false;
 
   constructor(
-    { job, deadline }: Start,
+    job: StartedJob,
     scope: Scope,
     host: Host,
     readonly state: State,
   ) {
     this.#job = job;
-    this.#deadline = deadline;
     this.#scope = scope.withTenant(job.tenant);
     this.#host = host;
     this.id = job.id;
@@ -154,7 +145,7 @@ export class Attempt<State> implements JobContext<State> {
     if (this.#stopped) throw this.#stopped;
   };
 
-  readonly timeLeft = (): number => Math.max(0, this.#deadline - now());
+  readonly timeLeft = (): number => Math.max(0, this.#job.deadline - now());
 
   readonly heartbeat = (): void => this.#note({});
 
@@ -311,7 +302,7 @@ export class Attempt<State> implements JobContext<State> {
       throw error instanceof InvalidArgumentError ? workerError(Permanent, "InvalidPayload", error) : error;
     };
     try {
-      const payload = this.#scope.codec.openPayload(this, payloadOf(this.#job.payload), this.metadata["muster-event"]);
+      const payload = this.#scope.codec.openPayload(this, this.#job.payload, this.metadata["muster-event"]);
       const input = validate("input", job?.input, fromPayload("input", payload));
       return input instanceof Promise ? input.catch(reject) : input;
     } catch (error) {

@@ -4,31 +4,23 @@
 import { join } from "node:path";
 import { setImmediate } from "node:timers";
 import { MessageChannel, type MessagePort, receiveMessageOnPort, Worker as Thread } from "node:worker_threads";
-import { unpack } from "../core/clone.js";
+import { pack, unpack } from "../core/clone.js";
 import commonjs from "../core/commonjs.cjs";
 import { MusterError, NotDoneError } from "../core/errors.js";
 import { SECOND } from "../core/time.js";
 import type { Attempt, Host } from "./attempt.js";
 import { describeExit, observeExit, type Uncaught } from "./exit.js";
 import { Gate } from "./gate.js";
-import type {
-  FromHandlers,
-  Note,
-  Outcome,
-  Start,
-  ThreadConfig,
-  ThreadData,
-  ToHandlers,
-  WorkerStats,
-} from "./messages.js";
+import type { FromHandlers, Note, Outcome, ThreadConfig, ThreadData, ToHandlers, WorkerStats } from "./messages.js";
 import type { Logger } from "./options.js";
 import { describe } from "./outcome.js";
+import { fromStart, type Start, type StartedJob } from "./start.js";
 
 /** How long an exiting process waits for its last reports to be delivered. */
 const EXIT_TIME = 3 * SECOND;
 
 export interface Runner<State> {
-  create(start: Start, host: Host): Attempt<State>;
+  create(job: StartedJob, host: Host): Attempt<State>;
   run(attempt: Attempt<State>): Promise<Outcome>;
 }
 
@@ -104,7 +96,8 @@ export class Executor<State> implements Host {
   }
 
   #send(message: FromHandlers): void {
-    this.#port.postMessage(message);
+    // The relay thread forwards packed messages without decoding them.
+    this.#port.postMessage(this.config.supervised && message.type === "ended" ? pack(message) : message);
   }
 
   /** The part of a message that takes effect at once, even inside a handler. */
@@ -115,9 +108,10 @@ export class Executor<State> implements Host {
       this.#pinged = true;
     } else if (message.type === "start") {
       for (const start of Array.isArray(message.jobs) ? message.jobs : unpack<Start[]>(message.jobs)) {
-        const attempt = this.runner.create(start, this);
+        const job = fromStart(start);
+        const attempt = this.runner.create(job, this);
         this.#attempts.set(attempt.fence, attempt);
-        this.#unstarted.push([start.ticket, attempt]);
+        this.#unstarted.push([job.ticket, attempt]);
         if (this.#onlyTenant !== attempt.tenant)
           this.#onlyTenant = this.#onlyTenant === undefined ? attempt.tenant : null;
       }

@@ -24,9 +24,9 @@ export type GroupHandler<Input = unknown, Output = unknown, State = undefined> =
 
 export interface GroupOptions extends Pick<HandleOptions, "versions"> {
   /** The largest number of jobs in a group, 1 to 10,000. */
-  maxSize: number;
+  size: number;
   /** How long the first job of a group waits for others, up to 1 minute. */
-  maxWait: check.Duration;
+  wait: check.Duration;
 }
 
 async function runGroup<Input, Output, State>(
@@ -57,10 +57,10 @@ export function grouping<Input, Output, State>(
   handler: GroupHandler<Input, Output, State>,
   options: GroupOptions,
 ): Handler<Input, Output, State> {
-  check.options("options", options, ["maxSize", "maxWait", "versions"]);
+  check.options("options", options, ["size", "wait", "versions"]);
   check.callable("handler", handler);
-  const maxSize = check.integer("maxSize", options.maxSize, 1, 10_000);
-  const maxWait = check.milliseconds("maxWait", options.maxWait, 0, 60 * SECOND);
+  const size = check.integer("size", options.size, 1, 10_000);
+  const wait = check.milliseconds("wait", options.wait, 0, 60 * SECOND);
   type Group = { jobs: GroupedJob<Input, Output, State>[]; timer: NodeJS.Timeout };
   // The copies of a worker that run against test servers share this handler.
   const openGroups = new WeakMap<Host, Map<string, Group>>();
@@ -73,8 +73,8 @@ export function grouping<Input, Output, State>(
         clearTimeout(group.timer);
         void withoutCapture(() => runGroup(handler, group.jobs));
       };
-      const group: Group = open.get(tenant) ?? { jobs: [], timer: setTimeout(close, maxWait) };
+      const group: Group = open.get(tenant) ?? { jobs: [], timer: setTimeout(close, wait) };
       openGroups.set(host, open.set(tenant, group));
-      if (group.jobs.push({ input, context, succeed, fail }) === maxSize) close();
+      if (group.jobs.push({ input, context, succeed, fail }) === size) close();
     });
 }

@@ -4,8 +4,8 @@ import type { MessagePort } from "node:worker_threads";
 import type { JobFailure, Progress } from "../client/info.js";
 import type { ErrorDetails } from "../core/errors.js";
 import type { JobSpecJson } from "../gen/muster/v1/jobs_pb.js";
-import type { LeasedJob } from "../gen/muster/v1/workers_pb.js";
 import type { Settings } from "../net/settings.js";
+import type { Start } from "./start.js";
 
 export type StopReason = "cancel" | "leaseLost" | "shutdown";
 
@@ -65,14 +65,6 @@ export interface Note {
   progress?: Progress;
   checkpoint?: Uint8Array;
   lines?: string[];
-}
-
-export interface Start {
-  job: LeasedJob;
-  /** The attempt's deadline on the monotonic clock. */
-  deadline: number;
-  /** The job may start only if the `Gate` accepts this ticket. */
-  ticket: number;
 }
 
 export type FromHandlers =

@@ -203,7 +203,7 @@ export class Worker<State = undefined> {
       );
     };
     return {
-      create: (start, host) => new Attempt(start, scope, host, this.#options.state as State),
+      create: (job, host) => new Attempt(job, scope, host, this.#options.state as State),
       run: this.#options.captureConsole ? (attempt) => captureConsole(attempt, () => run(attempt)) : run,
     };
   }

@@ -7,10 +7,11 @@ import { pack, unpack } from "../../core/clone.js";
 export const CHANNEL_FD = 3;
 const HEADER_BYTES = 4;
 
-export function writeMessage(socket: Duplex, message: unknown, onWritten?: () => void): void {
-  const body = pack(message);
+/** `message` may be packed already. */
+export function writeMessage(socket: Duplex, message: object, onWritten?: () => void): void {
+  const body = message instanceof Uint8Array ? message : pack(message);
   const frame = Buffer.allocUnsafe(HEADER_BYTES + body.length);
-  body.copy(frame, frame.writeUInt32LE(body.length));
+  frame.set(body, frame.writeUInt32LE(body.length));
   socket.write(frame, onWritten);
 }
 

@@ -51,7 +51,7 @@ export class Child extends HandlerProcess {
     // A process that could not be started may have no streams.
     const socket = child.stdio?.[CHANNEL_FD] as Duplex | undefined;
     super((message) => {
-      const packed = message.type === "start" ? { ...message, jobs: new Uint8Array(pack(message.jobs)) } : message;
+      const packed = message.type === "start" ? { ...message, jobs: pack(message.jobs) } : message;
       if (socket?.writable) writeMessage(socket, packed);
     });
     this.#process = child;

@@ -10,8 +10,9 @@ const { config, port, memory } = workerData as ThreadData;
 const gate = new Gate(memory);
 const socket = new Socket({ fd: CHANNEL_FD });
 
-function send(message: FromHandlers): void {
-  writeMessage(socket, message, message.type === "exiting" ? () => gate.allowExit() : undefined);
+function send(message: FromHandlers | Uint8Array): void {
+  const isLast = !(message instanceof Uint8Array) && message.type === "exiting";
+  writeMessage(socket, message, isLast ? () => gate.allowExit() : undefined);
 }
 
 // Without the supervisor the leases are lost, and the handlers would run alongside their jobs' next attempts.

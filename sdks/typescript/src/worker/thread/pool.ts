@@ -205,8 +205,6 @@ export class Pool {
     if (earlier) this.lose(earlier);
     detachBytes(job);
     const lease: Lease = { job, session, slots, ...timeLimit(job.timeLeft) };
-    // Handlers do not use these, and each would be copied to their thread.
-    job.timeLeft = job.deadline = job.availableAt = job.heartbeatTimeout = undefined;
     this.#leases.set(job.fence, lease);
     this.#newest.set(job.id, lease);
     this.scheduler.add(lease);

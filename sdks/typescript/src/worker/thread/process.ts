@@ -3,7 +3,8 @@
 import { now, SECOND } from "../../core/time.js";
 import type { LeasedJob } from "../../gen/muster/v1/workers_pb.js";
 import { nextTicket } from "../gate.js";
-import type { Start, ToHandlers } from "../messages.js";
+import type { ToHandlers } from "../messages.js";
+import { type Start, toStart } from "../start.js";
 import type { Lease } from "./lease.js";
 
 const PING_INTERVAL = 200;
@@ -71,7 +72,7 @@ export class HandlerProcess {
   /** Queues a job for the next `flush`. */
   dispatch(lease: Lease): void {
     lease.ticket = this.#ticket;
-    this.#unsent.push({ job: lease.job, deadline: lease.deadline, ticket: this.#ticket });
+    this.#unsent.push(toStart(lease.job, lease.deadline, this.#ticket));
     this.#ticket = nextTicket(this.#ticket);
     this.jobs++;
   }

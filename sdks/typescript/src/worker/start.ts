@@ -1,0 +1,43 @@
+// The part of a leased job that a handler needs. It travels as an array, which takes half as long to copy as an object.
+
+import type { Payload } from "../core/codec.js";
+import { NO_BYTES } from "../core/text.js";
+import { Encoding, type Payload as WirePayload } from "../gen/muster/v1/jobs_pb.js";
+import type { LeasedJob } from "../gen/muster/v1/workers_pb.js";
+
+export type Start = ReturnType<typeof toStart>;
+export type StartedJob = ReturnType<typeof fromStart>;
+
+export function payloadOf(payload: WirePayload | undefined): Payload {
+  return {
+    data: payload?.data ?? NO_BYTES,
+    contentType: payload?.contentType ?? "",
+    compressed: payload?.encoding === Encoding.ZSTD,
+  };
+}
+
+/** `deadline` is on the monotonic clock. The job may start only if the `Gate` accepts its `ticket`. */
+export function toStart(job: LeasedJob, deadline: number, ticket: number) {
+  const { data, contentType, compressed } = payloadOf(job.payload);
+  // prettier-ignore
+  return [
+    ticket, deadline, data, contentType, compressed,
+    job.id, job.tenant, job.queue, job.kind, job.schemaVersion, job.attempt, job.maxAttempts, job.fence, job.metadata,
+    job.limitKeys, job.orderingKey, job.sequence, job.batch, job.checkpoint, job.steps, job.parents, job.event,
+  ] as const;
+}
+
+export function fromStart(start: Start) {
+  // prettier-ignore
+  const [
+    ticket, deadline, data, contentType, compressed,
+    id, tenant, queue, kind, schemaVersion, attempt, maxAttempts, fence, metadata,
+    limitKeys, orderingKey, sequence, batch, checkpoint, steps, parents, event,
+  ] = start;
+  // prettier-ignore
+  return {
+    ticket, deadline, payload: { data, contentType, compressed },
+    id, tenant, queue, kind, schemaVersion, attempt, maxAttempts, fence, metadata,
+    limitKeys, orderingKey, sequence, batch, checkpoint, steps, parents, event,
+  };
+}
