@@ -268,7 +268,7 @@ pub(crate) fn rollout_with_fallback() -> (Row, CommandBatch) {
     let Some((_, Row::Rollout(rollout))) = rows().into_iter().find(|(name, _)| *name == "row-rollout") else {
         panic!("the samples contain a rollout");
     };
-    let departures = [None, Some(samples::session().class)].map(|class| muster_core::Departure { class, at: NOW });
+    let departures = [None, Some(samples::session().class)].map(|class| Departure { class, at: NOW });
     let command = RolloutCommand {
         tenant: None,
         level: rollout.level,

@@ -349,3 +349,68 @@ fn departures_of_stable_workers_are_limited_and_do_not_displace_those_of_the_can
         (17, Some(JobState::Available))
     );
 }
+
+/// The harness compares every entry with a restored core and recomputes the classes of each lane.
+#[test]
+fn random_changes_are_deterministic_and_every_unserved_job_has_a_reason() {
+    const BUILDS: [&str; 3] = ["v1", "v2", "v3"];
+    let mut reasons = 0;
+    for seed in 0..12 {
+        let mut bed = Harness::at_level(THIRD_RELEASE);
+        bed.limit(LimitLevel::Kind, "mail", None, 3);
+        let mut sessions = vec![];
+        for step in 1..=150_u128 {
+            let below = |salt: u8, end: usize| (hash::digest(&(seed, step, salt)) % end as u64) as usize;
+            let build = BUILDS[below(0, 3)];
+            let session = sessions.get(below(1, sessions.len().max(1))).copied();
+            match (below(2, 12), session) {
+                _ if step == 40 => upgrade(&mut bed),
+                (0 | 1, _) => {
+                    connect(&mut bed, step, build, 2);
+                    sessions.push(step);
+                }
+                (2, Some(session)) => drain(&mut bed, session),
+                (3 | 4, Some(session)) => {
+                    close(&mut bed, session);
+                    sessions.retain(|other| *other != session);
+                }
+                (5 | 6, _) => {
+                    let set = RolloutAction::Set(RolloutSettings {
+                        fallback_after: Some(GRACE),
+                        stable_fallback: [None, Some(true)][below(3, 2)],
+                        ..settings(build, 50)
+                    });
+                    let actions = [set.clone(), set, RolloutAction::Promote, RolloutAction::RollBack];
+                    let (level, name) = [(LimitLevel::Kind, "mail"), (LimitLevel::Queue, "q")][below(4, 2)];
+                    let action = actions[below(5, 4)].clone();
+                    bed.one(
+                        RolloutCommand {
+                            tenant: None,
+                            level,
+                            name: name.into(),
+                            action,
+                        }
+                        .into(),
+                    );
+                }
+                (7, _) => advance(&mut bed, GRACE / 2),
+                (8, _) => {
+                    if let Some(running) = (1..step).find(|id| bed.state(*id) == Some(JobState::Running)) {
+                        bed.end(running, failed(true, 1));
+                    }
+                }
+                _ => bed.enqueue(job(step)),
+            }
+            for unserved in bed.core.unserved_jobs_in_rollouts() {
+                let explained = bed.core.explain(TenantId(1), unserved.job).unwrap();
+                assert_eq!(
+                    explained.routing.is_some(),
+                    explained.workers.accept == 0 && explained.workers.other_build > 0,
+                    "seed {seed}, step {step}"
+                );
+                reasons += u32::from(explained.routing.is_some());
+            }
+        }
+    }
+    assert!(reasons > 0);
+}
