@@ -186,7 +186,11 @@ def test_bad_input():
     ]:
         with pytest.raises(ImproperlyConfigured, match=field):
             Backend("default", {"OPTIONS": options})
-    for argument, problem in [("--backend=immediate", "does not use"), ("--queue=other", "does not contain other")]:
+    for argument, problem in [
+        ("--backend=immediate", "does not use"),
+        ("--queue=other", "does not contain other"),
+        ("--max-jobs-per-process=0", "max_jobs_per_process: expected an integer"),
+    ]:
         with pytest.raises(CommandError, match=problem):
             call_command("muster_worker", argument)
 
