@@ -1,4 +1,4 @@
-"""The transport's own exception, and the translation of the SDK's exceptions."""
+"""The transport's own exceptions, and the translation of the SDK's exceptions."""
 
 from __future__ import annotations
 
@@ -9,12 +9,22 @@ from kombu.exceptions import OperationalError
 
 from .._errors import ClusterError, MusterError, OutcomeUnknown
 
+_TRANSIENT = ("UNAVAILABLE", "DEADLINE_EXCEEDED", "RESOURCE_EXHAUSTED", "ABORTED", "CANCELLED", "INTERNAL", "UNKNOWN")
+
 
 class Unsupported(MusterError, NotImplementedError):
     """The application uses a feature of Celery that the Muster transport does not provide."""
 
     def __str__(self) -> str:
         return f"the Muster transport does not support {self.args[0]}"
+
+
+class TransientError(OperationalError):
+    """A call failed, and a later call can succeed."""
+
+
+def is_transient(error: ClusterError) -> bool:
+    return error.code in _TRANSIENT
 
 
 def explain(error: MusterError) -> str:
@@ -30,4 +40,4 @@ def broker_errors() -> Iterator[None]:
     try:
         yield
     except ClusterError as error:
-        raise OperationalError(explain(error)) from error
+        raise (TransientError if is_transient(error) else OperationalError)(explain(error)) from error

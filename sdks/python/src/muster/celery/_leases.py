@@ -27,8 +27,9 @@ from .._ops import arun
 from .._proto import jobs_pb2
 from .._proto import workers_pb2 as pb
 from ._config import Config
+from ._errors import is_transient
 from ._message import VERSION
-from ._outages import is_transient, log
+from ._outages import log
 
 M = TypeVar("M", bound=Message)
 

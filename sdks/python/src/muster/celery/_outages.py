@@ -21,22 +21,17 @@ from .._connection import Connection
 from .._errors import ClusterError
 from .._ops import run
 from .._proto import jobs_pb2 as pb
-from ._errors import explain
+from ._errors import explain, is_transient
 
 T = TypeVar("T")
 
 log = logging.getLogger("muster")
 
-_TRANSIENT = ("UNAVAILABLE", "DEADLINE_EXCEEDED", "RESOURCE_EXHAUSTED", "ABORTED", "CANCELLED", "INTERNAL", "UNKNOWN")
 # Only finished tasks relieve these conditions, so workers that waited for them would deadlock.
 _BACKLOG_FULL = ("QUOTA_EXCEEDED", "MEMORY_FULL")
 _PAUSE_SECONDS = 0.5
 
 _handling = contextvars.ContextVar("handling", default=False)
-
-
-def is_transient(error: ClusterError) -> bool:
-    return error.code in _TRANSIENT
 
 
 def _is_outage(error: ClusterError) -> bool:
@@ -60,7 +55,7 @@ def _must_wait() -> bool:
 
 
 def outlast_outage(connection: Connection, call: Callable[[], T]) -> T:
-    """Makes an idempotent call. A worker repeats it until the outage ends or a cold shutdown begins."""
+    """Makes an idempotent call. A worker repeats it until the outage ends or a cold shutdown starts."""
     started_at = time.monotonic()
     soft_limit: SoftTimeLimitExceeded | None = None
     while True:

@@ -15,10 +15,10 @@ from celery import signals
 from celery.exceptions import Ignore, Reject, Retry, Terminated, TimeLimitExceeded, WorkerLostError
 from celery.utils.serialization import get_pickled_exception
 from celery.worker import state
-from kombu.exceptions import OperationalError
 from kombu.transport import virtual
 
 from .._connection import Connection
+from ._errors import TransientError
 from ._leases import Lease
 from ._outages import handling_task, is_unavailable, log
 
@@ -150,10 +150,10 @@ class _Tracker:
             log.warning("Task %s reached its time limit while the cluster was unavailable, and will run again", name)
             self._timed_out_in_outage = True
             lease.hand_back()
-        elif isinstance(error, Reject) and isinstance(error.reason, OperationalError) and not error.requeue:
+        elif isinstance(error, Reject) and isinstance(error.reason, TransientError) and not error.requeue:
             # `retry()` raises this if it cannot send the retry, for example because the tenant's quota is full.
             log.warning("Task %s cannot send its retry, and will run again: %s", name, error.reason)
-            lease.snooze("OperationalError", str(error.reason))
+            lease.snooze("RetryNotSent", str(error.reason))
         else:
             return False
         return True

@@ -78,7 +78,7 @@ class Reconciler:
                     await asyncio.sleep(self.interval)
 
     async def _run_pending(self) -> bool:
-        """Enqueues the pending outcome jobs and runs those that are available. Returns whether any ran."""
+        """Enqueues the pending outcome jobs and runs the available ones. Returns whether any ran."""
         enqueued = await arun(enqueue_each(self._connection, list(self._pending.values())))
         errors = []
         for id, job in zip(list(self._pending), enqueued, strict=True):
