@@ -63,8 +63,7 @@ async fn serve(args: DevArgs) -> Result<(), Error> {
         crate::metrics::serve(
             config.nodes[0].id,
             address,
-            None,
-            None,
+            &config,
             readiness.clone(),
             exporters.clone(),
         )?;

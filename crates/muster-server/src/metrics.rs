@@ -19,7 +19,7 @@ use crate::probes::Readiness;
 use crate::recorder::NodeRecorder;
 use crate::run::{RunningNode, listen};
 use crate::series::begin_at_zero;
-use crate::{Error, process_metrics};
+use crate::{Error, ServerConfig, process_metrics};
 
 /// Between two looks at what is kept here and at the process.
 const LOOK: Duration = Duration::from_secs(5);
@@ -55,11 +55,15 @@ impl Exporters {
 pub(crate) fn serve(
     node: u64,
     address: SocketAddr,
-    tls: Option<ServerTls>,
-    key_file: Option<PathBuf>,
+    config: &ServerConfig,
     readiness: Readiness,
     exporters: Exporters,
 ) -> Result<(), Error> {
+    let options = config.tls.as_ref().filter(|tls| tls.metrics);
+    let certificates = options.and(config.certificates.clone());
+    let tls = certificates.map(|tls| Arc::new(move || tls.metrics()) as ServerTls);
+    let requires_certificate = options.is_some_and(|tls| tls.client_certificates);
+    let key_file = config.metrics.key_file.clone();
     let failed = |reason: String| Error::Node { node, reason };
     let listener = listen(
         node,
@@ -80,7 +84,7 @@ pub(crate) fn serve(
                 "metrics are served without TLS; set metrics = true in [tls] to encrypt them"
             );
         }
-        if key_file.is_none() {
+        if key_file.is_none() && !requires_certificate {
             tracing::warn!(
                 node, %address,
                 "metrics are served without authentication; set key_file in [metrics] to require a key"
@@ -100,9 +104,10 @@ pub(crate) fn serve(
         while let Some(Ok(scrape)) = scrapes.next().await {
             let (figures, key_file, readiness) = (figures.clone(), key_file.clone(), readiness.clone());
             let exporters = exporters.clone();
+            let lacks_certificate = requires_certificate && scrape.certificate().is_none();
             tokio::spawn(async move {
                 // Whoever goes away before the answer asks again.
-                let _gone = answer(scrape, &figures, key_file, &readiness, &exporters).await;
+                let _gone = answer(scrape, lacks_certificate, &figures, key_file, &readiness, &exporters).await;
             });
         }
     });
@@ -112,6 +117,7 @@ pub(crate) fn serve(
 /// One request and its answer: scrapes are seconds apart.
 async fn answer(
     mut scrape: impl AsyncRead + AsyncWrite + Unpin,
+    lacks_certificate: bool,
     figures: &PrometheusHandle,
     key_file: Option<PathBuf>,
     readiness: &Readiness,
@@ -130,6 +136,9 @@ async fn answer(
         ("503 Service Unavailable", reason.to_owned())
     } else if matches!(path, Some(b"/live" | b"/ready")) || request.starts_with(b"GET /health ") {
         ("200 OK", "OK".to_owned())
+    } else if lacks_certificate {
+        let help = "a client certificate is required, because client_certificates is set in [tls]\n";
+        ("403 Forbidden", help.to_owned())
     } else if let Some(file) = key_file
         && !tokio::task::spawn_blocking(move || shows_key(&request, &file)).await?
     {
@@ -203,6 +212,7 @@ mod tests {
         let figures = NodeRecorder::new().unwrap().handle();
         answer(
             port,
+            false,
             &figures,
             key_file.map(Path::to_owned),
             &Readiness::default(),

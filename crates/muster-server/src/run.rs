@@ -94,16 +94,7 @@ async fn serve(args: ServerArgs) -> Result<(), Error> {
     }
     let (readiness, exporters) = (Readiness::default(), metrics::Exporters::default());
     if let Some(address) = node.metrics {
-        let encrypted = config.tls.as_ref().is_some_and(|tls| tls.metrics);
-        let tls = client_tls(&config).filter(|_| encrypted);
-        metrics::serve(
-            node.id,
-            address,
-            tls,
-            config.metrics.key_file.clone(),
-            readiness.clone(),
-            exporters.clone(),
-        )?;
+        metrics::serve(node.id, address, &config, readiness.clone(), exporters.clone())?;
     }
     if let Some(tls) = config.certificates.clone() {
         tokio::spawn(tls.keep());

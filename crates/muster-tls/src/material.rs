@@ -64,6 +64,8 @@ pub(crate) struct Material {
     pub(crate) dial: Arc<ClientConfig>,
     /// For clients that connect.
     pub(crate) api: Arc<ServerConfig>,
+    /// For scrapers and probes.
+    pub(crate) metrics: Arc<ServerConfig>,
 }
 
 type Chain = Vec<CertificateDer<'static>>;
@@ -116,7 +118,14 @@ impl Material {
             ends,
             peer: Arc::new(peer(shown, key.clone_key(), &roots, options)?),
             dial: Arc::new(dial(chain, key, &roots, options)?),
-            api: Arc::new(api(api_chain, api_key, &roots, options)?),
+            api: Arc::new(public(
+                Listener::Api,
+                api_chain.clone(),
+                api_key.clone_key(),
+                &roots,
+                options,
+            )?),
+            metrics: Arc::new(public(Listener::Metrics, api_chain, api_key, &roots, options)?),
         })
     }
 }
@@ -230,7 +239,15 @@ fn dial(
     Ok(config)
 }
 
-fn api(
+/// The listeners that present the API certificate.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Listener {
+    Api,
+    Metrics,
+}
+
+fn public(
+    listener: Listener,
     chain: Chain,
     key: PrivateKeyDer<'static>,
     roots: &Arc<RootCertStore>,
@@ -240,13 +257,17 @@ fn api(
         .with_safe_default_protocol_versions()
         .map_err(Error::make)?;
     let config = if options.client_certificates {
-        config.with_client_cert_verifier(verifier(roots, options, false)?)
+        // Probes have no certificate, so the metrics port requires one for each scrape instead of in the handshake.
+        config.with_client_cert_verifier(verifier(roots, options, listener == Listener::Metrics)?)
     } else {
         config.with_no_client_auth()
     };
     let certificate = options.api_certificate.as_ref().unwrap_or(&options.certificate);
     let mut config = config.with_single_cert(chain, key).map_err(mismatch(certificate))?;
-    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    config.alpn_protocols = match listener {
+        Listener::Api => vec![b"h2".to_vec(), b"http/1.1".to_vec()],
+        Listener::Metrics => vec![b"http/1.1".to_vec()],
+    };
     Ok(config)
 }
 

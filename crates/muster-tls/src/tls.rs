@@ -51,6 +51,12 @@ impl Tls {
         Arc::clone(&self.0.current.load().1.api)
     }
 
+    /// The current configuration of the metrics port, which offers only HTTP/1.1. It verifies a client certificate but does not
+    /// require one.
+    pub fn metrics(&self) -> Arc<ServerConfig> {
+        Arc::clone(&self.0.current.load().1.metrics)
+    }
+
     /// For other nodes that connect now.
     pub fn peer(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.0.current.load().1.peer)

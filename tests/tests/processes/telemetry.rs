@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
+mod metrics_tls;
 mod prometheus;
 mod receiver;
 mod traces;
