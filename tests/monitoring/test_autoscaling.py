@@ -137,6 +137,21 @@ def test_paused_queue_needs_no_workers(cluster: Cluster) -> None:
     assert controller.advice()["workers"] > 0
 
 
+def test_jobs_that_the_workers_do_not_accept_need_no_workers(cluster: Cluster) -> None:
+    controller = Controller(cluster, "render")
+    job = {"queue": "render", "kind": "render", "requiredLabels": {"gpu": "yes"}}
+    cluster.call("JobService/EnqueueMany", {"jobs": [job] * 200, "allOrNothing": True})
+    assert controller.reconcile() == 1, "only a running worker shows which labels the workers have"
+    eventually("the worker has turned out to lack the label", lambda: controller.advice()["workers"] == 0)
+
+    cluster.enqueue("render", "render", 1)
+    controller.reconcile_until_succeeded(1)
+    controller.reconcile()
+    assert controller.peak() == 1
+    for worker in controller.workers:
+        worker.terminate()
+
+
 @pytest.mark.parametrize("version", ["1.28", "1.37"])
 def test_hpa_example_matches_the_kubernetes_schema(version: str) -> None:
     kubernetes_validate.validate(manifest("hpa.yaml", "HorizontalPodAutoscaler"), version, strict=True)

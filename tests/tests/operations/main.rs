@@ -6,6 +6,7 @@ mod alerts;
 mod jobs;
 mod replay;
 mod rollouts;
+mod scaling;
 mod statistics;
 
 use std::time::{Duration, UNIX_EPOCH};

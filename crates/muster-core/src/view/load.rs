@@ -1,13 +1,15 @@
 //! The current load of each lane, from which queue depths, alerts and scaling advice are computed.
 
 use crate::core::Core;
-use crate::dispatch::Lane;
+use crate::dispatch::{Fit, Lane, fit};
 use crate::ids::{Millis, Name, TenantId, Timestamp};
 use crate::limit::{LimitLevel, RateLimit};
 
 /// The live jobs of one lane. Several lanes can have the same tenant, queue and kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LaneLoad {
+    /// The lane's number, which another lane may get once this one has no jobs.
+    pub number: u32,
     /// The tenant.
     pub tenant: TenantId,
     /// The queue.
@@ -24,6 +26,8 @@ pub struct LaneLoad {
     pub oldest: Option<Timestamp>,
     /// The slots that each job occupies.
     pub slots: u32,
+    /// Whether its jobs require labels.
+    pub requires_labels: bool,
     /// The recent mean run time of the kind, once an attempt has finished.
     pub mean_run: Option<Millis>,
     /// Whether a connected worker accepts these jobs.
@@ -58,13 +62,38 @@ impl Core {
     /// value is the position at which to continue.
     pub fn lane_loads(&self, tenant: Option<TenantId>, from: u32, budget: usize) -> (Vec<LaneLoad>, Option<u32>) {
         let mut lanes = self.dispatch.lanes().iter_from(from);
-        let examined = lanes.by_ref().take(budget).map(|(_, lane)| lane);
-        let own = examined.filter(|lane| tenant.is_none_or(|id| self.tenants[lane.tenant as usize].row.id == id));
-        let loads = own.map(|lane| self.lane_load(lane)).collect();
+        let examined = lanes.by_ref().take(budget);
+        let own = examined.filter(|(_, lane)| tenant.is_none_or(|id| self.tenants[lane.tenant as usize].row.id == id));
+        let loads = own.map(|(number, lane)| self.lane_load(number, lane)).collect();
         (loads, lanes.next().map(|(number, _)| number))
     }
 
-    fn lane_load(&self, lane: &Lane) -> LaneLoad {
+    /// Whether a connected worker handles a lane's tenant, queue and kind, whatever its schema versions, labels, slots and build.
+    pub fn has_worker_for_kind(&self, lane: u32) -> bool {
+        self.dispatch.lanes().get(lane).is_some_and(|lane| {
+            let tenant = &self.tenants[lane.tenant as usize].row.name;
+            let route = &self.dispatch.routes().get(lane.route).key;
+            (self.dispatch.classes().iter())
+                .any(|(_, class)| class.accepts(tenant) && fit(&class.what, route) >= Fit::Kind)
+        })
+    }
+
+    /// Examines sessions from the position `from` until it has seen about `budget` attempts, and returns the lane of each attempt that
+    /// started before the replicated time `before`. The second value is the position at which to continue.
+    pub fn lanes_running_since(&self, before: Timestamp, from: u32, mut budget: usize) -> (Vec<u32>, Option<u32>) {
+        let mut lanes = Vec::new();
+        for (number, session) in self.sessions.iter_from(from) {
+            if budget == 0 {
+                return (lanes, Some(number));
+            }
+            budget = budget.saturating_sub(session.leases.len() + 1);
+            let jobs = session.leases.iter().map(|job| &self.jobs[*job]);
+            lanes.extend(jobs.filter(|job| job.started_at < before).map(|job| job.lane));
+        }
+        (lanes, None)
+    }
+
+    fn lane_load(&self, number: u32, lane: &Lane) -> LaneLoad {
         let route = &self.dispatch.routes().get(lane.route).key;
         let gates = || {
             self.gates_of(lane)
@@ -82,6 +111,7 @@ impl Core {
         let classes = lane.classes.iter().map(|class| &self.dispatch.classes()[*class]);
         let (available, running) = (lane.available() as u64, u64::from(lane.running));
         LaneLoad {
+            number,
             tenant: self.tenants[lane.tenant as usize].row.id,
             queue: route.queue.clone(),
             kind: route.kind.clone(),
@@ -90,6 +120,7 @@ impl Core {
             delayed: u64::from(lane.jobs) - available - running,
             oldest: lane.oldest(),
             slots: lane.slots,
+            requires_labels: !route.labels.is_empty(),
             mean_run: self.tenants[lane.tenant as usize].kinds.mean_run(lane.kind),
             worker_slots: classes
                 .map(|class| (class.workers(), class.what.slots))

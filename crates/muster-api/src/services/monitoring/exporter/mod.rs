@@ -21,7 +21,7 @@ use self::counters::{Counters, Labels, Minutes, NAMED_MAX, Totals, other};
 use self::families::{Depth, Snapshot, Workers};
 pub use self::text::Exposition;
 use super::Selection;
-use super::scaling::{SeriesKey, default_advice};
+use super::scaling::{SeriesKey, TARGET_DEFAULT, default_advice};
 use crate::WEBHOOK_LABEL;
 use crate::api::{Api, WeakApi};
 use crate::errors::Error;
@@ -117,7 +117,9 @@ impl Api {
         let mut lanes = Vec::new();
         self.visit_lanes(None, deadline, |lane| lanes.push(lane)).await?;
         lanes.retain(|lane| live_jobs(lane) > 0);
-        let (rates, idle) = self.recent_rates(&Selection::default(), &lanes, deadline).await?;
+        let demands = self
+            .demands(&Selection::default(), lanes.clone(), TARGET_DEFAULT, deadline)
+            .await?;
         let firing = self.firing_rules().await;
 
         let tenants = lanes.iter().map(|lane| lane.tenant);
@@ -159,15 +161,15 @@ impl Api {
             let series = if counters.is_named(&own) { own } else { other.clone() };
             depths.entry(series).or_default().add(lane, clock);
         }
-        let busy = lanes.into_iter().filter(|lane| lane.available + lane.running > 0);
-        for lane in busy.chain(idle) {
+        for demand in demands {
+            let lane = &demand.lane;
             let own = queue_of(&labels(lane.tenant, &lane.queue, &lane.kind));
             let queue = if queues.contains_key(&own) {
                 own
             } else {
                 queue_of(&other)
             };
-            queues.entry(queue).or_default().push(lane);
+            queues.entry(queue).or_default().push(demand);
         }
 
         let unnamed_rule = queue_of(&other);
@@ -185,7 +187,7 @@ impl Api {
         Ok(Snapshot {
             series: series.collect(),
             advice: advice
-                .map(|(queue, lanes)| (queue, default_advice(&lanes, &rates)))
+                .map(|(queue, demands)| (queue, default_advice(&demands)))
                 .collect(),
             alerts,
             workers: self.raft().read(workers),

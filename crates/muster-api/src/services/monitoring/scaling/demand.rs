@@ -1,0 +1,152 @@
+//! Determines what each lane needs from its workers: whether its jobs can start, how fast they arrive and how long they have waited.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use muster_core::{Counts, LaneLimit, LaneLoad, Millis, Name, TenantId, Timestamp};
+
+/// The shortest time over which a rate is measured.
+const MEASURED_MIN: Millis = 10_000;
+/// How long an autoscaler may take to provide the first worker. After that, the workers that it starts probably cannot run the jobs.
+const STARTUP_MAX: Millis = 600_000;
+
+pub(in crate::services::monitoring) type SeriesKey = (TenantId, Name, Name);
+
+pub(super) fn series_of(lane: &LaneLoad) -> SeriesKey {
+    (lane.tenant, lane.queue.clone(), lane.kind.clone())
+}
+
+/// The activity of a series during the last `length` milliseconds.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Window {
+    pub(super) counts: Counts,
+    pub(super) length: Millis,
+}
+
+impl Window {
+    /// The attempts per second that became available. Jobs that have neither started nor joined the `backlog` are delayed, blocked or
+    /// unroutable, and need no worker.
+    fn arrival_rate(&self, backlog: u64) -> f64 {
+        let counts = &self.counts;
+        let retries = (counts.failed + counts.repeated).saturating_sub(counts.dead);
+        let arrived = (counts.enqueued + retries).min(counts.started + backlog);
+        arrived as f64 * 1e3 / self.length.max(MEASURED_MIN) as f64
+    }
+}
+
+/// What is known besides the loads of the lanes.
+#[derive(Debug, Default)]
+pub(super) struct Observations {
+    /// The activity since the previous minute began, and since the current one began.
+    pub(super) activity: BTreeMap<SeriesKey, [Window; 2]>,
+    /// By lane, the running attempts that started more than half of the target wait ago.
+    pub(super) slow: BTreeMap<u32, u64>,
+    /// For each series with a backlog that no worker accepts, whether a worker handles its queue and kind.
+    pub(super) has_worker: BTreeMap<SeriesKey, bool>,
+    /// The replicated time.
+    pub(super) clock: Timestamp,
+}
+
+/// Whether more workers would start a lane's jobs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Prospect {
+    Startable,
+    /// A pause or a limit stops all of them.
+    Stopped,
+    /// The workers for their queue and kind do not accept them.
+    Unroutable,
+    /// No worker for their queue and kind is connected, and only starting one can show whether it accepts them.
+    Unproven,
+}
+
+/// A lane with its share of the observations.
+#[derive(Clone, Debug)]
+pub(in crate::services::monitoring) struct Demand {
+    pub(in crate::services::monitoring) lane: LaneLoad,
+    pub(super) prospect: Prospect,
+    /// Attempts per second.
+    pub(super) arrival_rate: f64,
+    /// The running attempts that started more than half of the target wait ago.
+    pub(super) slow: u64,
+    /// How long the oldest available job has waited.
+    pub(super) wait: Millis,
+}
+
+impl Observations {
+    /// Returns the demand of each lane, and of each series whose workers are between two jobs. Every lane must have an available or
+    /// running job.
+    pub(super) fn demands(&self, lanes: Vec<LaneLoad>) -> Vec<Demand> {
+        let mut demands: Vec<Demand> = lanes.into_iter().map(|lane| self.demand(lane)).collect();
+        let routable = |demand: &&Demand| matches!(demand.prospect, Prospect::Startable | Prospect::Stopped);
+        let busy: BTreeSet<SeriesKey> = (demands.iter().filter(routable))
+            .map(|demand| series_of(&demand.lane))
+            .collect();
+        let idle = self.activity.iter().filter(|(key, _)| !busy.contains(key));
+        let idle = idle.filter_map(|(key, [longer, _])| idle_lane(key.clone(), &longer.counts));
+        demands.extend(idle.map(|lane| self.demand(lane)));
+
+        let mut totals: BTreeMap<SeriesKey, (u64, u64)> = BTreeMap::new();
+        for Demand { lane, .. } in demands.iter().filter(|demand| demand.prospect == Prospect::Startable) {
+            let (active, backlog) = totals.entry(series_of(lane)).or_default();
+            (*active, *backlog) = (*active + lane.available + lane.running, *backlog + lane.available);
+        }
+        for demand in demands
+            .iter_mut()
+            .filter(|demand| demand.prospect == Prospect::Startable)
+        {
+            let series = series_of(&demand.lane);
+            let (active, backlog) = totals[&series];
+            // The higher of the two rates lets the advice rise quickly.
+            let windows = self.activity.get(&series).into_iter().flatten();
+            let rate = windows.map(|window| window.arrival_rate(backlog)).fold(0.0, f64::max);
+            demand.arrival_rate = match active {
+                0 => rate,
+                _ => rate * (demand.lane.available + demand.lane.running) as f64 / active as f64,
+            };
+        }
+        demands
+    }
+
+    fn demand(&self, lane: LaneLoad) -> Demand {
+        let wait = lane.oldest.map_or(0, |oldest| self.clock.saturating_sub(oldest));
+        let is_closed = |limit: &LaneLimit| limit.throttled || limit.rate.is_some_and(|rate| limit.cost > rate.burst);
+        let prospect = if lane.paused || lane.limits.iter().any(is_closed) {
+            Prospect::Stopped
+        } else if lane.served || lane.available == 0 {
+            Prospect::Startable
+        } else if self.has_worker.get(&series_of(&lane)) == Some(&true) {
+            Prospect::Unroutable
+        } else if lane.requires_labels || wait > STARTUP_MAX {
+            Prospect::Unproven
+        } else {
+            Prospect::Startable
+        };
+        Demand {
+            prospect,
+            arrival_rate: 0.0,
+            slow: self.slow.get(&lane.number).map_or(0, |slow| lane.running.min(*slow)),
+            wait,
+            lane,
+        }
+    }
+}
+
+/// Stands in for a series that ran jobs recently but has none at the moment, which is common when jobs are short.
+fn idle_lane((tenant, queue, kind): SeriesKey, counts: &Counts) -> Option<LaneLoad> {
+    Some(LaneLoad {
+        number: u32::MAX,
+        tenant,
+        queue,
+        kind,
+        available: 0,
+        running: 0,
+        delayed: 0,
+        oldest: None,
+        slots: 1,
+        requires_labels: false,
+        mean_run: Some(counts.slot_ms.checked_div(counts.started)?.max(1)),
+        served: false,
+        worker_slots: 0,
+        paused: false,
+        limits: Vec::new(),
+    })
+}

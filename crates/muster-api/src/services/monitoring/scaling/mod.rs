@@ -1,0 +1,152 @@
+//! `GetScalingAdvice`: the number of workers that keeps the wait under a target.
+
+mod advice;
+mod demand;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use muster_core::{LaneLoad, Millis, Resolution, StatsRow, Timestamp};
+use muster_proto::v1;
+use tokio::time::Instant;
+
+use self::advice::advise;
+pub(super) use self::demand::SeriesKey;
+use self::demand::{Demand, Observations, Window, series_of};
+use super::Selection;
+use crate::api::Api;
+use crate::caller::Caller;
+use crate::errors::Error;
+use crate::validate;
+
+const TARGET_MIN: Millis = 1_000;
+pub(super) const TARGET_DEFAULT: Millis = 30_000;
+const TARGET_MAX: Millis = 24 * 3_600_000;
+const SLOTS_MAX: u32 = 100_000;
+/// The running attempts that are examined under one lock of the state.
+const ATTEMPTS_PER_LOCK: usize = 5_000;
+/// The series that are compared with all worker classes under one lock of the state.
+const SERIES_PER_LOCK: usize = 16;
+
+impl Api {
+    pub(crate) async fn get_scaling_advice(
+        &self,
+        caller: Caller,
+        request: v1::GetScalingAdviceRequest,
+    ) -> Result<v1::GetScalingAdviceResponse, Error> {
+        let target = validate::span(
+            "target_wait",
+            request.target_wait.as_ref(),
+            TARGET_MIN,
+            TARGET_MAX,
+            TARGET_DEFAULT,
+        )?;
+        let given_slots = validate::number("slots_per_worker", request.slots_per_worker, 1, SLOTS_MAX, 0)?;
+        self.linearize(caller.deadline).await?;
+        let selection = self.selection(&caller, request.all_tenants, &request.queue, &request.kind)?;
+        let mut lanes = Vec::new();
+        let keep = |lane: LaneLoad| {
+            if selection.covers(&lane.queue, &lane.kind) {
+                lanes.push(lane);
+            }
+        };
+        self.visit_lanes(selection.tenant, caller.deadline, keep).await?;
+        let demands = self.demands(&selection, lanes, target, caller.deadline).await?;
+        Ok(advise(&demands, target, given_slots))
+    }
+
+    /// Returns the demand of the selected jobs, whose lanes are `lanes`.
+    pub(super) async fn demands(
+        &self,
+        selection: &Selection,
+        mut lanes: Vec<LaneLoad>,
+        target: Millis,
+        deadline: Instant,
+    ) -> Result<Vec<Demand>, Error> {
+        lanes.retain(|lane| lane.available + lane.running > 0);
+        let clock = self.raft().clock();
+        let mut observations = Observations {
+            activity: self.recent_activity(selection, deadline).await?,
+            has_worker: self.find_workers(&lanes, deadline).await?,
+            slow: BTreeMap::new(),
+            clock,
+        };
+        if lanes.iter().any(|lane| lane.running > 0) {
+            observations.slow = self
+                .count_attempts_since(clock.saturating_sub(target / 2), deadline)
+                .await?;
+        }
+        Ok(observations.demands(lanes))
+    }
+
+    async fn recent_activity(
+        &self,
+        selection: &Selection,
+        deadline: Instant,
+    ) -> Result<BTreeMap<SeriesKey, [Window; 2]>, Error> {
+        let now = self.now();
+        let current = Resolution::Minute.floor(now);
+        let starts = [current - Resolution::Minute.step(), current];
+        let source = (selection.scope(), Resolution::Minute, starts[0]..now + 1);
+        let selection = selection.clone();
+        let add = move |activity: &mut BTreeMap<SeriesKey, [Window; 2]>, row: StatsRow| {
+            for series in row.series {
+                if selection.covers(&series.queue, &series.kind) {
+                    let windows = activity.entry((series.tenant, series.queue, series.kind)).or_default();
+                    for (window, start) in windows.iter_mut().zip(starts).filter(|(_, start)| row.from >= *start) {
+                        window.counts.add(&series.counts);
+                        window.length = now - start;
+                    }
+                }
+            }
+        };
+        self.fold_stats(source, deadline, BTreeMap::new(), add).await
+    }
+
+    /// For each series with a backlog that no worker accepts, returns whether a worker handles its queue and kind.
+    async fn find_workers(&self, lanes: &[LaneLoad], deadline: Instant) -> Result<BTreeMap<SeriesKey, bool>, Error> {
+        let unserved = lanes.iter().filter(|lane| !lane.served && lane.available > 0);
+        let unserved: BTreeMap<SeriesKey, u32> = unserved.map(|lane| (series_of(lane), lane.number)).collect();
+        let mut found = BTreeMap::new();
+        for page in Vec::from_iter(unserved).chunks(SERIES_PER_LOCK) {
+            self.raft().read(|core| {
+                found.extend(
+                    page.iter()
+                        .map(|(series, lane)| (series.clone(), core.has_worker_for_kind(*lane))),
+                );
+            });
+            pause(deadline).await?;
+        }
+        Ok(found)
+    }
+
+    /// Counts, by lane, the running attempts that started before the replicated time `before`.
+    async fn count_attempts_since(&self, before: Timestamp, deadline: Instant) -> Result<BTreeMap<u32, u64>, Error> {
+        let (mut counts, mut position) = (BTreeMap::new(), Some(0));
+        while let Some(from) = position {
+            let (lanes, next) = (self.raft()).read(|core| core.lanes_running_since(before, from, ATTEMPTS_PER_LOCK));
+            for lane in lanes {
+                *counts.entry(lane).or_default() += 1;
+            }
+            position = next;
+            pause(deadline).await?;
+        }
+        Ok(counts)
+    }
+}
+
+/// Lets `apply` take the lock between two pages.
+async fn pause(deadline: Instant) -> Result<(), Error> {
+    if Instant::now() >= deadline {
+        return Err(Error::DeadlinePassed("timed out examining the workers"));
+    }
+    tokio::task::yield_now().await;
+    Ok(())
+}
+
+/// The workers and slots that `demands` need for the default target.
+pub(super) fn default_advice(demands: &[Demand]) -> (u32, u32) {
+    let response = advise(demands, TARGET_DEFAULT, 0);
+    (response.workers(), response.slots())
+}

@@ -1,0 +1,149 @@
+//! Tests the scaling advice in a closed loop: a pool of polling workers follows it while the test server's clock advances.
+
+use super::*;
+
+/// The interval of the controller. The target wait is the default of 30 seconds.
+const STEP: Duration = Duration::from_secs(10);
+
+/// Workers with one slot each for the kind `mail`.
+struct Pool {
+    server: TestServer,
+    node: Node,
+    labels: Value,
+    run_time: Duration,
+    now: Duration,
+    /// Each attempt with the time at which it finishes.
+    running: Vec<(Value, Duration)>,
+    succeeded: usize,
+}
+
+impl Pool {
+    /// Starts a cluster that has learned the run time from one job, whose statistics are no longer recent.
+    async fn trained(run_time: Duration) -> Self {
+        let (server, node) = start().await;
+        node.enqueue([json!({ "kind": "mail" })]).await;
+        let job = node.fetch("mail", "v1").await.remove(0);
+        advance(&server, run_time).await;
+        node.finish(&job, None).await;
+        advance(&server, 3 * MINUTE).await;
+        Self {
+            server,
+            node,
+            labels: json!({}),
+            run_time,
+            now: Duration::ZERO,
+            running: Vec::new(),
+            succeeded: 0,
+        }
+    }
+
+    async fn enqueue(&self, count: usize, mut job: Value) {
+        job["kind"] = json!("mail");
+        self.node.enqueue(vec![job; count]).await;
+    }
+
+    async fn advice(&self) -> usize {
+        let request = json!({ "kind": "mail", "slotsPerWorker": 1 });
+        number(&self.node.call("MonitoringService/GetScalingAdvice", request).await["workers"]) as usize
+    }
+
+    /// Gives a job to each idle worker of a pool of this size.
+    async fn fill(&mut self, workers: usize) {
+        let idle = workers.saturating_sub(self.running.len()).min(100);
+        if idle > 0 {
+            let request = json!({ "kinds": [{ "kind": "mail" }], "labels": self.labels, "name": "pool", "slots": idle, "wait": "0s" });
+            let jobs = list(&self.node.call("WorkerService/FetchJobs", request).await["jobs"]);
+            (self.running).extend(jobs.into_iter().map(|job| (job, self.now + self.run_time)));
+        }
+    }
+
+    async fn pass_time(&mut self) {
+        advance(&self.server, STEP).await;
+        self.now += STEP;
+        let finished: Vec<_> = self.running.extract_if(.., |(_, end)| *end <= self.now).collect();
+        for (job, _) in finished {
+            self.node.finish(&job, None).await;
+            self.succeeded += 1;
+        }
+    }
+
+    /// Follows the advice for one interval, and returns it.
+    async fn step(&mut self) -> usize {
+        let workers = self.advice().await;
+        self.fill(workers).await;
+        self.pass_time().await;
+        workers
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_slowdown_adds_workers_before_any_slow_job_has_finished() {
+    let mut pool = Pool::trained(Duration::from_millis(50)).await;
+    pool.run_time = 5 * MINUTE;
+    pool.enqueue(110, json!({})).await;
+    pool.fill(10).await;
+    for _ in 0..4 {
+        pool.pass_time().await;
+    }
+    let mut history = Vec::new();
+    while pool.running.len() < 110 {
+        let busy = pool.running.len();
+        let workers = pool.step().await;
+        history.push(workers);
+        assert!((busy..=2 * busy).contains(&workers), "{busy} are busy: {history:?}");
+        assert!(pool.now <= 2 * MINUTE, "{history:?}");
+    }
+    pool.pass_time().await;
+    assert_eq!(
+        pool.advice().await,
+        110,
+        "the backlog is gone, but every worker is still busy"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn future_jobs_need_no_workers_until_they_are_due() {
+    let mut pool = Pool::trained(STEP).await;
+    pool.enqueue(500, json!({ "delay": "86400s" })).await;
+    assert_eq!(pool.step().await, 0);
+    pool.enqueue(1, json!({})).await;
+    let workers = pool.step().await;
+    assert!((1..=3).contains(&workers), "{workers}");
+    assert_eq!(pool.succeeded, 1);
+
+    // The due jobs need 10 s each, and have half of the target wait.
+    advance(&pool.server, DAY).await;
+    assert_eq!(pool.advice().await, 334);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_limit_caps_the_pool_during_a_slowdown() {
+    let mut pool = Pool::trained(Duration::from_millis(50)).await;
+    let limit = json!({ "level": "LIMIT_LEVEL_KIND", "tenants": "default", "names": "mail", "concurrency": 6 });
+    pool.node.call("LimitService/SetLimit", json!({ "limit": limit })).await;
+    pool.run_time = 5 * MINUTE;
+    pool.enqueue(50, json!({})).await;
+    let mut history = Vec::new();
+    for _ in 0..10 {
+        history.push(pool.step().await);
+    }
+    assert!(history.is_sorted(), "{history:?}");
+    assert_eq!((history[9], pool.running.len()), (6, 6), "{history:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unroutable_jobs_start_one_worker_and_the_pool_grows_only_if_it_accepts_them() {
+    let mut pool = Pool::trained(STEP).await;
+    pool.enqueue(90, json!({ "requiredLabels": { "gpu": "yes" } })).await;
+    assert_eq!(pool.step().await, 1);
+    pool.enqueue(1, json!({})).await;
+    for _ in 0..3 {
+        let workers = pool.step().await;
+        assert!(workers <= 3, "{workers}");
+    }
+    assert_eq!(pool.succeeded, 1);
+
+    pool.labels = json!({ "gpu": "yes" });
+    pool.fill(1).await;
+    assert!(pool.advice().await >= 60);
+}
