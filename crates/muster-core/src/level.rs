@@ -31,13 +31,17 @@ pub enum Feature {
     Suspects,
     /// Rollouts ignore draining workers, retry failed canary jobs on the stable build, and can let stable jobs fall back.
     SafeRollouts,
+    /// A replay yields its unique key, is compensated only if it started, marks its descendants and repeats an unmet event wait.
+    ReplayIsolation,
+    /// The redrive of a dead job that blocks other jobs of its ordering key is exempt from the quota.
+    UnblockingRedrives,
 }
 
 impl Feature {
     /// The lowest level at which the feature is active.
     pub const fn level(self) -> u32 {
         match self {
-            Self::Suspects | Self::SafeRollouts => FOURTH_RELEASE,
+            Self::Suspects | Self::SafeRollouts | Self::ReplayIsolation | Self::UnblockingRedrives => FOURTH_RELEASE,
         }
     }
 }

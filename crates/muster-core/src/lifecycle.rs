@@ -162,7 +162,7 @@ impl Core {
             _ => counts.expired += 1,
         });
         if state == JobState::Cancelled {
-            self.follow_cancel(&job.spec);
+            self.follow_cancel(&job);
         }
         let mut row = job.row(self.tenants[tenant_number as usize].row.id);
         if let Some(said) = job.rare.as_ref().and_then(|_| self.notes.forget(id)) {

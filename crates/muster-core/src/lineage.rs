@@ -6,7 +6,7 @@ use crate::batch::Entrance;
 use crate::defaults::OptionSet;
 use crate::ids::{JobId, LogIndex, Timestamp};
 use crate::job::{JobExtras, JobRow, JobSpec, JobState, Origin, Start};
-use crate::level::THIRD_RELEASE;
+use crate::level::{Feature, THIRD_RELEASE};
 use crate::unique::{OnConflict, Unique};
 use crate::workflow::UNKNOWN;
 
@@ -146,10 +146,11 @@ impl JobRow {
         }
     }
 
-    /// Builds the job that replays this one from the start. It is outside the original's batch and workflow, and joins the end of its
-    /// ordering key. It never replaces another job, because the holder of its unique key has newer data.
+    /// Builds the job that replays this one from the start, at the feature level `level`. It is outside the original's batch and
+    /// workflow, and joins the end of its ordering key. It never replaces another job, because the holder of its unique key has
+    /// newer data. If the original was still waiting for an event, the replay waits for it too.
     #[must_use]
-    pub fn replayed(&self, id: JobId, seed: u64, searched: LogIndex) -> JobSpec {
+    pub fn replayed(&self, id: JobId, seed: u64, searched: LogIndex, level: u32) -> JobSpec {
         let original = self.spec.extras.as_deref().cloned().unwrap_or_default();
         let mut extras = JobExtras {
             on_cancel: original.on_cancel,
@@ -161,7 +162,9 @@ impl JobRow {
             heartbeat_timeout: original.heartbeat_timeout,
             deadline: original.deadline,
             blob: original.blob,
-            wait: original.wait.filter(|wait| wait.over),
+            wait: original
+                .wait
+                .filter(|wait| wait.over || level >= Feature::ReplayIsolation.level()),
             // The current defaults of the queue and kind do not apply.
             named: OptionSet::ALL
                 .iter()

@@ -1,6 +1,6 @@
 //! Replays by id and by filter.
 
-use muster_tests::eventually;
+use muster_tests::{eventually, muster};
 
 use super::*;
 
@@ -61,4 +61,93 @@ async fn replays_are_new_jobs_that_keep_the_order_of_their_key_and_are_audited()
 
     let audit = node.call("AuditService/ListAudit", json!({})).await.to_string();
     assert!(audit.contains("ReplayJobs") && audit.contains("StartReplay"), "{audit}");
+}
+
+/// Replays the only job of a kind by its id or with a filter, and returns the new job.
+async fn replay(node: &Node, original: &str, in_bulk: bool) -> Value {
+    let original = node.job(original).await;
+    if in_bulk {
+        let jobs = json!({ "kind": original["kind"], "states": [original["state"]] });
+        node.call("ReplayService/StartReplay", json!({ "jobs": jobs })).await;
+    } else {
+        node.call("ReplayService/ReplayJobs", json!({ "ids": [original["id"]] }))
+            .await;
+    }
+    eventually("the replay exists", TIMEOUT, async || {
+        let jobs = jobs_of(node, original["kind"].as_str().unwrap()).await;
+        jobs.into_iter().find(|job| job["id"] != original["id"])
+    })
+    .await
+}
+
+async fn jobs_of(node: &Node, kind: &str) -> Vec<Value> {
+    list(&node.call("JobService/ListJobs", json!({ "kind": kind })).await["jobs"])
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replay_yields_its_unique_key_to_a_new_job_without_compensation() {
+    let (_server, node) = start().await;
+    for (kind, in_bulk) in [("single", false), ("bulk", true)] {
+        let unique = json!({ "key": "doc", "onConflict": "ON_CONFLICT_RETURN_EXISTING" });
+        let job = json!({ "kind": kind, "unique": unique, "onCancel": { "kind": "refund" } });
+        let original = node.enqueue([job.clone()]).await.remove(0);
+        node.run(kind, None).await;
+        let copy = replay(&node, &original, in_bulk).await;
+        let copy = copy["id"].as_str().unwrap();
+
+        let live = node.enqueue([job]).await.remove(0);
+        assert_ne!(live, copy);
+        let ran: Vec<_> = node.run(kind, None).await.iter().map(|job| job["id"].clone()).collect();
+        assert_eq!(ran, [json!(live)]);
+        let copy = node.job(copy).await;
+        assert_eq!(copy["state"], "JOB_STATE_CANCELLED");
+        assert!(copy.get("onCancel").is_none(), "{copy}");
+        assert_eq!(jobs_of(&node, "refund").await, [] as [Value; 0]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replay_waits_for_an_unmet_event_and_marks_its_children() {
+    let (server, node) = start().await;
+    for (kind, in_bulk) in [("single", false), ("bulk", true)] {
+        let job = json!({ "kind": kind, "waitFor": { "name": kind, "timeout": "600s" } });
+        let original = node.enqueue([job]).await.remove(0);
+        advance(&server, 11 * MINUTE).await;
+        assert_eq!(node.job(&original).await["state"], "JOB_STATE_EXPIRED");
+        assert_eq!(replay(&node, &original, in_bulk).await["state"], "JOB_STATE_BLOCKED");
+
+        node.call("EventService/PublishEvent", json!({ "name": kind })).await;
+        let job = node.fetch(kind, "v1").await.remove(0);
+        let report =
+            json!({ "jobId": job["id"], "fence": job["fence"], "succeeded": { "children": [{ "kind": "notify" }] } });
+        node.call("WorkerService/ReportAttempt", json!({ "report": report }))
+            .await;
+        assert_eq!(
+            node.run("notify", None).await[0]["metadata"]["muster-replay-of"],
+            original
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_command_fails_if_jobs_leave_the_history_before_their_turn() {
+    let (server, node) = start().await;
+    node.enqueue(vec![json!({ "kind": "post" }); 5]).await;
+    node.run("post", None).await;
+    let environment = [("MUSTER_ADDRESS", &*node.0)];
+    let command = muster(
+        &["job", "replay", "--kind", "post", "--rate", "1/h", "--yes"],
+        &environment,
+    );
+    let purge = async {
+        eventually("the first job is replayed", TIMEOUT, async || {
+            (jobs_of(&node, "post").await.len() > 5).then_some(())
+        })
+        .await;
+        node.call("HistoryService/PurgeHistory", json!({ "jobs": { "kind": "post" } }))
+            .await;
+        advance(&server, 60 * MINUTE).await;
+    };
+    let (ran, ()) = tokio::join!(command, purge);
+    ran.bad(&["4 of 5 counted job(s) left the history"]);
 }

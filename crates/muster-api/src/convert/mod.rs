@@ -241,7 +241,9 @@ pub(crate) fn job_without_data(row: &JobRow) -> v1::Job {
         cancel_asked: row.cancel_asked,
         cancel_until: time.of(row.cancel_until),
         cancel_outcome: attempts::cancel_outcome(row),
-        on_cancel: id(on_cancel(spec).map(|next| next.id)),
+        on_cancel: id(on_cancel(spec)
+            .filter(|_| !row.is_cancelled_unstarted_replay())
+            .map(|next| next.id)),
         cancelled_parent: id(spec.parent().filter(|_| spec.origin == Origin::Cancel)),
         steps: Vec::new(),
         tags: spec.tags().map(str::to_owned).collect(),

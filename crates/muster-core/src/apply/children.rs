@@ -45,6 +45,7 @@ impl Core {
         // Its id was minted for this report, and the lease lets that count once.
         child.history_searched = self.entry.index;
         child.extras.get_or_insert_default().parent = Some(parent.id);
+        self.inherit_replay_mark(parent, child);
         self.fill_in(child);
         let batch = child.batch().or(parent.batch()).map(|place| place.batch);
         let Some(batch) = batch.filter(|batch| parent.is_in_batch(*batch)) else {

@@ -62,7 +62,7 @@ impl Core {
             Decision::Accept(tenant, fingerprint) => (tenant, fingerprint),
         };
         if spec.unique().is_none() {
-            self.check_quota(tenant, &spec, None)?;
+            self.admit(tenant, &spec, None, from)?;
             return Ok(self.accept(tenant, spec, fingerprint, from));
         }
         match self.meet_holder(tenant, &spec, from.is_some())? {
@@ -76,7 +76,7 @@ impl Core {
                 Ok(self.change_waiting(tenant, number, spec, fingerprint))
             }
             UniqueDecision::Accept { instead_of } => {
-                self.check_quota(tenant, &spec, instead_of)?;
+                self.admit(tenant, &spec, instead_of, from)?;
                 self.make_way(tenant, &spec);
                 Ok(self.accept(tenant, spec, fingerprint, from))
             }

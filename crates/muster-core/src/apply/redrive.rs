@@ -5,7 +5,7 @@ use crate::core::Core;
 use crate::dead::RedriveId;
 use crate::ids::JobId;
 use crate::job::{JobSpec, JobState, Origin};
-use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
+use crate::level::{Feature, SECOND_RELEASE, THIRD_RELEASE};
 use crate::reply::{Enqueued, Refusal};
 
 impl Core {
@@ -42,6 +42,26 @@ impl Core {
             self.count_redriven(by);
         }
         Ok(enqueued)
+    }
+
+    /// Checks the memory and the quota for a new job. The redrive of `from` is exempt from the quota if other jobs are blocked behind
+    /// `from`, because those jobs cannot free the quota until it has run.
+    pub(super) fn admit(
+        &self,
+        tenant: u32,
+        spec: &JobSpec,
+        instead_of: Option<u32>,
+        from: Option<JobId>,
+    ) -> Result<(), Refusal> {
+        let unblocks = || {
+            let held = self.held_order_of(tenant, spec);
+            self.has(Feature::UnblockingRedrives)
+                && held.is_some_and(|(order, dead)| Some(dead) == from && self.orders[order].line.first().is_some())
+        };
+        match self.check_quota(tenant, spec, instead_of) {
+            Err(Refusal::QuotaExceeded { .. }) if unblocks() => Ok(()),
+            result => result,
+        }
     }
 
     /// The first release revived dead jobs alone.
@@ -93,34 +113,25 @@ mod tests {
     }
 
     #[test]
-    fn a_replay_is_a_new_job_that_names_its_original_and_never_replaces_newer_data() {
-        let mut bed = Harness::new();
-        let replay = |bed: &mut Harness, original: &JobRow, id| {
-            let spec = Box::new(original.replayed(JobId(id), 1, u64::MAX));
-            bed.one(Command::Redrive {
-                from: original.spec.id,
-                spec,
-                by: 0,
-            })
+    fn only_a_redrive_that_unblocks_its_key_may_exceed_the_quota() {
+        let is_accepted = |level, other: JobSpec| {
+            let mut bed = Harness::at_level(level);
+            bed.open(1, 1);
+            bed.jobs_max(1);
+            bed.enqueue(strict(job(1)));
+            bed.end(1, failed(false, 0));
+            let dead = bed.ended(1);
+            bed.enqueue(other);
+            let is_accepted = matches!(bed.redrive(&dead, 11), Reply::Enqueued(_));
+            assert!(matches!(
+                bed.redrive(&dead, 12),
+                Reply::Refused(Refusal::QuotaExceeded { .. })
+            ));
+            is_accepted
         };
-        bed.open(1, 2);
-        bed.enqueue(unique(1, "k", Until::Finished, OnConflict::Replace));
-        bed.end(1, succeeded());
-        let original = bed.ended(1);
-        assert!(matches!(replay(&mut bed, &original, 2), Reply::Enqueued(_)));
-        let spec = bed.row(2).spec;
-        assert_eq!(
-            (spec.origin, spec.pair(REPLAY_KEY)),
-            (Origin::Replay, Some(&*JobId(1).to_string()))
-        );
-        bed.end(2, succeeded());
-
-        bed.enqueue(unique(3, "k", Until::Finished, OnConflict::Replace));
-        assert!(matches!(
-            replay(&mut bed, &original, 4),
-            Reply::Refused(Refusal::UniqueConflict { .. })
-        ));
-        assert_eq!(bed.row(3).spec.payload.data, "3");
+        assert!(!is_accepted(THIRD_RELEASE, strict(job(2))));
+        assert!(is_accepted(LEVEL_MAX, strict(job(2))));
+        assert!(!is_accepted(LEVEL_MAX, job(2)));
     }
 
     #[test]

@@ -8,9 +8,10 @@ use crate::apply::out_of_range;
 use crate::core::Core;
 use crate::hash::{Effect, digest};
 use crate::ids::{JobId, Millis, Name, Timestamp};
-use crate::job::{JobSpec, JobState};
+use crate::job::JobState;
 use crate::level::SECOND_RELEASE;
 use crate::limit::LimitLevel;
+use crate::live::Job;
 use crate::ranges::{CANCELS_MAX, GRACES_MAX, check_cancel_grace};
 use crate::reply::{Event, Refusal, Reply};
 use crate::stored_text::worded;
@@ -160,10 +161,16 @@ impl Core {
         Ok(Reply::Done)
     }
 
-    /// Notes the job that is to be enqueued since this one ended as cancelled.
-    pub(crate) fn follow_cancel(&mut self, spec: &JobSpec) {
-        if let Some(next) = spec.extras.as_ref().and_then(|extras| extras.on_cancel.as_ref()) {
-            self.entry.followers.push((**next).clone());
+    /// Schedules the `on_cancel` job of a cancelled job for the end of the entry. A replay that no worker received has nothing to undo.
+    pub(crate) fn follow_cancel(&mut self, job: &Job) {
+        let Some(next) = job.spec.extras.as_ref().and_then(|extras| extras.on_cancel.as_deref()) else {
+            return;
+        };
+        let has_started = job.rare.as_ref().is_some_and(|rare| !rare.past.is_empty());
+        if has_started || !self.treats_as_replay(&job.spec) {
+            let mut next = next.clone();
+            self.inherit_replay_mark(&job.spec, &mut next);
+            self.entry.followers.push(next);
         }
     }
 

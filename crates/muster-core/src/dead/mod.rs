@@ -6,6 +6,9 @@
 mod command;
 mod message;
 mod redrive;
+mod replay;
+#[cfg(test)]
+mod replay_tests;
 mod row;
 
 pub use command::{DeadCommand, Redrive, RedriveId, RedriveStep};

@@ -34,9 +34,15 @@ impl Core {
         let (Some(unique), Some(key)) = (spec.unique(), key_of(tenant, spec)) else {
             return accepted;
         };
-        let Some(taken) = self.holder_now(&key) else {
+        let Some(all) = self.holder_now(&key) else {
             return accepted;
         };
+        let Some(taken) = self.claims_against(spec, all) else {
+            let instead_of = self.waiting_for_key(all);
+            return Ok(UniqueDecision::Accept { instead_of });
+        };
+        let waiting = self.waiting_for_key(taken);
+        let protected = waiting.filter(|number| self.treats_as_replay(spec) && !self.is_replay(*number));
         match unique.on_conflict {
             _ if redriven => Err(taken.refuse(&key)),
             OnConflict::Reject => Err(taken.refuse(&key)),
@@ -45,13 +51,12 @@ impl Core {
                 Some(next) => UniqueDecision::Existed(self.existing(self.jobs[next].spec.id)),
                 None => UniqueDecision::Accept { instead_of: None },
             }),
-            OnConflict::Replace | OnConflict::Debounce => Ok(match self.waiting_for_key(taken) {
+            _ if let Some(number) = protected => Ok(UniqueDecision::Existed(self.existing(self.jobs[number].spec.id))),
+            OnConflict::Replace | OnConflict::Debounce => Ok(match waiting {
                 Some(number) => UniqueDecision::Change(number),
                 None => UniqueDecision::Accept { instead_of: None },
             }),
-            OnConflict::Supersede => Ok(UniqueDecision::Accept {
-                instead_of: self.waiting_for_key(taken),
-            }),
+            OnConflict::Supersede => Ok(UniqueDecision::Accept { instead_of: waiting }),
         }
     }
 
@@ -114,7 +119,7 @@ impl Core {
         }
     }
 
-    /// Makes room for a job that is about to be accepted: what it supersedes is cancelled, and a key whose time is over is free.
+    /// Makes room for a job that is about to be accepted: cancels the jobs that it displaces, and frees a key whose time is over.
     pub(crate) fn make_way(&mut self, tenant: u32, spec: &JobSpec) {
         let Some(key) = key_of(tenant, spec) else { return };
         if self.holder_now(&key).is_none() {
@@ -123,17 +128,17 @@ impl Core {
             }
             return;
         }
-        let supersedes = spec
-            .unique()
-            .is_some_and(|unique| unique.on_conflict == OnConflict::Supersede);
-        let Some(taken) = self.unique.taken.get(&key).copied().filter(|_| supersedes) else {
+        let Some(taken) = self.unique.taken.get(&key).copied() else {
             return;
         };
-        if let Some(next) = taken.next {
+        if let Some(next) = taken.next.filter(|next| self.displaces(spec, Some(*next))) {
+            self.explain_yield(next, spec.id);
             self.end_job(next, JobState::Cancelled, Bytes::new(), None);
         }
         match self.live_number(taken.holder) {
+            holder if !self.displaces(spec, holder) => {}
             Some(holder) => {
+                self.explain_yield(holder, spec.id);
                 self.hold_until_end(&key);
                 self.cancel_live(tenant, holder, None);
             }

@@ -6,6 +6,7 @@
 
 mod apply;
 mod check;
+mod replays;
 mod row;
 #[cfg(test)]
 mod tests;
@@ -110,9 +111,10 @@ impl Core {
     /// Whether the end of a live job leaves its unique key to whoever comes next.
     pub(crate) fn leaves_key_free(&self, number: u32) -> bool {
         let job = &self.jobs[number];
-        let key = key_of(self.dispatch.lanes()[job.lane].tenant, &job.spec).filter(|_| job.holds_key());
-        key.and_then(|key| self.unique.taken.get(&key))
-            .is_some_and(|taken| taken.next.is_none())
+        let key = key_of(self.dispatch.lanes()[job.lane].tenant, &job.spec);
+        key.filter(|_| job.holds_key() || self.is_replay(number))
+            .and_then(|key| self.claims_against(&job.spec, *self.unique.taken.get(&key)?))
+            .is_some_and(|taken| taken.holder == job.spec.id && taken.next.is_none())
     }
 
     /// What a job waits for that is to have a unique key next.
@@ -230,7 +232,8 @@ impl Core {
             return;
         }
         let timed = self.unique.timed.get(&row_key(&key));
-        let outlasts = timed.is_some_and(|row| row.until != UNTIL_ITS_END);
+        // A finished replay could not yield the key any more.
+        let outlasts = timed.is_some_and(|row| row.until != UNTIL_ITS_END) && !self.treats_as_replay(spec);
         if !outlasts || state != JobState::Succeeded {
             self.free_if_held(Some(key), spec.id);
         }

@@ -66,9 +66,18 @@ impl World<'_> {
 
     pub(super) fn replay(&self, tenant: &Name, choice: u64) -> Option<Command> {
         let own = self.ended.values().filter(|row| row.spec.tenant == *tenant);
-        let row = own.min_by_key(|row| row.spec.id.replayed(choice))?;
+        // Few jobs have the options for which replays have rules of their own, so three in four replays prefer them.
+        let lacks = |spec: &JobSpec| {
+            let on_cancel = spec.extras.as_ref().is_some_and(|extras| extras.on_cancel.is_some());
+            match choice % 4 {
+                0 => (false, false),
+                1 => (spec.wait().is_none(), false),
+                _ => (spec.unique().is_none(), !on_cancel),
+            }
+        };
+        let row = own.min_by_key(|row| (lacks(&row.spec), row.spec.id.replayed(choice)))?;
         let from = row.spec.id;
-        let spec = Box::new(row.replayed(from.replayed(choice), choice, 0));
+        let spec = Box::new(row.replayed(from.replayed(choice), choice, 0, LEVEL_MAX));
         Some(Command::Redrive { from, spec, by: 0 })
     }
 
@@ -135,7 +144,7 @@ impl World<'_> {
             let from = row.spec.id;
             let (id, searched) = (what.new_id(from), core.meta().applied);
             let mut spec = Box::new(if what.replay {
-                row.replayed(id, what.id, searched)
+                row.replayed(id, what.id, searched, LEVEL_MAX)
             } else {
                 row.revived(id, what.id, searched, LEVEL_MAX)
             });

@@ -160,7 +160,7 @@ impl Api {
         for (position, job) in page.jobs {
             let id = row.what.new_id(job.spec.id);
             let spec = if row.what.replay {
-                job.replayed(id, mint.seed(), searched)
+                job.replayed(id, mint.seed(), searched, level)
             } else {
                 job.revived(id, mint.seed(), searched, level)
             };

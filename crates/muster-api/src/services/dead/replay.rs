@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use muster_core::{Command, DeadCommand, JobId, JobRow, JobState, LogIndex, Redrive, RedriveId, Reply};
+use muster_core::{Command, Core, DeadCommand, JobId, JobRow, JobState, LogIndex, Redrive, RedriveId, Reply};
 use muster_proto::v1;
 
 use super::redrives::name;
@@ -122,7 +122,7 @@ impl Api {
         if self.known(row.tenant, id, deadline).await?.is_some() {
             return Ok(id);
         }
-        let mut spec = Box::new(row.replayed(id, id.0 as u64, applied));
+        let mut spec = Box::new(row.replayed(id, id.0 as u64, applied, self.raft().read(Core::level)));
         if !self.copy_payload(&mut spec, deadline).await? {
             return Err(Error::PayloadLost(from));
         }

@@ -128,7 +128,17 @@ pub(super) async fn run(run: &Run, args: ReplayArgs) -> Result<(), Failure> {
     };
     run.output.text(dead::redrive_json(&replay), &dead::said(&replay));
     dead::report_skipped(run, &replay);
-    Ok(())
+    let missing = jobs.saturating_sub(replay.revived + replay.not_revived);
+    if missing == 0 || replay.stopped || replay.ended_at.is_none() {
+        return Ok(());
+    }
+    let message = format!(
+        "{} of {} counted job(s) left the history before their turn, because their retention ended or they were purged; \
+         use a higher --rate or a longer retention",
+        human::count(missing),
+        human::count(jobs)
+    );
+    Err(Failure::local("replay every job", message, exit::FAILED))
 }
 
 fn confirm(jobs: u64) -> Result<(), Failure> {

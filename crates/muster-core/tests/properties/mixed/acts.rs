@@ -38,6 +38,7 @@ pub enum Act {
     End(usize, End),
     Cancel(usize, Option<u64>),
     Redrive(usize),
+    Replay(usize),
     RunNow(usize),
     /// Each job with one of those before it as its parent, and with the first one too.
     RunWorkflow(Vec<(Shape, usize, Need, bool)>),
@@ -105,6 +106,7 @@ fn act() -> impl Strategy<Value = Act> {
         20 => (pick(), end()).prop_map(|(pick, end)| Act::End(pick, end)),
         5 => (pick(), weighted(0.5, 0..2_000u64)).prop_map(|(pick, grace)| Act::Cancel(pick, grace)),
         5 => pick().prop_map(Act::Redrive),
+        6 => pick().prop_map(Act::Replay),
         2 => pick().prop_map(Act::RunNow),
         5 => vec((shape(), pick(), need, any::<bool>()), 1..5).prop_map(Act::RunWorkflow),
         1 => pick().prop_map(Act::CancelWorkflow),

@@ -190,6 +190,15 @@ impl Run {
                 let (jobs, grace) = (vec![*pick(&self.live, *number)?], *grace);
                 CancelCommand::Jobs { tenant, jobs, grace }.into()
             }
+            Act::Replay(number) => {
+                let id = self.mint();
+                let old = pick(&self.replayable, *number)?;
+                Command::Redrive {
+                    from: old.spec.id,
+                    spec: Box::new(old.replayed(id, 1, u64::MAX, self.core.level())),
+                    by: 0,
+                }
+            }
             Act::Redrive(number) => {
                 let old = self.revivable.swap_remove(pick(0..self.revivable.len(), *number)?);
                 Command::Redrive {

@@ -41,6 +41,7 @@ struct Run {
     live: BTreeSet<JobId>,
     ended: BTreeSet<JobId>,
     revivable: Vec<Arc<JobRow>>,
+    replayable: Vec<Arc<JobRow>>,
     workflows: Vec<JobId>,
     batches: Vec<JobId>,
     called_back: BTreeSet<(JobId, Occasion)>,
@@ -60,6 +61,7 @@ impl Run {
             live: BTreeSet::new(),
             ended: BTreeSet::new(),
             revivable: Vec::new(),
+            replayable: Vec::new(),
             workflows: Vec::new(),
             batches: Vec::new(),
             called_back: BTreeSet::new(),
@@ -125,6 +127,7 @@ impl Run {
                 if !self.ended.insert(row.spec.id) {
                     return Err(format!("job {} ended twice", row.spec.id));
                 }
+                self.replayable.push(Arc::clone(row));
                 if row.state.is_revivable() && row.spec.member().is_none() {
                     self.revivable.push(Arc::clone(row));
                 }

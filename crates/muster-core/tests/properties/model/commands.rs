@@ -473,7 +473,12 @@ impl Model {
         known: Answer,
         from: Option<JobId>,
     ) -> Check {
-        match (self.judge(spec, known), answer) {
+        let verdict = if self.unblocks(spec, from) {
+            self.judge_but_quota(spec, known)
+        } else {
+            self.judge(spec, known)
+        };
+        match (verdict, answer) {
             (
                 Verdict::New,
                 Ok(Enqueued {

@@ -1,6 +1,6 @@
 //! Models ordering keys, including keys held by dead jobs.
 
-use muster_core::{JobId, JobSpec, JobState, Name, OrderingPolicy};
+use muster_core::{Feature, JobId, JobSpec, JobState, Name, OrderingPolicy};
 
 use super::Model;
 
@@ -39,6 +39,17 @@ impl Model {
             .iter()
             .position(|hold| Some(&hold.group) == group.as_ref() && Some(hold.job) == redriven_from);
         hold.map_or(next, |at| self.holds.remove(at).order)
+    }
+
+    /// Whether a job redrives a dead job that live jobs wait for, which exempts it from the quota.
+    pub fn unblocks(&self, spec: &JobSpec, redriven_from: Option<JobId>) -> bool {
+        let group = Group::of(spec);
+        self.level >= Feature::UnblockingRedrives.level()
+            && (self.holds.iter()).any(|hold| Some(&hold.group) == group.as_ref() && Some(hold.job) == redriven_from)
+            && self
+                .jobs
+                .iter()
+                .any(|job| job.is_live() && Group::of(&job.spec) == group)
     }
 
     /// Whether a job at this place would be the first of its ordering key.

@@ -1,0 +1,44 @@
+//! Keeps replays from affecting live work, which here means any job that is not a replay.
+//!
+//! A replay carries the metadata entry [`REPLAY_KEY`], and passes it on to its children, its redrive and its `on_cancel` job.
+//! All of those jobs count as replays. `unique/replays.rs` has the rules for their unique keys.
+
+use crate::core::Core;
+use crate::job::{JobRow, JobSpec, JobState, Origin};
+use crate::level::Feature;
+use crate::lineage::REPLAY_KEY;
+
+impl JobSpec {
+    /// Whether the job is a replay or descends from one. A client cannot make its own job a replay by copying metadata.
+    pub fn is_replay(&self) -> bool {
+        let is_derived = matches!(
+            self.origin,
+            Origin::Replay | Origin::Parent | Origin::Redrive | Origin::Cancel
+        );
+        is_derived && self.pair(REPLAY_KEY).is_some()
+    }
+}
+
+impl JobRow {
+    /// Whether the job is a replay that was cancelled before any worker received it, and so did not enqueue its `on_cancel` job.
+    pub fn is_cancelled_unstarted_replay(&self) -> bool {
+        self.state == JobState::Cancelled && self.past.is_empty() && self.spec.is_replay()
+    }
+}
+
+impl Core {
+    /// Whether the rules for replays apply to a job at the current feature level.
+    pub(crate) fn treats_as_replay(&self, spec: &JobSpec) -> bool {
+        spec.is_replay() && self.has(Feature::ReplayIsolation)
+    }
+
+    /// Marks `job` as a replay if the job that it comes from is one.
+    pub(crate) fn inherit_replay_mark(&self, from: &JobSpec, job: &mut JobSpec) {
+        if self.treats_as_replay(from) {
+            job.add_metadata(
+                from.pair(REPLAY_KEY)
+                    .map(|original| (REPLAY_KEY.into(), original.into())),
+            );
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! Resolves conflicts on a unique key between a replay and live work. Live work takes the key from a replay under every
+//! conflict policy, and a replay never changes or cancels live work.
+
+use super::{OnConflict, Taken};
+use crate::core::Core;
+use crate::ids::JobId;
+use crate::job::{JobError, JobSpec};
+
+/// The error class of a replay that was cancelled because live work needed its unique key.
+const REPLAY_YIELDED: &str = "ReplayYielded";
+
+impl Core {
+    pub(super) fn is_replay(&self, number: u32) -> bool {
+        self.treats_as_replay(&self.jobs[number].spec)
+    }
+
+    /// The claims on a key that `spec` has to respect. Live work ignores the claims of replays.
+    pub(super) fn claims_against(&self, spec: &JobSpec, taken: Taken) -> Option<Taken> {
+        if self.treats_as_replay(spec) {
+            return Some(taken);
+        }
+        let next = taken.next.filter(|next| !self.is_replay(*next));
+        if self
+            .live_number(taken.holder)
+            .is_some_and(|holder| self.is_replay(holder))
+        {
+            let holder = self.jobs[next?].spec.id;
+            return Some(Taken { holder, next: None });
+        }
+        Some(Taken { next, ..taken })
+    }
+
+    /// Whether accepting `spec` cancels a job that holds or awaits the same key. `other` is `None` for a holder that has succeeded.
+    pub(super) fn displaces(&self, spec: &JobSpec, other: Option<u32>) -> bool {
+        let supersedes = spec
+            .unique()
+            .is_some_and(|unique| unique.on_conflict == OnConflict::Supersede);
+        let other_is_replay = other.is_some_and(|number| self.is_replay(number));
+        if self.treats_as_replay(spec) {
+            supersedes && other_is_replay
+        } else {
+            supersedes || other_is_replay
+        }
+    }
+
+    /// Records why a waiting replay is about to be cancelled. A running replay may still succeed, and so gets no error.
+    pub(super) fn explain_yield(&mut self, number: u32, to: JobId) {
+        if self.is_replay(number) && self.jobs[number].run.is_none() {
+            let error = JobError {
+                class: REPLAY_YIELDED.into(),
+                message: format!("the replay yielded its unique key to job {to}").into(),
+                details: "".into(),
+            };
+            self.set_error(number, error);
+        }
+    }
+}
