@@ -7,7 +7,7 @@ use std::sync::Arc;
 use muster_core::{
     Applied, Assignment, AttemptEnd, AttemptOutcome, AttemptReport, Command, Core, Event, HistoryCommand, JobId,
     JobRow, JobSpec, JobState, LeaseCommand, LogIndex, Name, NoteReply, OperateCommand, OptionSet, Origin, Priority,
-    Reply, ReportReply, RequestId, SessionSpec, Start, Step, TenantSettings, TickOutcome, Ticked, Timestamp,
+    Refusal, Reply, ReportReply, RequestId, SessionSpec, Start, Step, TenantSettings, TickOutcome, Ticked, Timestamp,
     WorkflowCommand,
 };
 use xxhash_rust::xxh3::xxh3_64;
@@ -259,6 +259,7 @@ fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, command: &Command
     let now = core.meta().now;
     match (command, reply) {
         (Command::Enqueue(spec), Reply::Enqueued(reply)) => requested(effects, rows, spec, reply),
+        (Command::Enqueue(_), Reply::Refused(refusal)) => effects.extend(conflict(refusal)),
         (Command::Redrive { spec, from, by }, Reply::Enqueued(reply)) => {
             let mut spec = JobSpec::clone(spec);
             // The job may have left its unique key to a job behind it.
@@ -283,8 +284,9 @@ fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, command: &Command
         }
         (Command::EnqueueMany { jobs, .. }, Reply::EnqueuedMany(replies)) => {
             for (spec, reply) in jobs.iter().zip(replies) {
-                if let Ok(reply) = reply {
-                    requested(effects, rows, spec, reply);
+                match reply {
+                    Ok(reply) => requested(effects, rows, spec, reply),
+                    Err(refusal) => effects.extend(conflict(refusal)),
                 }
             }
         }
@@ -474,6 +476,13 @@ fn requested(effects: &mut Vec<Effect>, rows: &Rows<'_>, spec: &JobSpec, reply: 
     job.extras.uses_defaults = attempts && backoff;
 }
 
+fn conflict(refusal: &Refusal) -> Option<Effect> {
+    match refusal {
+        Refusal::UniqueConflict { holder, .. } => Some(Effect::Absorbed { by: (*holder).into() }),
+        _ => None,
+    }
+}
+
 fn deadline(spec: &JobSpec) -> Option<Effect> {
     let (job, after) = (spec.id.into(), spec.deadline());
     (after != 0).then_some(Effect::Deadline { job, after })
@@ -534,6 +543,7 @@ fn accepted<'e>(
                 .as_ref()
                 .and_then(|extras| Some(extras.on_cancel.as_ref()?.id.into())),
             large_payload: spec.blob().is_some(),
+            is_replay: spec.is_replay(),
             ..Extras::default()
         },
     })));
@@ -698,8 +708,12 @@ fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &Event, caus
         | Event::MembershipChange
         | Event::ProgressMade { .. }
         | Event::HistoryRemoved(_)
-        | Event::Published(_)
-        | Event::CallMerged(_) => {}
+        | Event::Published(_) => {}
+        Event::CallMerged(call) => {
+            // An event is remembered as merged into itself, and a child may be a replay too.
+            let by = (call.merged_into).filter(|by| *by != call.spec.id && call.spec.origin != Origin::Parent);
+            effects.extend(by.map(|by| Effect::Absorbed { by: by.into() }));
+        }
         Event::BatchChanged(changed) => effects.extend(batches_and_events::batch_changed(changed)),
         Event::Ticked(ticked) => ticked_effects(effects, core, ticked),
     }

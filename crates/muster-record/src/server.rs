@@ -325,6 +325,11 @@ pub enum Effect {
         /// The job.
         job: Id,
     },
+    /// An enqueue, a tick or an event created no job, because it was merged into or rejected for a job with the same unique key.
+    Absorbed {
+        /// The job that holds or awaits the key.
+        by: Id,
+    },
     /// A job that was just accepted is the notification of an alert.
     Notified {
         /// The job.
@@ -524,6 +529,9 @@ pub struct Extras {
     pub retry: u64,
     /// The finished job that this job replays.
     pub replays: Option<Id>,
+    /// Whether the job is a replay or descends from one.
+    #[serde(default)]
+    pub is_replay: bool,
 }
 
 impl Extras {

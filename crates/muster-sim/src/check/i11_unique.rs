@@ -1,5 +1,5 @@
-//! I11: a unique key has one holder. One more job can wait for it on request, and does not start before the key is
-//! free. Checked against the log after each entry.
+//! I11: a unique key has one holder. One more job can wait for it on request or behind a replay, and does not start before
+//! the key is free. Checked against the log after each entry.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -18,6 +18,9 @@ struct Claim<'a> {
     accepted_at: u64,
     state: JobState,
     superseded: bool,
+    is_replay: bool,
+    /// Whether a replay held the key when the job was accepted.
+    follows_replay: bool,
 }
 
 impl Claim<'_> {
@@ -27,6 +30,7 @@ impl Claim<'_> {
             Until::Finished => live,
             Until::Started => live && self.state != JobState::Running,
             Until::For(_) if self.superseded => live,
+            Until::For(_) if self.is_replay && !live => false,
             // At least so long: one that waited got the key later.
             Until::For(time) => (live || self.state == JobState::Succeeded) && now < self.accepted_at + time,
         }
@@ -34,7 +38,8 @@ impl Claim<'_> {
 
     fn waits(&self) -> bool {
         // `ReturnExisting` waits for a holder that is being cancelled.
-        self.unique.on_conflict != OnConflict::Reject && matches!(self.state, JobState::Blocked | JobState::Scheduled)
+        let may_wait = self.unique.on_conflict != OnConflict::Reject || self.follows_replay;
+        may_wait && matches!(self.state, JobState::Blocked | JobState::Scheduled)
     }
 }
 
@@ -59,12 +64,19 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                             claim.superseded = claim.stands(entry.now);
                         }
                     }
+                    let mut follows_replay = false;
+                    for claim in own.iter_mut().filter(|claim| claim.is_replay && !job.extras.is_replay) {
+                        claim.superseded = claim.stands(entry.now);
+                        follows_replay |= claim.superseded;
+                    }
                     own.push(Claim {
                         job: job.job,
                         unique,
                         accepted_at: entry.now,
                         state: job.state,
                         superseded: false,
+                        is_replay: job.extras.is_replay,
+                        follows_replay,
                     });
                     key_of.insert(job.job, key);
                     touched.insert(key);

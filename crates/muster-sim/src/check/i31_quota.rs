@@ -1,11 +1,11 @@
 //! I31: an accepted job never exceeds its tenant's quota of jobs, bytes or enqueue rate. Checked against a recount at
 //! every acceptance in the log.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use crate::check::Findings;
 use crate::facts::{Facts, Fast};
-use crate::history::{Effect, Id, Name, OnConflict, Origin, Quota, RateLimit};
+use crate::history::{Effect, Id, JobState, Name, OnConflict, Origin, Quota, RateLimit};
 
 /// What a tenant has, and what it may have.
 #[derive(Default)]
@@ -47,6 +47,9 @@ impl Window {
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     let mut tenants: HashMap<Name, Tenant, Fast> = HashMap::default();
     let mut jobs: HashMap<Id, (Name, u64), Fast> = HashMap::default();
+    // The unique keys of live replays, and the live or dead jobs with a strict ordering key.
+    let mut replay_keys: HashMap<Id, (&Name, &Name, &Name), Fast> = HashMap::default();
+    let mut strict: HashSet<Id, Fast> = HashSet::default();
     for (index, entry) in &facts.entries {
         for effect in &entry.effects {
             match effect {
@@ -63,6 +66,14 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     let tenant = tenants.entry(job.tenant.clone()).or_default();
                     tenant.jobs += 1;
                     tenant.bytes += job.bytes;
+                    let key = (job.claims.unique.as_ref()).map(|unique| (&job.tenant, &job.kind, &unique.key));
+                    let displaces_replay = key.is_some_and(|key| replay_keys.values().any(|own| *own == key));
+                    replay_keys.extend(key.filter(|_| job.extras.is_replay).map(|key| (job.job, key)));
+                    strict.extend(job.claims.strict.then_some(job.job));
+                    // The jobs behind a dead job may have filled the quota.
+                    if job.redrives.is_some_and(|dead| strict.remove(&dead)) {
+                        continue;
+                    }
                     // It was promised when its batch was opened or the cancelled job was accepted. Alerts are exempt too.
                     if matches!(job.origin, Origin::Callback | Origin::Cancel | Origin::Alert) && job.redrives.is_none()
                     {
@@ -72,6 +83,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     let in_time = tenant.window.as_mut().is_none_or(|window| window.accept(entry.now));
                     // One with a unique key may take the place of another, whose end the log tells afterwards.
                     if *quota == Quota::default()
+                        || displaces_replay
                         || job
                             .claims
                             .unique
@@ -99,7 +111,14 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                         tenant.bytes = tenant.bytes + bytes - std::mem::replace(before, *bytes);
                     }
                 }
-                Effect::Ended { job, .. } => {
+                Effect::Released { job } => {
+                    strict.remove(job);
+                }
+                Effect::Ended { job, state, .. } => {
+                    replay_keys.remove(job);
+                    if *state != JobState::Dead {
+                        strict.remove(job);
+                    }
                     if let Some((tenant, bytes)) = jobs.remove(job)
                         && let Some(tenant) = tenants.get_mut(&tenant)
                     {

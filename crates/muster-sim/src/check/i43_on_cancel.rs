@@ -1,30 +1,55 @@
-//! I43: an `on_cancel` job is accepted in the entry in which its job is cancelled, and at no other time. Checked against
-//! the log. Workflow steps in test runs have no `on_cancel` job, because a retry can cancel a step without running it.
+//! I43: an `on_cancel` job is accepted in the entry in which its job is cancelled, and at no other time. A replay
+//! that no worker received has none. Checked against the log.
+//!
+//! Workflow steps in test runs have no `on_cancel` job, because a retry can cancel a step without running it.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use crate::check::Findings;
 use crate::facts::{Facts, Fast};
-use crate::history::{Effect, Id, JobState, Origin};
+use crate::history::{Effect, How, Id, JobState, Origin, ReportVerdict};
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     let mut followers: HashMap<Id, Id, Fast> = HashMap::default();
+    // Replays of which no attempt is known to have reached a worker, and those of them whose lease was returned in doubt.
+    let mut unstarted: HashSet<Id, Fast> = HashSet::default();
+    let mut doubtful: HashSet<Id, Fast> = HashSet::default();
     for (index, entry) in &facts.entries {
-        let (mut due, mut accepted) = (BTreeSet::new(), BTreeSet::new());
+        let (mut due, mut optional, mut accepted) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         for effect in &entry.effects {
             match effect {
                 Effect::Accepted(job) => {
                     followers.extend(job.extras.on_cancel.map(|follower| (job.job, follower)));
+                    unstarted.extend(job.extras.is_replay.then_some(job.job));
                     accepted.extend((job.origin == Origin::Cancel && job.redrives.is_none()).then_some(job.job));
+                }
+                Effect::Revoked {
+                    job,
+                    why: How::Preempted,
+                    ..
+                } => doubtful.extend(unstarted.get(job)),
+                Effect::Revoked { job, .. }
+                | Effect::Reported {
+                    job,
+                    verdict: ReportVerdict::Accepted,
+                    ..
+                } => {
+                    unstarted.remove(job);
                 }
                 Effect::Ended { job, state, .. } => {
                     let follower = followers.remove(job);
                     findings.judge(u64::from(follower.is_some()));
-                    due.extend(follower.filter(|_| *state == JobState::Cancelled));
+                    let follower = follower.filter(|_| *state == JobState::Cancelled);
+                    match (unstarted.remove(job), doubtful.remove(job)) {
+                        (false, _) => due.extend(follower),
+                        (true, true) => optional.extend(follower),
+                        (true, false) => {}
+                    }
                 }
                 _ => {}
             }
         }
+        due.extend(optional.intersection(&accepted));
         if due != accepted {
             findings.refuse([entry.line], || {
                 format!("at index {index} the on_cancel jobs {due:?} are due, but {accepted:?} are accepted")
@@ -51,6 +76,24 @@ mod tests {
         history.push(applied(20, effects));
     }
 
+    /// A replay is cancelled after these effects, and its `on_cancel` job is accepted or not.
+    fn cancel_replay(history: &mut Vec<Record>, mut before: Vec<Effect>, is_compensated: bool) {
+        let replay = accepted_as(id(9), |job| {
+            (job.extras.on_cancel, job.extras.is_replay) = (Some(id(10)), true)
+        });
+        before.insert(0, replay);
+        before.push(ended(id(9), JobState::Cancelled));
+        before.extend(is_compensated.then(|| accepted_as(id(10), |job| job.origin = Origin::Cancel)));
+        history.push(applied(20, before));
+    }
+
+    fn attempt() -> Vec<Effect> {
+        vec![
+            granted(id(9), 20 << 24, 1),
+            reported(id(9), 20 << 24, ReportVerdict::Accepted),
+        ]
+    }
+
     #[test]
     fn refuses() {
         prove(
@@ -59,6 +102,8 @@ mod tests {
                 &|history| finishes(history, JobState::Cancelled, &[]),
                 &|history| finishes(history, JobState::Cancelled, &[10, 11]),
                 &|history| finishes(history, JobState::Expired, &[10]),
+                &|history| cancel_replay(history, vec![], true),
+                &|history| cancel_replay(history, attempt(), false),
             ],
         );
     }
@@ -66,5 +111,7 @@ mod tests {
     #[test]
     fn accepts() {
         accept(super::check, &|history| finishes(history, JobState::Cancelled, &[10]));
+        accept(super::check, &|history| cancel_replay(history, vec![], false));
+        accept(super::check, &|history| cancel_replay(history, attempt(), true));
     }
 }

@@ -55,6 +55,7 @@ mod i46_rollouts;
 mod i47_usage;
 mod i48_alerts;
 mod i49_suspects;
+mod i50_replays;
 mod lifecycle;
 mod order;
 mod recount;
@@ -139,6 +140,7 @@ pub const ALL: &[Checker] = &[
     checker("I47", "metered usage equals the history", i47_usage::check),
     checker("I48", "alerts fire and resolve alternately", i48_alerts::check),
     checker("I49", "only started suspects are charged", i49_suspects::check),
+    checker("I50", "a replay never absorbs an enqueue", i50_replays::check),
 ];
 
 /// Judges a history by all checkers.

@@ -1,0 +1,82 @@
+//! I50: a replay never absorbs an enqueue, and its children, its redrive and its `on_cancel` job are marked as replays. Checked
+//! against the log. I43 checks that a replay is compensated only if it started.
+
+use std::collections::HashSet;
+
+use crate::check::Findings;
+use crate::facts::{Facts, Fast};
+use crate::history::{Effect, Id};
+
+pub(super) fn check(facts: &Facts, findings: &mut Findings) {
+    if !findings.needs_server(facts) {
+        return;
+    }
+    let mut replays: HashSet<Id, Fast> = HashSet::default();
+    // The jobs that must be marked if they are accepted.
+    let mut descendants: HashSet<Id, Fast> = HashSet::default();
+    for (index, entry) in &facts.entries {
+        for effect in &entry.effects {
+            match effect {
+                Effect::Accepted(job) => {
+                    findings.judge(1);
+                    let redrives_replay = job.redrives.is_some_and(|from| replays.contains(&from));
+                    let is_replay = descendants.remove(&job.job) || redrives_replay || job.extras.replays.is_some();
+                    if is_replay {
+                        replays.insert(job.job);
+                        descendants.extend(job.extras.on_cancel);
+                    }
+                    if is_replay && !job.extras.is_replay {
+                        findings.refuse([entry.line], || {
+                            format!("at index {index} job {} comes from a replay but is not marked", job.job)
+                        });
+                    }
+                }
+                Effect::Children { job, children } if replays.contains(job) => descendants.extend(children),
+                Effect::Absorbed { by } if replays.contains(by) => findings.refuse([entry.line], || {
+                    format!("at index {index} an enqueue created no job because of the replay {by}")
+                }),
+                _ => {}
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::check::by_hand::*;
+
+    /// Job 9, whose `on_cancel` job is 10, replays job A before these effects.
+    fn after_replay(history: &mut Vec<Record>, effects: Vec<Effect>) {
+        let replay = accepted_as(id(9), |job| {
+            (job.extras.replays, job.extras.is_replay, job.extras.on_cancel) = (Some(A), true, Some(id(10)));
+        });
+        history.extend([applied(20, vec![replay]), applied(21, effects)]);
+    }
+
+    fn child(is_replay: bool) -> Vec<Effect> {
+        let (job, children) = (id(9), vec![id(11)]);
+        let child = accepted_as(id(11), |job| job.extras.is_replay = is_replay);
+        vec![Effect::Children { job, children }, child]
+    }
+
+    #[test]
+    fn refuses() {
+        prove(
+            super::check,
+            &[
+                &|history| after_replay(history, vec![Effect::Absorbed { by: id(9) }]),
+                &|history| after_replay(history, child(false)),
+                &|history| after_replay(history, vec![accepted(id(10), 0)]),
+                &|history| after_replay(history, vec![accepted_as(id(11), |job| job.redrives = Some(id(9)))]),
+            ],
+        );
+    }
+
+    #[test]
+    fn accepts() {
+        accept(super::check, &|history| after_replay(history, child(true)));
+        accept(super::check, &|history| {
+            after_replay(history, vec![Effect::Absorbed { by: A }])
+        });
+    }
+}
