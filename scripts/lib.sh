@@ -171,6 +171,26 @@ use_native_libraries() {
   fi
 }
 
+RELEASE_0_2=db30a21b
+RELEASE_0_3=87640c0f
+export RELEASE_0_2 RELEASE_0_3
+
+# release_binary COMMIT: prints the path of that release's binary, which it builds on first use.
+release_binary() {
+  local binary=$CACHE/release-$1/muster source=$CACHE/release-$1/source
+  if [ ! -x "$binary" ]; then
+    git -C "$ROOT" cat-file -e "$1" 2>/dev/null || die "commit $1 is not in this clone; run git fetch --unshallow"
+    say "building the release at commit $1"
+    mkdir -p "$source"
+    git -C "$ROOT" archive "$1" | tar -x -C "$source" || return
+    # A separate target directory, so that the old binary cannot replace the one under test.
+    (cd "$source" && cargo build --release --locked --quiet --bin muster --target-dir target) || return
+    mv "$source/target/release/muster" "$binary" || return
+    rm -rf "$source"
+  fi
+  echo "$binary"
+}
+
 # Installs what the build needs and selects the native libraries.
 setup() {
   "$ROOT/scripts/setup"
