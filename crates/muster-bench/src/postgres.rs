@@ -27,6 +27,26 @@ pub struct Postgres {
 impl Postgres {
     /// Creates a database cluster under `parent` without starting it.
     pub fn create(parent: &Path, port: u16) -> Result<Self> {
+        let postgres = Self::empty(parent, port)?;
+        postgres.run("initdb", "-D data -U postgres -A trust -E UTF8 --no-locale --no-sync")?;
+        Ok(postgres)
+    }
+
+    /// Copies this running server to a directory under `parent`, and starts the copy as a streaming standby.
+    pub fn start_standby(&self, parent: &Path, port: u16) -> Result<Self> {
+        let mut standby = Self::empty(parent, port)?;
+        let options = "-D data --write-recovery-conf --checkpoint fast --no-sync --no-manifest";
+        standby.run("pg_basebackup", &format!("{options} -d {}", self.url("postgres")))?;
+        standby.spawn()?;
+        Ok(standby)
+    }
+
+    /// Turns a standby into a primary, and waits until it accepts writes.
+    pub fn promote(&self) -> Result<()> {
+        self.run("pg_ctl", "promote -D data")
+    }
+
+    fn empty(parent: &Path, port: u16) -> Result<Self> {
         let dir = tempfile::Builder::new().prefix("muster-postgres-").tempdir_in(parent);
         let postgres = Self {
             programs: find_programs()?,
@@ -35,14 +55,6 @@ impl Postgres {
             dir: dir.with_context(|| format!("creating a directory in {}", parent.display()))?,
         };
         give_to_server(postgres.dir.path())?;
-        let mut initdb = postgres.command("initdb");
-        let output = initdb.args("-D data -U postgres -A trust -E UTF8 --no-locale --no-sync".split(' '));
-        let output = output.output().context("starting initdb")?;
-        ensure!(
-            output.status.success(),
-            "initdb: {}",
-            String::from_utf8_lossy(&output.stderr)
-        );
         Ok(postgres)
     }
 
@@ -56,12 +68,7 @@ impl Postgres {
 
     /// Starts the server and waits until it accepts connections.
     pub async fn start(&mut self) -> Result<()> {
-        let path = self.dir.path().join("postgres.log");
-        let log = File::options().create(true).append(true).open(&path)?;
-        let mut command = self.command("postgres");
-        command.args("-D data -c listen_addresses=127.0.0.1 -c unix_socket_directories= -p".split(' '));
-        let server = command.arg(self.port.to_string()).stderr(log).spawn();
-        self.server = Some(server.context("starting postgres")?);
+        let path = self.spawn()?;
         let deadline = Instant::now() + START_TIMEOUT;
         while let Err(error) = self.connect().await {
             let has_exited = matches!(self.server.as_mut().map(Child::try_wait), Some(Ok(Some(_))));
@@ -71,6 +78,27 @@ impl Postgres {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         Ok(())
+    }
+
+    /// Starts the server and returns the path of its log.
+    fn spawn(&mut self) -> Result<PathBuf> {
+        let path = self.dir.path().join("postgres.log");
+        let log = File::options().create(true).append(true).open(&path)?;
+        let mut command = self.command("postgres");
+        command.args("-D data -c listen_addresses=127.0.0.1 -c unix_socket_directories= -p".split(' '));
+        let server = command.arg(self.port.to_string()).stderr(log).spawn();
+        self.server = Some(server.context("starting postgres")?);
+        Ok(path)
+    }
+
+    /// Returns the process id of the postmaster, if it has been started.
+    pub fn pid(&self) -> Option<u32> {
+        self.server.as_ref().map(Child::id)
+    }
+
+    /// Returns the server's TCP port.
+    pub fn port(&self) -> u16 {
+        self.port
     }
 
     /// Aborts all server processes without flushing anything, so that the next start performs crash recovery.
@@ -93,8 +121,24 @@ impl Postgres {
         Ok(Database::parse(&self.url("postgres"))?.connect().await?)
     }
 
+    /// Returns the path of one of PostgreSQL's programs, such as `psql`.
+    pub fn program(&self, name: &str) -> PathBuf {
+        self.programs.join(name)
+    }
+
+    fn run(&self, program: &str, arguments: &str) -> Result<()> {
+        let output = self.command(program).args(arguments.split(' ')).output();
+        let output = output.with_context(|| format!("starting {program}"))?;
+        ensure!(
+            output.status.success(),
+            "{program}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+        Ok(())
+    }
+
     fn command(&self, program: &str) -> Command {
-        let mut command = Command::new(self.programs.join(program));
+        let mut command = Command::new(self.program(program));
         command.current_dir(self.dir.path()).stdin(Stdio::null());
         if geteuid().is_root() {
             command.uid(NOBODY).gid(NOBODY);

@@ -1,5 +1,6 @@
 //! Batches of claimed rows, and the conversion of a row to a job.
 
+use std::collections::HashMap;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -12,6 +13,8 @@ use uuid::Uuid;
 
 /// The error reason of a row that was unconfirmed for longer than the cluster remembers job ids.
 pub(crate) const OUTCOME_UNKNOWN: &str = "OUTCOME_UNKNOWN";
+/// The error reason of a row whose text cannot be converted to UTF-8.
+pub(crate) const ENCODING_INVALID: &str = "ENCODING_INVALID";
 /// The error reason of a row whose `options` are not a job.
 const OPTIONS_INVALID: &str = "OPTIONS_INVALID";
 /// How long a claim permits sending. A relay that was frozen must not send rows whose ids the cluster may have forgotten.
@@ -33,8 +36,7 @@ impl Failure {
     pub(crate) fn new(reason: &str, message: impl Into<String>) -> Self {
         Self {
             reason: reason.to_owned(),
-            // PostgreSQL cannot store this character.
-            message: message.into().replace('\0', "\\0"),
+            message: message.into(),
         }
     }
 }
@@ -60,6 +62,9 @@ impl Outcome {
         matches!(self, Self::Confirmed | Self::Rejected(_))
     }
 }
+
+/// The text columns of claimed rows by `seq`, if they were read separately. They have the same positions as in `claim.sql`.
+pub(crate) type Texts = HashMap<i64, Result<Row, Failure>>;
 
 /// A claimed row.
 pub(crate) struct Entry {
@@ -92,37 +97,31 @@ pub(crate) struct Batch {
 
 impl Batch {
     /// Converts the result of `claim.sql`. Returns `None` if there are no rows.
-    pub(crate) fn decode(rows: &[Row], claimed_at: ClaimTime) -> Result<Option<Self>, tokio_postgres::Error> {
+    pub(crate) fn decode(
+        rows: &[Row],
+        texts: Option<&Texts>,
+        claimed_at: ClaimTime,
+    ) -> Result<Option<Self>, tokio_postgres::Error> {
         let Some(first) = rows.first() else { return Ok(None) };
-        // Consecutive rows often have the same options.
         let mut parsed = (None, Ok(v1::JobSpec::default()));
         let mut entries = Vec::with_capacity(rows.len());
         for row in rows {
-            let options: Option<&str> = row.try_get(8)?;
-            if options != parsed.0 {
-                parsed = (options, parse_options(options.unwrap_or("{}")));
-            }
-            let tenant: &str = row.try_get(2)?;
-            let job = match parsed.1.clone() {
+            let (seq, id, tenant): (i64, Uuid, String) = (row.try_get(0)?, row.try_get(6)?, row.try_get(7)?);
+            let job = match texts.map(|texts| texts.get(&seq)) {
+                // The row has been deleted since it was claimed.
+                Some(None) => continue,
                 _ if row.try_get(9)? => Err(Failure::new(
                     OUTCOME_UNKNOWN,
                     "the row was sent 24 hours ago or more without a confirmation, so sending it again could create a second job",
                 )),
-                Ok(job) if !job.tenant.is_empty() && job.tenant != tenant => Err(Failure::new(
-                    OPTIONS_INVALID,
-                    format!("options.tenant differs from the tenant column, which is {tenant:?}"),
-                )),
-                Ok(job) => Ok(with_columns(job, row)?),
-                Err(message) => Err(Failure::new(OPTIONS_INVALID, message)),
+                Some(Some(Err(failure))) => Err(failure.clone()),
+                Some(Some(Ok(text))) => to_job(text, id, &tenant, &mut parsed),
+                None => to_job(row, id, &tenant, &mut parsed),
             };
-            entries.push(Entry {
-                seq: row.try_get(1)?,
-                tenant: tenant.to_owned(),
-                job,
-            });
+            entries.push(Entry { seq, tenant, job });
         }
         Ok(Some(Self {
-            claim: first.try_get(0)?,
+            claim: first.try_get(8)?,
             claimed_at,
             entries,
         }))
@@ -134,16 +133,35 @@ impl Batch {
     }
 }
 
-fn with_columns(mut job: v1::JobSpec, row: &Row) -> Result<v1::JobSpec, tokio_postgres::Error> {
-    job.id = row.try_get::<_, Uuid>(3)?.to_string();
-    job.kind = row.try_get(4)?;
-    if let Some(queue) = row.try_get(5)? {
-        job.queue = queue;
+/// Converts a row's text columns. `parsed` caches the latest options, because consecutive rows often have the same.
+fn to_job<'a>(
+    row: &'a Row,
+    id: Uuid,
+    tenant: &str,
+    parsed: &mut (Option<&'a str>, Result<v1::JobSpec, String>),
+) -> Result<v1::JobSpec, Failure> {
+    let text = |column: usize| {
+        let value = row.try_get::<_, Option<&'a str>>(column);
+        value.map_err(|_| Failure::new(ENCODING_INVALID, "the row contains text that is not valid UTF-8"))
+    };
+    let (kind, queue, ordering_key, payload, options) = (text(1)?, text(2)?, text(3)?, text(4)?, text(5)?);
+    if options != parsed.0 {
+        *parsed = (options, parse_options(options.unwrap_or("{}")));
     }
-    if let Some(key) = row.try_get(6)? {
-        job.ordering_key = key;
+    let mut job = parsed.1.clone().map_err(|error| Failure::new(OPTIONS_INVALID, error))?;
+    if !job.tenant.is_empty() && job.tenant != tenant {
+        let message = format!("options.tenant differs from the tenant column, which is {tenant:?}");
+        return Err(Failure::new(OPTIONS_INVALID, message));
     }
-    if let Some(json) = row.try_get::<_, Option<&str>>(7)? {
+    job.id = id.to_string();
+    kind.unwrap_or_default().clone_into(&mut job.kind);
+    if let Some(queue) = queue {
+        queue.clone_into(&mut job.queue);
+    }
+    if let Some(key) = ordering_key {
+        key.clone_into(&mut job.ordering_key);
+    }
+    if let Some(json) = payload {
         job.payload = Some(v1::Payload {
             data: Bytes::copy_from_slice(json.as_bytes()),
             content_type: "application/json".to_owned(),

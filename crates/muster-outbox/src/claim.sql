@@ -1,5 +1,6 @@
 -- Selects the next batch and records it as a claim. It follows tenants.sql.
 -- $1: tenants to skip. $2: rows that are being sent. $3: maximum number of rows. $4: size at which the batch is full.
+-- $5: whether to return the text columns.
 , ready AS (
     SELECT tenant, random() AS turn FROM tenants WHERE tenant <> ALL ($1::text[]) ORDER BY turn LIMIT 256
 ), candidates AS (
@@ -16,8 +17,11 @@
 ), claim AS (
     INSERT INTO {claims} (seqs) SELECT array_agg(seq) FROM batch HAVING count(*) > 0 RETURNING claim
 )
-SELECT (SELECT claim FROM claim), seq, tenant, id, kind, queue, ordering_key, payload::text, options::text,
+SELECT seq, CASE WHEN $5::boolean THEN kind END, CASE WHEN $5 THEN queue END, CASE WHEN $5 THEN ordering_key END,
+    CASE WHEN $5 THEN payload::text END, CASE WHEN $5 THEN options::text END, id, tenant, (SELECT claim FROM claim),
     -- The margin covers the lifetime of the claim and differences between clocks.
     coalesce(sent_at < now() - interval '23 hours 55 minutes', false)
+        -- A row that was locked has its time in an older claim. The first condition permits an index scan.
+        OR seq = ANY (ARRAY(SELECT unnest(seqs) FROM {claims} WHERE claim > 0 AND sent_at < now() - interval '23 hours 55 minutes'))
 FROM batch
 ORDER BY turn, tenant, seq

@@ -117,9 +117,7 @@ impl Cluster {
         if let Some(file) = &self.options.ca {
             roots.extend(tls::certificates(file)?);
         }
-        let mut config = tls::config(roots, self.options.identity.as_ref())?;
-        config.alpn_protocols = vec![b"h2".to_vec()];
-        let config = Arc::new(config);
+        let config = Arc::new(tls::cluster_config(roots, self.options.identity.as_ref())?);
         let host = endpoint.uri().host().unwrap_or_default().trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned()).map_err(|error| error.to_string())?;
         let origin = address.parse().map_err(|_| "the address is invalid")?;

@@ -1,108 +1,128 @@
-//! Connections to PostgreSQL.
+//! Connections to PostgreSQL, and failover between its hosts.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rand::seq::SliceRandom;
 use tokio::sync::Notify;
-use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
-use tokio_postgres::{AsyncMessage, Client, Config};
+use tokio::time::{sleep, timeout};
+use tokio_postgres::config::{Host, LoadBalanceHosts, SslMode, TargetSessionAttrs};
+use tokio_postgres::{AsyncMessage, Client};
 use tokio_postgres_rustls::MakeRustlsConnect;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::{Error, tls};
+use crate::settings::Server;
+use crate::{Database, Error, tls};
 
-/// The time limit for connecting to one host, unless the URL specifies another.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The time limit for a statement, and for connecting to any of the hosts.
-const TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The settings for connecting to a database. This type deliberately does not implement `Debug`.
-pub struct Database {
-    config: Config,
-    root_certificate: Option<PathBuf>,
-    identity: Option<(PathBuf, PathBuf)>,
-}
+/// The time limit for a statement.
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
+/// The time limit for closing a connection in an orderly way.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The interval between checks that the connected server is still the primary.
+const FAILOVER_CHECK: Duration = Duration::from_secs(5);
 
 /// A connection, which is closed when it is dropped.
 pub struct Connection {
     /// The underlying client.
     pub client: Client,
+    pub(crate) server: Server,
     /// Signalled when a notification arrives or the connection closes.
     pub(crate) wake: Arc<Notify>,
-    _driver: AbortOnDropHandle<()>,
+    driver: AbortOnDropHandle<()>,
+}
+
+impl Connection {
+    /// Closes the connection in an orderly way, so that the server does not log an error.
+    pub(crate) async fn close(self) {
+        drop(self.client);
+        let _ = timeout(CLOSE_TIMEOUT, self.driver).await;
+    }
 }
 
 impl Database {
-    /// Parses a `postgres://` URL. If it contains no password, `PGPASSWORD` is used.
-    pub fn parse(url: &str) -> Result<Self, Error> {
-        // Neither the URL nor the parser's error is shown, because they can contain parts of the password.
-        let invalid = || {
-            Error::Invalid(
-                "the database URL is invalid or has an unsupported parameter; expected \
-                 postgres://USER:PASSWORD@HOST:PORT/DATABASE, with special characters percent-encoded"
-                    .to_owned(),
-            )
-        };
-        let (base, query) = url.split_once('?').unwrap_or((url, ""));
-        let has_scheme = base.starts_with("postgres://") || base.starts_with("postgresql://");
-        if !has_scheme || base.matches('@').count() > 1 || query.contains('@') {
-            return Err(invalid());
-        }
-        // tokio-postgres does not know libpq's certificate parameters or its verifying modes.
-        let (mut mode, mut root_certificate, mut certificate, mut key) = (None, None, None, None);
-        let mut other = Vec::new();
-        for parameter in query.split('&') {
-            let Some((name, value)) = url::form_urlencoded::parse(parameter.as_bytes()).next() else {
-                continue;
-            };
-            match &*name {
-                "sslmode" => mode = Some(ssl_mode(&value)?),
-                "sslrootcert" => root_certificate = (value != "system").then(|| PathBuf::from(&*value)),
-                "sslcert" => certificate = Some(PathBuf::from(&*value)),
-                "sslkey" => key = Some(PathBuf::from(&*value)),
-                _ => other.push(parameter),
-            }
-        }
-        if certificate.is_some() != key.is_some() {
-            return Err(Error::Invalid("sslcert and sslkey must be set together".to_owned()));
-        }
-        let mut config: Config = format!("{base}?{}", other.join("&")).parse().map_err(|_| invalid())?;
-        if config.get_hosts().is_empty() {
-            return Err(Error::Invalid(
-                "the database URL has no host; for a Unix socket, add ?host=/var/run/postgresql".to_owned(),
-            ));
-        }
-        let is_local = config.get_hosts().iter().all(is_local) && config.get_hostaddrs().is_empty();
-        let needs_tls = !is_local || root_certificate.is_some() || certificate.is_some();
-        config.ssl_mode(mode.unwrap_or(if needs_tls { SslMode::Require } else { SslMode::Disable }));
-        config.target_session_attrs(TargetSessionAttrs::ReadWrite);
-        if config.get_connect_timeout().is_none() {
-            config.connect_timeout(CONNECT_TIMEOUT);
-        }
-        if config.get_application_name().is_none() {
-            config.application_name("muster-outbox");
-        }
-        if let (None, Ok(password)) = (config.get_password(), std::env::var("PGPASSWORD")) {
-            config.password(password);
-        }
-        Ok(Self {
-            config,
-            root_certificate,
-            identity: certificate.zip(key),
-        })
+    /// Connects to the first host that allows writes. As in libpq, each address has its own time limit.
+    pub async fn connect(&self) -> Result<Connection, Error> {
+        self.connect_except(None).await
     }
 
-    /// Opens a connection. Certificate files are read each time, so renewals need no restart.
-    pub async fn connect(&self) -> Result<Connection, Error> {
-        let roots = match &self.root_certificate {
-            _ if self.config.get_ssl_mode() == SslMode::Disable => Ok(Vec::new()),
-            Some(file) => tls::certificates(file),
-            None => muster_tls::web_roots(None),
+    /// Completes when `current` no longer accepts writable connections and another host does. An open session cannot detect this: it
+    /// cannot distinguish a frozen server from a slow statement, and it can outlive a failover.
+    pub(crate) async fn failed_over(&self, current: &Server) -> Error {
+        if self.servers.len() == 1 {
+            return std::future::pending().await;
+        }
+        loop {
+            sleep(FAILOVER_CHECK).await;
+            match self.connect_to(current, TargetSessionAttrs::ReadWrite).await {
+                Ok(probe) => probe.close().await,
+                Err(error) if error.is_connection_limit() => {}
+                Err(error) => {
+                    if let Ok(Connection { server, .. }) = self.connect_except(Some(current)).await {
+                        return Error::Unavailable(format!("{current}: {error}; {server} now accepts writes"));
+                    }
+                }
+            }
+        }
+    }
+
+    async fn connect_except(&self, excluded: Option<&Server>) -> Result<Connection, Error> {
+        let mut servers = self.servers.clone();
+        if self.config.get_load_balance_hosts() == LoadBalanceHosts::Random {
+            servers.shuffle(&mut rand::rng());
+        }
+        let mut failures = Vec::new();
+        for server in servers {
+            let addresses = self.resolve(&server).await.unwrap_or_else(|error| {
+                failures.push((server, error));
+                Vec::new()
+            });
+            for address in addresses.into_iter().filter(|address| Some(address) != excluded) {
+                match self.connect_to(&address, TargetSessionAttrs::ReadWrite).await {
+                    Ok(connection) => return Ok(connection),
+                    Err(error) => failures.push((address, error)),
+                }
+            }
+        }
+        let describe = |(server, error): &(Server, Error)| format!("{server}: {error}");
+        let message = failures.iter().map(describe).collect::<Vec<_>>().join("; ");
+        if failures.iter().any(|(_, error)| error.is_misconfiguration()) {
+            return Err(Error::Rejected(message));
+        }
+        Err(Error::Unavailable(message))
+    }
+
+    /// Returns a copy of the server for each of its addresses.
+    async fn resolve(&self, server: &Server) -> Result<Vec<Server>, Error> {
+        let (Host::Tcp(name), None) = (&server.host, server.ip) else {
+            return Ok(vec![server.clone()]);
         };
-        let tls = roots.and_then(|roots| tls::config(roots, self.identity.as_ref()));
-        let tls = MakeRustlsConnect::new(tls.map_err(Error::Invalid)?);
-        let (client, mut connection) = with_timeout(self.config.connect(tls)).await?;
+        let lookup = tokio::net::lookup_host((name.as_str(), server.port));
+        let found = timeout(self.connect_timeout, lookup).await;
+        let found = found.unwrap_or_else(|elapsed| Err(elapsed.into()));
+        let found = found.map_err(|error| Error::Unavailable(format!("cannot resolve the host name: {error}")))?;
+        let resolved = found.map(|address| Server {
+            ip: Some(address.ip()),
+            ..server.clone()
+        });
+        Ok(resolved.collect())
+    }
+
+    /// Connects to one address. Certificate files are read each time, so renewals need no restart.
+    pub(crate) async fn connect_to(&self, server: &Server, required: TargetSessionAttrs) -> Result<Connection, Error> {
+        let mut config = self.config.clone();
+        config.port(server.port).target_session_attrs(required);
+        match &server.host {
+            Host::Tcp(name) => config.host(name),
+            Host::Unix(directory) => config.host_path(directory),
+        };
+        match server.ip {
+            Some(ip) => config.hostaddr(ip),
+            // PostgreSQL does not offer TLS on a Unix socket.
+            None => config.ssl_mode(SslMode::Disable),
+        };
+        let tls = MakeRustlsConnect::new(tls::database_config(self).map_err(Error::Invalid)?);
+        let connected = timeout(self.connect_timeout, config.connect(tls)).await;
+        let (client, mut connection) = connected.map_err(|_| Error::Timeout(self.connect_timeout))??;
         let wake = Arc::new(Notify::new());
         let waker = Arc::clone(&wake);
         let driver = tokio::spawn(async move {
@@ -120,70 +140,15 @@ impl Database {
         });
         Ok(Connection {
             client,
+            server: server.clone(),
             wake,
-            _driver: AbortOnDropHandle::new(driver),
+            driver: AbortOnDropHandle::new(driver),
         })
     }
 }
 
 /// Limits the duration of a database call.
 pub(crate) async fn with_timeout<T>(call: impl Future<Output = Result<T, tokio_postgres::Error>>) -> Result<T, Error> {
-    let result = tokio::time::timeout(TIMEOUT, call).await;
-    Ok(result.map_err(|_| Error::Timeout(TIMEOUT))??)
-}
-
-/// Every mode except `disable` requires TLS, and verifies the server's certificate and host name.
-fn ssl_mode(text: &str) -> Result<SslMode, Error> {
-    match text {
-        "disable" => Ok(SslMode::Disable),
-        "prefer" | "require" | "verify-ca" | "verify-full" => Ok(SslMode::Require),
-        _ => Err(Error::Invalid(format!(
-            "sslmode must be disable, prefer, require, verify-ca or verify-full, got {text:?}"
-        ))),
-    }
-}
-
-fn is_local(host: &Host) -> bool {
-    match host {
-        Host::Tcp(name) => name == "localhost" || name.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback()),
-        Host::Unix(_) => true,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn tls_is_the_default_except_on_this_machine() {
-        for (url, mode) in [
-            ("postgres://app@db.example/shop", SslMode::Require),
-            ("postgres://app@localhost,db.example/shop", SslMode::Require),
-            ("postgres://app@db.example/shop?sslmode=disable", SslMode::Disable),
-            ("postgres://app@db.example/shop?sslmode=prefer", SslMode::Require),
-            ("postgresql://app@127.0.0.1:5433/shop", SslMode::Disable),
-            ("postgres:///shop?host=/run/postgresql", SslMode::Disable),
-            ("postgres://localhost?sslrootcert=ca.pem", SslMode::Require),
-            ("postgres://[::1]?sslmode=verify-full&user=app", SslMode::Require),
-        ] {
-            assert_eq!(Database::parse(url).unwrap().config.get_ssl_mode(), mode, "{url}");
-        }
-    }
-
-    #[test]
-    fn errors_do_not_contain_the_password() {
-        for url in [
-            "postgres://app:hunter2@db:port/shop",
-            "postgres://app:a@hunter2@db/shop",
-            "postgres://app:1?hunter2=@db/shop",
-            "postgres://app:hunter2@db/shop?sslmode=maybe",
-            "postgres://app:hunter2@db/shop?sslcert=a.pem",
-            "postgres://app:hunter2@/shop",
-            "mysql://app:hunter2@db/shop",
-            "host=db password=hunter2",
-        ] {
-            let error = Database::parse(url).err().expect(url);
-            assert!(!format!("{error} {error:?}").contains("hunter2"), "{error}");
-        }
-    }
+    let result = timeout(STATEMENT_TIMEOUT, call).await;
+    Ok(result.map_err(|_| Error::Timeout(STATEMENT_TIMEOUT))??)
 }

@@ -1,7 +1,9 @@
 //! The crate's error type.
 
+use std::error::Error as _;
 use std::time::Duration;
 
+use rustls::CertificateError;
 use tokio_postgres::error::SqlState;
 
 /// An error of the relay or of an outbox command. Its text never contains a password.
@@ -10,6 +12,12 @@ pub enum Error {
     /// A setting is invalid.
     #[error("{0}")]
     Invalid(String),
+    /// A server cannot be used with these settings.
+    #[error("{0}")]
+    Rejected(String),
+    /// No server is available at the moment.
+    #[error("{0}")]
+    Unavailable(String),
     /// PostgreSQL rejected a statement, or the connection failed.
     #[error("{}", describe(.0))]
     Database(#[from] tokio_postgres::Error),
@@ -19,29 +27,71 @@ pub enum Error {
 }
 
 impl Error {
-    /// Returns true if the cause is a wrong setting, password, privilege or schema, and not an outage.
+    /// Returns true if the cause is a wrong setting, password, certificate, privilege or schema, and not an outage.
     pub fn is_misconfiguration(&self) -> bool {
         match self {
-            Self::Invalid(_) => true,
-            // Invalid authorization, unknown database, unknown schema, and access rule violation.
-            Self::Database(error) => error
-                .code()
-                .is_some_and(|state| matches!(state.code().get(..2), Some("28" | "3D" | "3F" | "42"))),
-            Self::Timeout(_) => false,
+            Self::Invalid(_) | Self::Rejected(_) => true,
+            Self::Database(error) => match error.code() {
+                // Unsupported feature, invalid authorization, unknown database, unknown schema, and access rule violation.
+                Some(state) => matches!(state.code().get(..2), Some("0A" | "28" | "3D" | "3F" | "42")),
+                None => remedy(error).is_some(),
+            },
+            Self::Unavailable(_) | Self::Timeout(_) => false,
         }
+    }
+
+    /// Returns true if the server, the database or the role has reached its connection limit.
+    pub(crate) fn is_connection_limit(&self) -> bool {
+        self.has_state(&SqlState::TOO_MANY_CONNECTIONS)
+    }
+
+    /// Returns true if a statement timed out while it waited for a lock.
+    pub(crate) fn is_lock_timeout(&self) -> bool {
+        self.has_state(&SqlState::LOCK_NOT_AVAILABLE)
+    }
+
+    /// Returns true if PostgreSQL could not convert text to UTF-8.
+    pub(crate) fn is_conversion_failure(&self) -> bool {
+        self.has_state(&SqlState::UNTRANSLATABLE_CHARACTER) || self.has_state(&SqlState::CHARACTER_NOT_IN_REPERTOIRE)
+    }
+
+    fn has_state(&self, state: &SqlState) -> bool {
+        matches!(self, Self::Database(error) if error.code() == Some(state))
     }
 }
 
 fn describe(error: &tokio_postgres::Error) -> String {
-    match error.as_db_error() {
-        Some(reported) if *reported.code() == SqlState::UNDEFINED_TABLE => format!(
-            "PostgreSQL: {}; create it with the output of `muster outbox schema`",
-            reported.message()
-        ),
-        Some(reported) => format!("PostgreSQL: {}", reported.message()),
-        None => match std::error::Error::source(error) {
-            Some(cause) => format!("PostgreSQL: {error}: {cause}"),
-            None => format!("PostgreSQL: {error}"),
+    let problem = match (error.as_db_error(), error.source()) {
+        (Some(reported), _) => reported.message().to_owned(),
+        (None, Some(cause)) => format!("{error}: {cause}"),
+        (None, None) => error.to_string(),
+    };
+    match remedy(error) {
+        Some(remedy) => format!("PostgreSQL: {problem}; {remedy}"),
+        None => format!("PostgreSQL: {problem}"),
+    }
+}
+
+/// Returns the remedy for an error that a wrong setting causes.
+fn remedy(error: &tokio_postgres::Error) -> Option<&'static str> {
+    if error.code() == Some(&SqlState::UNDEFINED_TABLE) {
+        return Some("create it with the output of `muster outbox schema`");
+    }
+    let cause = error.source()?;
+    let wrapped = cause.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);
+    match wrapped.and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
+        Some(rustls::Error::InvalidCertificate(problem)) => Some(match problem {
+            CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
+                "connect to a host that the certificate names, or use sslmode=verify-ca with --libpq-sslmode"
+            }
+            CertificateError::Expired | CertificateError::ExpiredContext { .. } => "renew the server's certificate",
+            _ => "set sslrootcert to a file that contains the server's certificate or that of its issuer",
+        }),
+        // tokio-postgres identifies these errors only by their text.
+        _ => match cause.to_string().as_str() {
+            "server does not support TLS" => Some("enable TLS on the server, or set sslmode=disable"),
+            "password missing" => Some("set PGPASSWORD, or add the password to the URL"),
+            _ => None,
         },
     }
 }

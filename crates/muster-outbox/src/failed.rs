@@ -2,9 +2,10 @@
 
 use std::time::SystemTime;
 
+use tokio_postgres::types::{ToSql, Type};
 use uuid::Uuid;
 
-use crate::batch::OUTCOME_UNKNOWN;
+use crate::batch::{ENCODING_INVALID, OUTCOME_UNKNOWN};
 use crate::database::with_timeout;
 use crate::{Connection, Error, Table};
 
@@ -20,6 +21,17 @@ pub struct Selection {
     pub tenant: Option<String>,
     /// The error reason of the rows.
     pub reason: Option<String>,
+}
+
+impl Selection {
+    /// Returns the parameters of `SELECTED`. With explicit types, no prepared statement is needed, so any pooler can be used.
+    fn parameters(&self) -> [(&(dyn ToSql + Sync), Type); 3] {
+        [
+            (&self.ids, Type::UUID_ARRAY),
+            (&self.tenant, Type::TEXT),
+            (&self.reason, Type::TEXT),
+        ]
+    }
 }
 
 /// A row that was set aside.
@@ -43,10 +55,12 @@ impl Connection {
     /// Returns up to `limit` of the selected rows, oldest first.
     pub async fn list(&self, table: &Table, rows: &Selection, limit: u32) -> Result<Vec<FailedRow>, Error> {
         let sql = table.sql(&format!(
-            "SELECT id, tenant, kind, created_at, error_reason, coalesce(error, '') FROM {{table}}
+            "SELECT id, tenant,
+                CASE error_reason WHEN '{ENCODING_INVALID}' THEN encode(convert_to(kind, 'SQL_ASCII'), 'escape') ELSE kind END,
+                created_at, error_reason, coalesce(error, '') FROM {{table}}
             WHERE {SELECTED} ORDER BY seq LIMIT {limit}"
         ));
-        let found = with_timeout(self.client.query(&sql, &[&rows.ids, &rows.tenant, &rows.reason])).await?;
+        let found = with_timeout(self.client.query_typed(&sql, &rows.parameters())).await?;
         let convert = |row: tokio_postgres::Row| {
             Ok(FailedRow {
                 id: row.try_get(0)?,
@@ -78,6 +92,6 @@ impl Connection {
     }
 
     async fn change(&self, sql: &str, rows: &Selection) -> Result<u64, Error> {
-        with_timeout(self.client.execute(sql, &[&rows.ids, &rows.tenant, &rows.reason])).await
+        with_timeout(self.client.execute_typed(sql, &rows.parameters())).await
     }
 }

@@ -6,7 +6,8 @@
 //!   harmless while the cluster remembers the id. A batch is durably recorded as a *claim* before it is sent, which tells a later relay
 //!   how long each row has been unconfirmed.
 //! - **No missed rows.** The relay has no cursor. Each batch starts at the oldest rows that remain.
-//! - **One active relay.** The relay holds an advisory lock on its only connection, so it cannot change the table after losing the lock.
+//! - **One active relay.** The relay holds an advisory lock on the connection that changes the table, so it cannot do so after losing
+//!   the lock.
 //! - **Order.** A row is sent only if every earlier row with the same key is confirmed, set aside, or part of the same atomic call. A
 //!   delayed call from a deposed relay therefore cannot reorder jobs either.
 
@@ -17,16 +18,20 @@ mod error;
 mod failed;
 mod metrics;
 mod pauses;
+mod pooler;
 mod relay;
 mod send;
 mod session;
+mod settings;
 mod table;
 mod tls;
+mod verifier;
 
 pub use cluster::ClusterOptions;
-pub use database::{Connection, Database};
+pub use database::Connection;
 pub use error::Error;
 pub use failed::{FailedRow, Selection};
 pub use metrics::serve_metrics;
 pub use relay::run_relay;
+pub use settings::{Database, SslModes};
 pub use table::Table;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::batch::Outcome;
+use crate::batch::{Failure, Outcome};
 use crate::metrics;
 
 const PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -46,6 +46,14 @@ impl Pauses {
             reason: failure.reason.clone(),
         };
         self.0.insert(tenant.to_owned(), pause);
+    }
+
+    /// Pauses tenants whose outcomes could not be recorded, so that their locked rows are not sent in a tight loop.
+    pub(crate) fn record_locked(&mut self, tenants: &[String]) {
+        for tenant in tenants {
+            let failure = Failure::new("ROW_LOCKED", "an open transaction has locked a row of the outbox");
+            self.record(tenant, &[Outcome::Deferred(failure)]);
+        }
     }
 
     /// Returns the tenants that are paused at `now`.

@@ -26,9 +26,11 @@ const PREFETCH_ROWS: usize = 500;
 const REMINDER: Duration = Duration::from_mins(1);
 
 /// Relays rows until `shutdown` completes. It survives outages, and fails only if the database settings are wrong at startup.
+/// With a `retention`, confirmed rows are stored in a second table for that long.
 pub async fn run_relay(
     database: Database,
     table: Table,
+    retention: Option<Duration>,
     cluster: ClusterOptions,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), Error> {
@@ -46,7 +48,7 @@ pub async fn run_relay(
         sleep(SHUTDOWN_GRACE).await;
     };
     tokio::select! {
-        result = relay.run(&database, &table) => result,
+        result = relay.run(&database, &table, retention) => result,
         () = grace => Ok(()),
     }
 }
@@ -61,15 +63,16 @@ struct Relay {
 }
 
 impl Relay {
-    async fn run(&mut self, database: &Database, table: &Table) -> Result<(), Error> {
+    async fn run(&mut self, database: &Database, table: &Table, retention: Option<Duration>) -> Result<(), Error> {
         while !self.stop.is_cancelled() {
             metrics::set_disconnected();
             let result = async {
-                let session = Session::open(database, table).await?;
+                let session = Session::open(database, table, retention).await?;
                 // If the session fails, the lock is lost and the calls in flight are cancelled.
                 tokio::select! {
                     result = self.serve(&session) => result,
                     Err(error) = session.keep_alive() => Err(error),
+                    error = database.failed_over(session.server()) => Err(error),
                 }
             };
             match result.await {
@@ -77,7 +80,12 @@ impl Relay {
                 Err(error) if !self.has_started && error.is_misconfiguration() => return Err(error),
                 Err(error) => {
                     metrics::set_disconnected();
-                    self.warn("the database is unavailable; retrying", error.to_string());
+                    let message = if error.is_misconfiguration() {
+                        "the database settings no longer work; retrying"
+                    } else {
+                        "the database is unavailable; retrying"
+                    };
+                    self.warn(message, error.to_string());
                     sleep(RETRY).await;
                 }
             }
@@ -141,7 +149,7 @@ impl Relay {
             skipped.extend(held.iter().cloned());
             let database = async {
                 if let Some((batch, outcomes)) = previous.take() {
-                    session.settle(&batch, &outcomes).await?;
+                    self.pauses.record_locked(&session.settle(&batch, &outcomes).await?);
                 }
                 if batch.entries.len() < PREFETCH_ROWS {
                     return Ok(None);
@@ -164,11 +172,13 @@ impl Relay {
                 Some(next) if !self.stop.is_cancelled() && !node.has_failed() => {
                     previous = Some((std::mem::replace(&mut batch, next), outcomes));
                 }
-                Some(unsent) => {
-                    session.settle(&batch, &outcomes).await?;
-                    return session.settle(&unsent, &[]).await;
+                unsent => {
+                    self.pauses.record_locked(&session.settle(&batch, &outcomes).await?);
+                    if let Some(unsent) = unsent {
+                        session.settle(&unsent, &[]).await?;
+                    }
+                    return Ok(());
                 }
-                None => return session.settle(&batch, &outcomes).await,
             }
         }
     }

@@ -38,6 +38,22 @@ CREATE TABLE IF NOT EXISTS {claims} (
     sent_at timestamptz NOT NULL DEFAULT now()
 ) WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_cost_delay = 0);
 
+-- The rows that `muster outbox relay --retain` has relayed.
+CREATE TABLE IF NOT EXISTS {relayed} (
+    kind         text NOT NULL,
+    payload      json,
+    queue        text,
+    ordering_key text,
+    options      jsonb,
+    tenant       text COLLATE "C" NOT NULL,
+    id           uuid NOT NULL,
+    seq          bigint NOT NULL,
+    -- The first time that the row was sent, and the time that the cluster confirmed it.
+    sent_at      timestamptz,
+    relayed_at   timestamptz NOT NULL DEFAULT now(),
+    PRIMARY KEY (relayed_at, seq)
+);
+
 -- Wakes the relay when a transaction commits.
 CREATE OR REPLACE FUNCTION {notify}() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
@@ -46,5 +62,11 @@ BEGIN
 END
 $$;
 
-CREATE OR REPLACE TRIGGER notify_relay AFTER INSERT ON {table}
-    FOR EACH STATEMENT EXECUTE FUNCTION {notify}();
+-- Replacing an existing trigger would enable it again.
+DO $$
+BEGIN
+    IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = '{table}'::regclass AND tgname = 'notify_relay') THEN
+        CREATE TRIGGER notify_relay AFTER INSERT ON {table} FOR EACH STATEMENT EXECUTE FUNCTION {notify}();
+    END IF;
+END
+$$;

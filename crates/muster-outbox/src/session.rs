@@ -1,17 +1,22 @@
 //! The relay's database session and the statements that it runs.
 
+use std::collections::HashSet;
 use std::convert::Infallible;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use tokio_postgres::Statement;
 use tokio_postgres::types::ToSql;
+use tokio_postgres::{Row, Statement};
 
-use crate::batch::{Batch, ClaimTime, Outcome};
+use crate::batch::{Batch, ClaimTime, ENCODING_INVALID, Failure, Outcome, Texts};
 use crate::database::{Connection, with_timeout};
-use crate::{Database, Error, Table, metrics};
+use crate::settings::Server;
+use crate::{Database, Error, Table, metrics, pooler};
 
 const BATCH_ROWS_MAX: i64 = 5_000;
 const BATCH_BYTES_MAX: i64 = 8 << 20;
+/// The number of retained rows that one statement deletes.
+const PURGE_ROWS_MAX: i64 = 10_000;
 /// The interval at which the session reports metrics and proves to PostgreSQL that the relay is alive.
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
@@ -26,27 +31,31 @@ const SETTINGS: &str = "
 /// The first key is `must` in ASCII.
 const LOCK: &str = "SELECT pg_try_advisory_lock(1836413812, '{table}'::regclass::oid::integer)";
 
-/// Marks the rows that an earlier session may have sent.
-const RECOVER: &str = "
-    WITH abandoned AS (DELETE FROM {claims} RETURNING seqs, sent_at)
-    UPDATE {table} AS outbox SET sent_at = least(outbox.sent_at, sent.at)
-    FROM (SELECT seq, min(sent_at) AS at FROM abandoned, unnest(seqs) AS seq GROUP BY seq) sent
-    WHERE outbox.seq = sent.seq;
-    LISTEN \"{name}\"";
-
 const CLAIM: &str = concat!(include_str!("tenants.sql"), include_str!("claim.sql"));
 
-const SETTLE: &str = "
-    WITH claim AS (DELETE FROM {claims} WHERE claim = $1 RETURNING sent_at),
-    confirmed AS (DELETE FROM {table} WHERE seq = ANY ($2)),
-    unknown AS (UPDATE {table} SET sent_at = (SELECT sent_at FROM claim) WHERE seq = ANY ($3) AND sent_at IS NULL)
-    UPDATE {table} AS outbox SET error_reason = rejected.reason, error = rejected.message
-    FROM unnest($4::bigint[], $5::text[], $6::text[]) AS rejected (seq, reason, message)
-    WHERE outbox.seq = ANY ($4) AND outbox.seq = rejected.seq";
+const READ_TEXT: &str =
+    "SELECT seq, kind, queue, ordering_key, payload::text, options::text FROM {table} WHERE seq = ANY ($1)";
 
+/// Follows `settle.sql` if confirmed rows are retained.
+const RETAIN: &str = ", retained AS (
+    INSERT INTO {relayed} (kind, payload, queue, ordering_key, options, tenant, id, seq, sent_at)
+    SELECT kind, payload, queue, ordering_key, options, tenant, id, seq, least(sent_at, (SELECT sent_at FROM claim))
+    FROM {table} WHERE seq = ANY ($2) AND seq NOT IN (TABLE locked)
+)";
+
+/// Ends `settle.sql`. PostgreSQL runs this query before the modifications, so the timeout applies to their row locks.
+const SETTLED: &str = "SELECT ARRAY(TABLE locked), set_config('lock_timeout', '100ms', true)";
+
+const PURGE: &str = "
+    DELETE FROM {relayed} WHERE relayed_at < now() - make_interval(secs => $1) AND (relayed_at, seq) IN (
+        SELECT relayed_at, seq FROM {relayed} WHERE relayed_at < now() - make_interval(secs => $1)
+        ORDER BY relayed_at LIMIT $2 FOR UPDATE SKIP LOCKED
+    )";
+
+/// PostgreSQL cannot subtract an infinite timestamp, which a row may contain.
 const MEASURE: &str = concat!(
     include_str!("tenants.sql"),
-    "SELECT greatest(extract(epoch FROM clock_timestamp() - min(created_at)), 0)::float8,
+    "SELECT greatest(extract(epoch FROM clock_timestamp()) - extract(epoch FROM min(created_at)), 0)::float8,
         (SELECT count(*) FROM {table} WHERE error_reason IS NOT NULL)
     FROM tenants"
 );
@@ -55,29 +64,53 @@ const MEASURE: &str = concat!(
 pub(crate) struct Session {
     connection: Connection,
     table: Table,
+    is_utf8: bool,
     claim: Statement,
     settle: Statement,
     measure: Statement,
+    retention: Option<Duration>,
+    /// True if claims may exist that belong to no batch in flight.
+    needs_recovery: AtomicBool,
+}
+
+/// The parameters of `settle.sql`.
+#[derive(Default)]
+struct Settlement {
+    claim: i64,
+    confirmed: Vec<i64>,
+    unknown: Vec<i64>,
+    rejected: Vec<i64>,
+    reasons: Vec<String>,
+    messages: Vec<String>,
 }
 
 impl Session {
-    pub(crate) async fn open(database: &Database, table: &Table) -> Result<Self, Error> {
+    pub(crate) async fn open(database: &Database, table: &Table, retention: Option<Duration>) -> Result<Self, Error> {
         let connection = database.connect().await?;
+        pooler::require_own_session(database, &connection).await?;
         let client = &connection.client;
         with_timeout(client.batch_execute(SETTINGS)).await?;
-        // Such a database stores invalid UTF-8, and one such row would fail the query for all rows.
         let encoding = with_timeout(client.query_one("SHOW server_encoding", &[])).await?;
-        if encoding.try_get::<_, &str>(0)? == "SQL_ASCII" {
-            let message = "the database's encoding is SQL_ASCII; the outbox needs another encoding, such as UTF8";
-            return Err(Error::Invalid(message.to_owned()));
-        }
-        Ok(Self {
+        let retain = if retention.is_some() { RETAIN } else { "" };
+        let settle = [include_str!("settle.sql"), retain, SETTLED].concat();
+        let session = Self {
+            is_utf8: encoding.try_get::<_, &str>(0)? == "UTF8",
             claim: with_timeout(client.prepare(&table.sql(CLAIM))).await?,
-            settle: with_timeout(client.prepare(&table.sql(SETTLE))).await?,
+            settle: with_timeout(client.prepare(&table.sql(&settle))).await?,
             measure: with_timeout(client.prepare(&table.sql(MEASURE))).await?,
             table: table.clone(),
+            retention,
+            needs_recovery: AtomicBool::new(false),
             connection,
-        })
+        };
+        // These statements change nothing, but reveal a missing privilege before any row is sent.
+        session.record(&Settlement::default(), false).await?;
+        session.purge(0).await?;
+        Ok(session)
+    }
+
+    pub(crate) fn server(&self) -> &Server {
+        &self.connection.server
     }
 
     /// Tries to become the active relay, which this session then remains until it closes.
@@ -86,18 +119,36 @@ impl Session {
         let row = with_timeout(client.query_one(&self.table.sql(LOCK), &[])).await?;
         let is_locked = row.try_get(0)?;
         if is_locked {
-            with_timeout(client.batch_execute(&self.table.sql(RECOVER))).await?;
+            self.recover().await?;
+            with_timeout(client.batch_execute(&self.table.sql("LISTEN \"{name}\""))).await?;
         }
         Ok(is_locked)
     }
 
-    /// Keeps the session alive and updates the metrics until the session fails.
+    /// Marks the rows that earlier batches may have sent. No batch may be in flight.
+    async fn recover(&self) -> Result<(), Error> {
+        let sql = self.table.sql(include_str!("recover.sql"));
+        let remaining = with_timeout(self.connection.client.execute(&sql, &[])).await?;
+        self.needs_recovery.store(remaining > 0, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Keeps the session alive, updates the metrics and deletes expired retained rows until the session fails.
     pub(crate) async fn keep_alive(&self) -> Result<Infallible, Error> {
         loop {
             let row = with_timeout(self.connection.client.query_one(&self.measure, &[])).await?;
             metrics::set_table(row.try_get(0)?, row.try_get::<_, i64>(1)? as f64);
-            tokio::time::sleep(HEARTBEAT).await;
+            if self.purge(PURGE_ROWS_MAX).await? < PURGE_ROWS_MAX {
+                tokio::time::sleep(HEARTBEAT).await;
+            }
         }
+    }
+
+    /// Deletes up to `limit` retained rows that have expired, and returns their number.
+    async fn purge(&self, limit: i64) -> Result<i64, Error> {
+        let Some(retention) = self.retention else { return Ok(0) };
+        let (sql, seconds) = (self.table.sql(PURGE), retention.as_secs_f64());
+        Ok(with_timeout(self.connection.client.execute(&sql, &[&seconds, &limit])).await? as i64)
     }
 
     /// Waits until a transaction may have inserted rows.
@@ -111,37 +162,113 @@ impl Session {
         skipped_tenants: &[String],
         sending: Option<&Batch>,
     ) -> Result<Option<Batch>, Error> {
+        if sending.is_none() && self.needs_recovery.load(Ordering::Relaxed) {
+            self.recover().await?;
+        }
         let sending = sending.iter().flat_map(|batch| &batch.entries);
         let sending: Vec<i64> = sending.map(|entry| entry.seq).collect();
-        let parameters: [&(dyn ToSql + Sync); 4] = [&skipped_tenants, &sending, &BATCH_ROWS_MAX, &BATCH_BYTES_MAX];
         let claimed_at = ClaimTime::now();
-        let rows = with_timeout(self.connection.client.query(&self.claim, &parameters)).await?;
-        Ok(Batch::decode(&rows, claimed_at)?)
+        let (rows, texts) = match self.claim_rows(skipped_tenants, &sending, true).await {
+            Err(error) if error.is_conversion_failure() => {
+                let rows = self.claim_rows(skipped_tenants, &sending, false).await?;
+                let texts = self.read_texts(&rows).await?;
+                (rows, Some(texts))
+            }
+            result => (result?, None),
+        };
+        Ok(Batch::decode(&rows, texts.as_ref(), claimed_at)?)
     }
 
-    /// Records the outcomes of a batch and removes its claim. Rows without an outcome remain pending.
-    pub(crate) async fn settle(&self, batch: &Batch, outcomes: &[Outcome]) -> Result<(), Error> {
-        let (mut confirmed, mut unknown) = (Vec::new(), Vec::new());
-        let (mut rejected, mut reasons, mut messages) = (Vec::new(), Vec::new(), Vec::new());
+    async fn claim_rows(&self, skipped: &[String], sending: &[i64], with_text: bool) -> Result<Vec<Row>, Error> {
+        let parameters: [&(dyn ToSql + Sync); 5] = [&skipped, &sending, &BATCH_ROWS_MAX, &BATCH_BYTES_MAX, &with_text];
+        with_timeout(self.connection.client.query(&self.claim, &parameters)).await
+    }
+
+    /// Reads the text columns of claimed rows. A row that has no UTF-8 equivalent fails the whole query, so it is found by bisection.
+    async fn read_texts(&self, claimed: &[Row]) -> Result<Texts, Error> {
+        let client = &self.connection.client;
+        let statement = with_timeout(client.prepare(&self.table.sql(READ_TEXT))).await?;
+        let seqs: Vec<i64> = claimed.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?;
+        let (mut texts, mut parts) = (Texts::new(), vec![seqs.as_slice()]);
+        while let Some(part) = parts.pop() {
+            match (with_timeout(client.query(&statement, &[&part])).await, part) {
+                (Ok(rows), _) => {
+                    for row in rows {
+                        texts.insert(row.try_get(0)?, Ok(row));
+                    }
+                }
+                (Err(error), _) if !error.is_conversion_failure() => return Err(error),
+                (Err(error), [seq]) => {
+                    texts.insert(*seq, Err(Failure::new(ENCODING_INVALID, error.to_string())));
+                }
+                (Err(_), _) => parts.extend(part.chunks(part.len().div_ceil(2))),
+            }
+        }
+        Ok(texts)
+    }
+
+    /// Records the outcomes of a batch and removes its claim. Rows without an outcome remain pending, as do rows that another
+    /// transaction has locked. Returns the tenants of the locked rows.
+    pub(crate) async fn settle(&self, batch: &Batch, outcomes: &[Outcome]) -> Result<Vec<String>, Error> {
+        let mut rows = Settlement {
+            claim: batch.claim,
+            ..Settlement::default()
+        };
         for (entry, outcome) in batch.entries.iter().zip(outcomes) {
             match outcome {
-                Outcome::Confirmed => confirmed.push(entry.seq),
-                Outcome::Unknown(_) => unknown.push(entry.seq),
+                Outcome::Confirmed => rows.confirmed.push(entry.seq),
+                Outcome::Unknown(_) => rows.unknown.push(entry.seq),
                 Outcome::Rejected(failure) => {
-                    rejected.push(entry.seq);
-                    reasons.push(&failure.reason);
-                    messages.push(&failure.message);
+                    rows.rejected.push(entry.seq);
+                    rows.reasons.push(self.storable(&failure.reason));
+                    rows.messages.push(self.storable(&failure.message));
                 }
                 Outcome::Deferred(_) | Outcome::Skipped => {}
             }
         }
-        let parameters: [&(dyn ToSql + Sync); 6] = [&batch.claim, &confirmed, &unknown, &rejected, &reasons, &messages];
-        with_timeout(self.connection.client.execute(&self.settle, &parameters)).await?;
-        metrics::count_relayed(confirmed.len());
-        if let (Some(reason), Some(error)) = (reasons.first(), messages.first()) {
-            let rows = rejected.len();
+        // Finding the locked rows requires locking all others, so it is done only after a conflict.
+        let locked = match self.record(&rows, false).await {
+            Err(error) if error.is_lock_timeout() => self.record(&rows, true).await?,
+            result => result?,
+        };
+        metrics::count_relayed(rows.confirmed.iter().filter(|seq| !locked.contains(*seq)).count());
+        if let Some(first) = rows.rejected.iter().position(|seq| !locked.contains(seq)) {
+            let (reason, error) = (&rows.reasons[first], &rows.messages[first]);
+            let rows = rows.rejected.iter().filter(|seq| !locked.contains(*seq)).count();
             tracing::warn!(rows, reason, error, "rows were set aside; see `muster outbox list`");
         }
-        Ok(())
+        self.needs_recovery.fetch_or(!locked.is_empty(), Ordering::Relaxed);
+        let tenants = batch.by_tenant();
+        let tenants = tenants.filter(|entries| entries.iter().any(|entry| locked.contains(&entry.seq)));
+        Ok(tenants.map(|entries| entries[0].tenant.clone()).collect())
+    }
+
+    /// Runs `settle.sql`, and returns the rows that it skipped because they are locked.
+    async fn record(&self, rows: &Settlement, skip_locked: bool) -> Result<HashSet<i64>, Error> {
+        let parameters: [&(dyn ToSql + Sync); 7] = [
+            &rows.claim,
+            &rows.confirmed,
+            &rows.unknown,
+            &rows.rejected,
+            &rows.reasons,
+            &rows.messages,
+            &skip_locked,
+        ];
+        let row = with_timeout(self.connection.client.query_one(&self.settle, &parameters)).await?;
+        Ok(row.try_get::<_, Vec<i64>>(0)?.into_iter().collect())
+    }
+
+    /// Escapes the characters that the database may be unable to store. Every server encoding includes ASCII, except for NUL.
+    fn storable(&self, text: &str) -> String {
+        let mut stored = String::with_capacity(text.len());
+        for character in text.chars() {
+            match character {
+                '\0' => stored.push_str("\\0"),
+                _ if self.is_utf8 || character.is_ascii() => stored.push(character),
+                '…' => stored.push_str("..."),
+                _ => stored.extend(character.escape_unicode()),
+            }
+        }
+        stored
     }
 }

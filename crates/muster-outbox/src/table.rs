@@ -62,6 +62,7 @@ impl Table {
         template
             .replace("{table}", &qualified(""))
             .replace("{claims}", &qualified("_claims"))
+            .replace("{relayed}", &qualified("_relayed"))
             .replace("{notify}", &qualified("_notify"))
             .replace("{name}", &self.name)
     }

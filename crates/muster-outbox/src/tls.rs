@@ -3,29 +3,79 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use rustls::client::WantsClientCert;
+use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ClientConfig, ConfigBuilder, InconsistentKeys, RootCertStore, WantsVerifier};
+use tokio_postgres::config::SslMode;
+
+use crate::Database;
+use crate::verifier::Verifier;
 
 /// Builds a configuration that trusts `roots` and presents the certificate and private key in the `identity` files.
-pub(crate) fn config(
+pub(crate) fn cluster_config(
     roots: Vec<CertificateDer<'static>>,
     identity: Option<&(PathBuf, PathBuf)>,
 ) -> Result<ClientConfig, String> {
+    finish(builder()?.with_root_certificates(store(roots)), identity, b"h2")
+}
+
+/// Builds the configuration that a database URL describes.
+pub(crate) fn database_config(database: &Database) -> Result<ClientConfig, String> {
+    let (roots, private_roots) = match &database.root_certificate {
+        _ if database.config.get_ssl_mode() == SslMode::Disable => (Vec::new(), Vec::new()),
+        Some(file) => certificates(file).map(|roots| (roots.clone(), roots))?,
+        None => (muster_tls::web_roots(None)?, Vec::new()),
+    };
+    let verifier = Arc::new(Verifier {
+        verification: database.verification,
+        roots: store(roots),
+        private_roots,
+        algorithms: default_provider().signature_verification_algorithms,
+    });
+    let builder = builder()?.dangerous().with_custom_certificate_verifier(verifier);
+    // With `sslnegotiation=direct`, PostgreSQL requires this protocol name.
+    finish(builder, database.identity.as_ref(), b"postgresql")
+}
+
+fn builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, String> {
+    ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        .with_safe_default_protocol_versions()
+        .map_err(|error| error.to_string())
+}
+
+fn store(roots: Vec<CertificateDer<'static>>) -> RootCertStore {
     let mut store = RootCertStore::empty();
     store.add_parsable_certificates(roots);
-    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())?
-        .with_root_certificates(store);
-    let Some((certificate, key)) = identity else {
-        return Ok(builder.with_no_client_auth());
+    store
+}
+
+fn finish(
+    builder: ConfigBuilder<ClientConfig, WantsClientCert>,
+    identity: Option<&(PathBuf, PathBuf)>,
+    protocol: &[u8],
+) -> Result<ClientConfig, String> {
+    let mut config = match identity {
+        Some((certificate, key)) => builder.with_client_cert_resolver(Arc::new(read_identity(certificate, key)?)),
+        None => builder.with_no_client_auth(),
     };
+    config.alpn_protocols = vec![protocol.to_vec()];
+    Ok(config)
+}
+
+/// Reads a client certificate and its key. Unlike rustls's own function, it accepts a version 1 certificate.
+fn read_identity(certificate: &Path, key: &Path) -> Result<SingleCertAndKey, String> {
+    let invalid = |error: rustls::Error| format!("{} and {}: {error}", certificate.display(), key.display());
     let secret = PrivateKeyDer::from_pem_slice(read_secret(key)?.as_bytes())
         .map_err(|_| format!("{} contains no private key in PEM format", key.display()))?;
-    builder
-        .with_client_auth_cert(certificates(certificate)?, secret)
-        .map_err(|error| format!("{} and {}: {error}", certificate.display(), key.display()))
+    let signer = default_provider().key_provider.load_private_key(secret);
+    let identity = CertifiedKey::new(certificates(certificate)?, signer.map_err(invalid)?);
+    match identity.keys_match() {
+        Err(error @ rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => Err(invalid(error)),
+        _ => Ok(identity.into()),
+    }
 }
 
 /// Reads the certificates in a PEM file.

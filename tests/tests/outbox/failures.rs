@@ -173,16 +173,14 @@ async fn a_row_that_is_unconfirmed_for_a_day_is_set_aside() {
     let lock = "BEGIN; SELECT FROM muster_outbox FOR UPDATE";
     blocker.client.batch_execute(lock).await.unwrap();
     let relay = outbox.relay();
-    let blocked = || async { (outbox.count("pg_locks WHERE NOT granted").await > 0).then_some(()) };
-    eventually("the deletion is blocked", WAIT, blocked).await;
+    relay.logged("ROW_LOCKED").await;
     drop(relay);
-    let terminate = "SELECT pg_terminate_backend(pid, 30000) FROM pg_locks WHERE NOT granted";
-    outbox.sql(terminate).await;
+    outbox.emptied("pg_locks WHERE locktype = 'advisory'").await;
     blocker.client.batch_execute("COMMIT").await.unwrap();
     assert_eq!(all_jobs(&client).await.len(), 2);
 
     // The claim that the relay left behind becomes 23 hours old, and one of its rows was also sent 2 hours before that.
-    assert_eq!(outbox.count("muster_outbox_claims WHERE seqs = '{1,2}'").await, 1);
+    assert!(outbox.count("muster_outbox_claims WHERE seqs @> '{1,2}'").await > 0);
     outbox.sql(&insert("never-sent")).await;
     outbox
         .sql(

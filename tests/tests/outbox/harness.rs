@@ -54,9 +54,14 @@ impl Outbox {
 
     /// Waits until no row that matches the condition is pending.
     pub async fn relayed(&self, condition: &str) {
-        let pending = format!("muster_outbox WHERE error_reason IS NULL AND {condition}");
-        let is_empty = || async { (self.count(&pending).await == 0).then_some(()) };
-        eventually("the rows are relayed", WAIT, is_empty).await;
+        self.emptied(&format!("muster_outbox WHERE error_reason IS NULL AND {condition}"))
+            .await;
+    }
+
+    /// Waits until `count` finds no rows.
+    pub async fn emptied(&self, from: &str) {
+        let is_empty = || async { (self.count(from).await == 0).then_some(()) };
+        eventually(&format!("no rows in {from}"), WAIT, is_empty).await;
     }
 
     /// Inserts jobs of the kind `step`, numbered by their `n` metadata entry and spread over `keys` ordering keys.
@@ -76,16 +81,26 @@ impl Outbox {
     }
 
     pub fn relay(&self) -> Relay {
+        self.relay_to(&self.postgres.url("postgres"), &[])
+    }
+
+    /// Starts a relay with a database URL and further options.
+    pub fn relay_to(&self, url: &str, options: &[&str]) -> Relay {
         let addresses = self.cluster.addresses().join(",");
-        self.relay_with(&self.postgres.url("postgres"), &[("MUSTER_ADDRESS", &addresses)])
+        self.spawn_relay(url, options, &[("MUSTER_ADDRESS", &addresses)])
     }
 
     pub fn relay_with(&self, url: &str, environment: &[(&str, &str)]) -> Relay {
+        self.spawn_relay(url, &[], environment)
+    }
+
+    fn spawn_relay(&self, url: &str, options: &[&str], environment: &[(&str, &str)]) -> Relay {
         let port = free_ports(1)[0];
         let log = self.cluster.path().join(format!("relay-{port}.log"));
         let process = Command::new(binary())
             .args(["outbox", "relay", "--database", url])
             .args(["--metrics", &format!("127.0.0.1:{port}")])
+            .args(options)
             .env_clear()
             .envs(environment.iter().copied())
             .stdin(Stdio::null())
@@ -105,8 +120,7 @@ pub struct Relay {
 
 impl Relay {
     pub fn signal(&self, name: &str) {
-        let command = format!("kill -{name} {}", self.process.id());
-        assert!(Command::new("sh").args(["-c", &command]).status().unwrap().success());
+        assert!(signal(name, self.process.id()));
     }
 
     pub async fn exit_code(&mut self) -> Option<i32> {
@@ -151,6 +165,12 @@ impl Drop for Relay {
             eprintln!("{}:\n{}", self.log.display(), self.log());
         }
     }
+}
+
+/// Sends a signal, and returns false if the process no longer exists.
+pub fn signal(name: &str, pid: u32) -> bool {
+    let command = format!("kill -{name} {pid}");
+    Command::new("sh").args(["-c", &command]).status().unwrap().success()
 }
 
 pub async fn all_jobs(client: &Client) -> Vec<JobInfo> {

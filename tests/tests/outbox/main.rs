@@ -2,8 +2,14 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
 
+mod certificates;
+mod encodings;
+mod failover;
 mod failures;
 mod harness;
+mod locks;
+mod poolers;
 mod rejections;
 mod rows;
+mod schema;
 mod security;

@@ -1,17 +1,18 @@
 //! `muster outbox …`
 
 use std::net::SocketAddr;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use clap::{ArgGroup, Args, Subcommand};
 use muster_client::{JobId, shutdown_signal};
-use muster_outbox::{ClusterOptions, Connection, Database, Error, FailedRow, Selection, Table};
+use muster_outbox::{ClusterOptions, Connection, Database, Error, FailedRow, Selection, SslModes, Table};
 use muster_server::LogFormat;
 use serde_json::{Value, json};
 
 use crate::exit;
 use crate::failure::Failure;
 use crate::input::global::{Global, KEY};
+use crate::input::parse;
 use crate::output::{Output, human};
 
 const HEADINGS: [&str; 6] = ["ID", "TENANT", "KIND", "INSERTED", "REASON", "ERROR"];
@@ -28,6 +29,9 @@ pub enum Verb {
     Relay {
         #[command(flatten)]
         outbox: Outbox,
+        /// Retain relayed rows in the table NAME_relayed for this long, e.g. 7d, so that they can be sent again after a restore
+        #[arg(long, value_name = "DURATION", value_parser = retention)]
+        retain: Option<Duration>,
         /// Serve Prometheus metrics on this address, e.g. 127.0.0.1:7301
         #[arg(long, value_name = "IP:PORT")]
         metrics: Option<SocketAddr>,
@@ -66,6 +70,9 @@ pub struct Outbox {
     /// The database, as postgres://USER@HOST:PORT/DATABASE; the password can be in the URL or in PGPASSWORD
     #[arg(long, env = "MUSTER_OUTBOX_DATABASE", hide_env_values = true, value_name = "URL", value_parser = secret_url)]
     database: SecretUrl,
+    /// Interpret the URL's sslmode as psql does, so that only verify-full verifies the server's host name
+    #[arg(long)]
+    libpq_sslmode: bool,
     #[command(flatten)]
     table: TableArg,
 }
@@ -104,9 +111,26 @@ fn secret_url(text: &str) -> Result<SecretUrl, &'static str> {
     Ok(SecretUrl(text.to_owned()))
 }
 
+fn retention(text: &str) -> Result<Duration, String> {
+    let duration = parse::duration(text)?;
+    if duration.is_zero() || duration > Duration::from_hours(3650 * 24) {
+        return Err("expected a duration greater than 0 and at most 3650d".to_owned());
+    }
+    Ok(duration)
+}
+
 impl Outbox {
+    fn database(&self) -> Result<Database, Error> {
+        let modes = if self.libpq_sslmode {
+            SslModes::Libpq
+        } else {
+            SslModes::Strict
+        };
+        Database::parse_with(&self.database.0, modes)
+    }
+
     async fn connect(&self) -> Result<(Connection, &Table), Error> {
-        Ok((Database::parse(&self.database.0)?.connect().await?, &self.table.table))
+        Ok((self.database()?.connect().await?, &self.table.table))
     }
 }
 
@@ -121,17 +145,18 @@ pub(crate) async fn run(global: Global, verb: Verb) -> Result<(), Failure> {
         }
         Verb::Relay {
             outbox,
+            retain,
             metrics,
             log_format,
         } => {
             let failed = |error| failure("run the relay", &error);
-            let database = Database::parse(&outbox.database.0).map_err(failed)?;
+            let database = outbox.database().map_err(failed)?;
             muster_server::start_logs(log_format, "info");
             let cluster = cluster_options(&global).await?;
             if let Some(address) = metrics {
                 muster_outbox::serve_metrics(address).await.map_err(failed)?;
             }
-            let relay = muster_outbox::run_relay(database, outbox.table.table, cluster, shutdown_signal());
+            let relay = muster_outbox::run_relay(database, outbox.table.table, retain, cluster, shutdown_signal());
             relay.await.map_err(failed)?;
         }
         Verb::List { outbox, reason, limit } => {

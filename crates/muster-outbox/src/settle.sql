@@ -1,0 +1,21 @@
+-- Records the outcomes of a batch. The session appends the final SELECT.
+-- $1: the claim. $2: confirmed rows. $3: rows with an unknown outcome. $4, $5, $6: rejected rows, with their reasons and messages.
+-- $7: whether to skip the rows that other transactions have locked.
+WITH locked AS MATERIALIZED (
+    SELECT seq FROM {table}
+    WHERE $7::boolean AND seq = ANY ($2::bigint[] || $3::bigint[] || $4::bigint[])
+        AND seq NOT IN (SELECT seq FROM {table} WHERE seq = ANY ($2 || $3 || $4) FOR UPDATE SKIP LOCKED)
+), claim AS (
+    DELETE FROM {claims} WHERE claim = $1 RETURNING sent_at
+), remaining AS (
+    -- A locked row cannot record that it was sent, so it remains claimed.
+    INSERT INTO {claims} (seqs, sent_at) SELECT array_agg(seq), sent_at FROM locked, claim WHERE seq <> ALL ($4) GROUP BY sent_at
+), confirmed AS (
+    DELETE FROM {table} WHERE seq = ANY ($2) AND seq NOT IN (TABLE locked)
+), unknown AS (
+    UPDATE {table} SET sent_at = (SELECT sent_at FROM claim) WHERE seq = ANY ($3) AND seq NOT IN (TABLE locked) AND sent_at IS NULL
+), set_aside AS (
+    UPDATE {table} AS outbox SET error_reason = rejected.reason, error = rejected.message
+    FROM unnest($4, $5::text[], $6::text[]) AS rejected (seq, reason, message)
+    WHERE outbox.seq = ANY ($4) AND outbox.seq = rejected.seq AND outbox.seq NOT IN (TABLE locked)
+)

@@ -1,0 +1,128 @@
+//! The relay and the outbox commands behind PgBouncer.
+
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::process::{Child, Command, Stdio};
+
+use muster_outbox::{Connection, Database};
+use muster_tests::{eventually, free_ports, muster};
+use tempfile::TempDir;
+
+use crate::harness::{Outbox, WAIT, all_jobs, assert_ordered};
+
+/// A PgBouncer process. Dropping it sends SIGKILL.
+struct Pooler {
+    process: Child,
+    url: String,
+    _dir: TempDir,
+}
+
+impl Pooler {
+    async fn start(outbox: &Outbox, settings: &str) -> Self {
+        let (dir, port) = (tempfile::tempdir().unwrap(), free_ports(1)[0]);
+        std::fs::set_permissions(&dir, PermissionsExt::from_mode(0o755)).unwrap();
+        let config = format!(
+            "[databases]\npostgres = host=127.0.0.1 port={} user=postgres\n\
+            [pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\n{settings}\n",
+            outbox.postgres.port()
+        );
+        let file = dir.path().join("pgbouncer.ini");
+        std::fs::write(&file, config).unwrap();
+        let mut command = Command::new("pgbouncer");
+        // Debian installs PgBouncer outside the PATH of ordinary users, and it does not run as root.
+        command.env("PATH", std::env::var("PATH").unwrap() + ":/usr/sbin");
+        if file.metadata().unwrap().uid() == 0 {
+            command.args(["--user", "nobody"]);
+        }
+        let process = command.arg("--quiet").arg(file).stdin(Stdio::null()).spawn();
+        let pooler = Self {
+            process: process.expect("pgbouncer is installed"),
+            url: format!("postgres://postgres@127.0.0.1:{port}/postgres"),
+            _dir: dir,
+        };
+        eventually("PgBouncer starts", WAIT, || pooler.connect()).await;
+        pooler
+    }
+
+    async fn connect(&self) -> Option<Connection> {
+        let url = format!("{}?application_name=shop", self.url);
+        Database::parse(&url).unwrap().connect().await.ok()
+    }
+
+    /// Occupies `count` server sessions at once, and describes the state of each.
+    async fn sessions(&self, count: usize) -> Vec<String> {
+        let state = "SELECT pg_backend_pid(), ARRAY(SELECT name || setting FROM pg_settings ORDER BY name)::text,
+            ARRAY(SELECT name FROM pg_prepared_statements)::text, ARRAY(SELECT pg_listening_channels())::text";
+        let (mut connections, mut states) = (Vec::new(), Vec::new());
+        for _ in 0..count {
+            let connection = self.connect().await.unwrap();
+            if count > 1 {
+                connection.client.batch_execute("BEGIN").await.unwrap();
+            }
+            let row = connection.client.query_typed_one(state, &[]).await.unwrap();
+            let texts = [1, 2, 3].map(|column| row.get::<_, &str>(column));
+            states.push(format!("{} {texts:?}", row.get::<_, i32>(0)));
+            connections.push(connection);
+        }
+        for connection in connections {
+            connection.client.batch_execute("COMMIT").await.unwrap();
+        }
+        states.sort();
+        states
+    }
+}
+
+impl Drop for Pooler {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+#[tokio::test]
+async fn a_pooler_that_shares_sessions_is_rejected_before_any_session_changes() {
+    let outbox = Outbox::start().await;
+    outbox.insert_ordered("default", 1, 1, 1).await;
+    let serializable = "ALTER DATABASE postgres SET default_transaction_isolation = serializable";
+    outbox.sql(serializable).await;
+    for (mode, size, round_robin) in [
+        ("transaction", 1, 0),
+        ("transaction", 3, 0),
+        ("transaction", 2, 1),
+        ("transaction", 3, 1),
+        ("statement", 1, 0),
+    ] {
+        let settings = format!("pool_mode = {mode}\ndefault_pool_size = {size}\nserver_round_robin = {round_robin}");
+        let pooler = Pooler::start(&outbox, &settings).await;
+        let before = pooler.sessions(size).await;
+        let mut relay = outbox.relay_to(&pooler.url, &[]);
+        assert_eq!(relay.exit_code().await, Some(1), "{settings}");
+        assert!(relay.log().contains("pool_mode = session"));
+        // The other commands need no session of their own.
+        for line in ["outbox list", "outbox retry --all", "outbox discard --all"] {
+            let words: Vec<_> = line.split(' ').collect();
+            muster(&words, &[("MUSTER_OUTBOX_DATABASE", &pooler.url)]).await.good();
+        }
+        assert_eq!(pooler.sessions(size).await, before, "{settings}");
+        assert_eq!(outbox.count("pg_locks WHERE locktype = 'advisory'").await, 0);
+    }
+    assert_eq!(outbox.count("muster_outbox").await, 1);
+}
+
+#[tokio::test]
+async fn the_relay_works_in_session_mode_and_with_a_single_connection() {
+    let outbox = Outbox::start().await;
+    outbox
+        .sql("CREATE USER single CONNECTION LIMIT 1 IN ROLE postgres")
+        .await;
+    let large = Pooler::start(&outbox, "pool_mode = session").await;
+    let small = Pooler::start(&outbox, "pool_mode = session\ndefault_pool_size = 1").await;
+    for (number, url) in (1..).zip([&large.url, &small.url, &outbox.postgres.url("single")]) {
+        outbox.insert_ordered("default", number, number, 1).await;
+        let _relay = outbox.relay_to(url, &[]);
+        outbox.relayed("true").await;
+    }
+    assert_eq!(
+        assert_ordered(&all_jobs(&outbox.cluster.client().await).await),
+        [1, 2, 3]
+    );
+}
