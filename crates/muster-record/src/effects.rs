@@ -103,6 +103,9 @@ pub fn effects(
     for event in applied.events.get(from..).unwrap_or_default() {
         event_effects(&mut effects, &rows, event, Cause::of(&Command::Tick));
     }
+    if commands.iter().any(|command| matches!(command, Command::Tick)) {
+        effects.extend(rollouts_and_alerts::unserved_jobs(core));
+    }
     let shown = effects.iter().filter_map(|effect| match effect {
         Effect::Noted(note) if note.done.is_some() => Some(Effect::Shows {
             job: note.job,

@@ -1,6 +1,6 @@
 //! Converts changes of rollouts, and the notifications of alerts, to history effects.
 
-use muster_core::{ALL_TENANTS, Core, JobSpec, Origin, RolloutAction, RolloutCommand};
+use muster_core::{ALL_TENANTS, Core, Feature, JobSpec, Origin, RolloutAction, RolloutCommand, UnservedJob};
 
 use crate::{Effect, RolloutChange};
 
@@ -29,6 +29,19 @@ pub(crate) fn automatic_rollbacks(core: &Core) -> Vec<Effect> {
         }
     }
     effects
+}
+
+/// The jobs that rollouts leave without a worker. Release 0.3 lets jobs wait for draining workers, so nothing is recorded for it.
+pub(crate) fn unserved_jobs(core: &Core) -> Vec<Effect> {
+    if !core.has(Feature::SafeRollouts) {
+        return Vec::new();
+    }
+    let effect = |unserved: UnservedJob| Effect::Unserved {
+        job: unserved.job.into(),
+        fallback_after: unserved.fallback_after,
+        canary_only: unserved.canary_only,
+    };
+    core.unserved_jobs_in_rollouts().into_iter().map(effect).collect()
 }
 
 /// Describes a notification by its payload, which is all that its recipient sees.

@@ -320,6 +320,16 @@ pub enum Effect {
     },
     /// A rollout changed.
     Rollout(Box<RolloutTarget>, RolloutChange),
+    /// After an entry that fired the due timers, no undrained worker serves this available job, which a rollout covers. One job stands
+    /// for all equivalent jobs.
+    Unserved {
+        /// The job.
+        job: Id,
+        /// The rollout's wait before a fallback, in milliseconds.
+        fallback_after: u64,
+        /// The new build, if the rollout does not let stable jobs fall back to it.
+        canary_only: Option<Name>,
+    },
     /// A job that is about to finish is in debug mode. Precedes its `Ended`.
     Debugged {
         /// The job.

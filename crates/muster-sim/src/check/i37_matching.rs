@@ -46,7 +46,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
 }
 
 /// What of the job such a worker does not accept.
-fn refuses(accepts: &WorkerClass, job: &AcceptedJob) -> Option<&'static str> {
+pub(super) fn refuses(accepts: &WorkerClass, job: &AcceptedJob) -> Option<&'static str> {
     let is_of = |pattern: &Name, name: &Name| match pattern.strip_suffix('*') {
         Some(beginning) => name.starts_with(beginning),
         None => pattern == name,

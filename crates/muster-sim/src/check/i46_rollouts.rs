@@ -13,6 +13,40 @@ struct Rollout<'f> {
     rolled_back: BTreeSet<&'f str>,
 }
 
+/// The rollouts as of some point in the log.
+#[derive(Default)]
+pub(super) struct Rollouts<'f>(BTreeMap<&'f RolloutTarget, Rollout<'f>>);
+
+impl<'f> Rollouts<'f> {
+    pub(super) fn apply(&mut self, target: &'f RolloutTarget, change: &'f RolloutChange) {
+        match change {
+            RolloutChange::Deleted => {
+                self.0.remove(target);
+            }
+            RolloutChange::Started(build) => {
+                let rollout = self.0.entry(target).or_default();
+                rollout.build = build;
+                rollout.rolled_back.remove(rollout.build);
+            }
+            RolloutChange::RolledBack | RolloutChange::Failed => {
+                let rollout = self.0.entry(target).or_default();
+                rollout.rolled_back.insert(rollout.build);
+            }
+            RolloutChange::Changed | RolloutChange::Promoted => {}
+        }
+    }
+
+    fn covering(&self, job: &AcceptedJob) -> impl Iterator<Item = &Rollout<'f>> {
+        targets(&job.tenant, &job.queue, &job.kind).filter_map(|target| self.0.get(&target))
+    }
+
+    /// The builds that any rollout which covers the job has rolled back.
+    pub(super) fn rolled_back_for(&self, job: &AcceptedJob) -> impl Iterator<Item = &'f str> {
+        self.covering(job)
+            .flat_map(|rollout| rollout.rolled_back.iter().copied())
+    }
+}
+
 /// The targets of the rollouts that can cover a job.
 pub(super) fn targets(tenant: &Name, queue: &Name, kind: &Name) -> impl Iterator<Item = RolloutTarget> {
     [Some(tenant), None].into_iter().flat_map(move |tenant| {
@@ -25,24 +59,13 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     if !findings.needs_server(facts) {
         return;
     }
-    let mut rollouts: BTreeMap<&RolloutTarget, Rollout<'_>> = BTreeMap::new();
+    let mut rollouts = Rollouts::default();
     let mut builds: HashMap<Id, &str, Fast> = HashMap::default();
     let mut jobs: HashMap<Id, &AcceptedJob, Fast> = HashMap::default();
     for (index, entry) in &facts.entries {
         for effect in &entry.effects {
             match effect {
-                Effect::Rollout(target, RolloutChange::Deleted) => {
-                    rollouts.remove(&**target);
-                }
-                Effect::Rollout(target, RolloutChange::Started(build)) => {
-                    let rollout = rollouts.entry(target).or_default();
-                    rollout.build = build;
-                    rollout.rolled_back.remove(rollout.build);
-                }
-                Effect::Rollout(target, RolloutChange::RolledBack | RolloutChange::Failed) => {
-                    let rollout = rollouts.entry(target).or_default();
-                    rollout.rolled_back.insert(rollout.build);
-                }
+                Effect::Rollout(target, change) => rollouts.apply(target, change),
                 Effect::SessionOpened { session, accepts } => {
                     let label = accepts.labels.iter().find(|(key, _)| &**key == BUILD_LABEL);
                     builds.extend(label.map(|(_, build)| (*session, &**build)));
@@ -52,9 +75,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 }
                 Effect::Granted { job: id, session, .. } => {
                     let Some(job) = jobs.get(id) else { continue };
-                    let covering: Vec<_> = targets(&job.tenant, &job.queue, &job.kind)
-                        .filter_map(|target| rollouts.get(&target))
-                        .collect();
+                    let covering: Vec<_> = rollouts.covering(job).collect();
                     findings.judge(covering.iter().any(|rollout| !rollout.rolled_back.is_empty()).into());
                     let Some(build) = builds.get(session) else { continue };
                     let excludes = |rollout: &&Rollout<'_>| rollout.rolled_back.contains(build);

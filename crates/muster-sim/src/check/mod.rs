@@ -56,6 +56,7 @@ mod i47_usage;
 mod i48_alerts;
 mod i49_suspects;
 mod i50_replays;
+mod i51_fallback;
 mod lifecycle;
 mod order;
 mod recount;
@@ -141,6 +142,7 @@ pub const ALL: &[Checker] = &[
     checker("I48", "alerts fire and resolve alternately", i48_alerts::check),
     checker("I49", "only started suspects are charged", i49_suspects::check),
     checker("I50", "a replay never absorbs an enqueue", i50_replays::check),
+    checker("I51", "a rollout falls back in time", i51_fallback::check),
 ];
 
 /// Judges a history by all checkers.

@@ -58,6 +58,9 @@ const EFFECTS: &[(&str, Caused)] = &[
     ("rollout rollback", |it| {
         matches!(it, Effect::Rollout(_, RolloutChange::RolledBack))
     }),
+    ("rollout wait", |it| {
+        matches!(it, Effect::Unserved { canary_only: None, .. })
+    }),
     ("run-now", |it| matches!(it, Effect::RanNow { .. })),
     ("step", |it| matches!(it, Effect::StepKept { .. })),
     ("confirmed start", |it| matches!(it, Effect::StartConfirmed { .. })),

@@ -201,7 +201,17 @@ pub fn good() -> Vec<Record> {
                 rollout(RolloutChange::RolledBack),
             ],
         ),
-        applied(9, vec![entered(B, JobState::Available)]),
+        applied(
+            9,
+            vec![
+                entered(B, JobState::Available),
+                Effect::Unserved {
+                    job: B,
+                    fallback_after: WAIT,
+                    canary_only: None,
+                },
+            ],
+        ),
         applied(10, vec![entered(B, JobState::Running), granted(B, 10 << 24, 2)]),
         applied(
             11,
