@@ -1,10 +1,14 @@
-// Messages over the socket between a supervisor and a handler process. Each has a 32-bit length prefix.
+// Messages over the sockets between a supervisor and a handler process. Each has a 32-bit length prefix.
 
 import type { Duplex } from "node:stream";
 import { pack, unpack } from "../../core/clone.js";
 
-/** The socket's file descriptor in the handler process. */
-export const CHANNEL_FD = 3;
+/**
+ * The sockets' file descriptors in the handler process. Each direction has its own socket, because a write to a process
+ * that has exited destroys the socket, together with the messages that have not been read from it.
+ */
+export const TO_HANDLERS_FD = 3;
+export const FROM_HANDLERS_FD = 4;
 const HEADER_BYTES = 4;
 
 /** `message` may be packed already. */

@@ -7,7 +7,7 @@ import { pack } from "../../core/clone.js";
 import { now, SECOND } from "../../core/time.js";
 import type { FromHandlers, WorkerStats } from "../messages.js";
 import { HandlerProcess } from "../thread/process.js";
-import { CHANNEL_FD, killGroup, readMessages, writeMessage } from "./channel.js";
+import { FROM_HANDLERS_FD, killGroup, readMessages, TO_HANDLERS_FD, writeMessage } from "./channel.js";
 
 /** The environment variable that marks a handler process. */
 export const CHILD_VARIABLE = "MUSTER_HANDLER_PROCESS";
@@ -45,22 +45,19 @@ export class Child extends HandlerProcess {
     // The process leads its own group, so that Ctrl-C does not reach it and its subprocesses can be killed with it.
     const child = spawn(process.execPath, [...process.execArgv, ...process.argv.slice(1)], {
       env: { ...process.env, [CHILD_VARIABLE]: "1" },
-      stdio: [role === "shared" ? "inherit" : "ignore", "inherit", "inherit", "overlapped"],
+      stdio: [role === "shared" ? "inherit" : "ignore", "inherit", "inherit", "overlapped", "overlapped"],
       detached: process.platform !== "win32",
     });
     // A process that could not be started may have no streams.
-    const socket = child.stdio?.[CHANNEL_FD] as Duplex | undefined;
+    const [output, input] = [TO_HANDLERS_FD, FROM_HANDLERS_FD].map((fd) => child.stdio?.[fd] as Duplex | undefined);
     super((message) => {
       const packed = message.type === "start" ? { ...message, jobs: pack(message.jobs) } : message;
-      if (socket?.writable) writeMessage(socket, packed);
+      if (output?.writable) writeMessage(output, packed);
     });
     this.#process = child;
-    // The exit of the process explains any error of the socket.
-    if (socket)
-      readMessages(
-        socket.on("error", () => {}),
-        receive,
-      );
+    // The exit of the process explains any error of its sockets.
+    for (const socket of [output, input]) socket?.on("error", () => {});
+    if (input) readMessages(input, receive);
     child.on("exit", () => {
       // After a crash, subprocesses would run alongside the next attempts of their jobs.
       if (!this.#dismissed && child.pid !== undefined) killGroup(child.pid);
