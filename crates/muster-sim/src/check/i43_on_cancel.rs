@@ -79,7 +79,7 @@ mod tests {
     /// A replay is cancelled after these effects, and its `on_cancel` job is accepted or not.
     fn cancel_replay(history: &mut Vec<Record>, mut before: Vec<Effect>, is_compensated: bool) {
         let replay = accepted_as(id(9), |job| {
-            (job.extras.on_cancel, job.extras.is_replay) = (Some(id(10)), true)
+            (job.extras.on_cancel, job.extras.is_replay) = (Some(id(10)), true);
         });
         before.insert(0, replay);
         before.push(ended(id(9), JobState::Cancelled));

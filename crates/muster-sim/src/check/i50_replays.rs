@@ -76,7 +76,7 @@ mod tests {
     fn accepts() {
         accept(super::check, &|history| after_replay(history, child(true)));
         accept(super::check, &|history| {
-            after_replay(history, vec![Effect::Absorbed { by: A }])
+            after_replay(history, vec![Effect::Absorbed { by: A }]);
         });
     }
 }
