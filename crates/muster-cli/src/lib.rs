@@ -21,6 +21,7 @@ mod views;
 
 use futures::future::BoxFuture;
 
+pub use crate::commands::workers::guard::run_if_worker_guard;
 pub use crate::commands::{
     BackupArgs, ClusterArgs, Command, ContextArgs, HistoryArgs, JobArgs, KeyringArgs, KindArgs, LoginArgs, LogoutArgs,
     QueueArgs, TenantArgs, TlsArgs, WorkerArgs,

@@ -60,6 +60,9 @@ enum LogCommand {
 }
 
 pub(crate) fn main() -> ExitCode {
+    if let Some(code) = muster_cli::run_if_worker_guard() {
+        return code;
+    }
     let matches = muster_cli::refuse_empty(Cli::command()).try_get_matches();
     let command = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli.command,

@@ -2,6 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers")]
 
+mod culprit;
+mod signals;
+
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -16,6 +20,7 @@ payload=$(cat)
 case $payload in
   retry) [ "$MUSTER_JOB_ATTEMPT" = 2 ] || exit 1 ;;
   reject) printf 'line 1 of the trace\nno such order\n' >&2; exit 65 ;;
+  version) printf %s "$MUSTER_JOB_SCHEMA_VERSION" ;;
   flood) head -c 300000 /dev/zero ;;
   hang) tail -f /dev/null & echo $! > "$1/$MUSTER_JOB_ID"; wait ;;
   gate) echo started >&2; cat "$1/gate" ;;
@@ -73,6 +78,13 @@ async fn streams_and_exit_codes_become_results_logs_and_failures() {
     );
     let logs = cluster.muster(&format!("job logs {}", echoed.id)).await.good();
     assert!(logs.stdout.contains("working on script"), "{}", logs.stdout);
+
+    let versioned = RawJob {
+        schema_version: 7,
+        ..RawJob::new("script", "version")
+    };
+    let versioned = client.enqueue_raw(versioned, Enqueue::new()).await.unwrap().id;
+    assert_eq!(client.wait(versioned, LONG).await.unwrap().result, "7");
 
     let retried = finish("retry").await;
     assert_eq!((retried.state, retried.attempts), (JobState::Succeeded, 2));
@@ -137,4 +149,36 @@ async fn a_running_command_survives_a_leader_change_and_finishes_during_shutdown
     worker.end().await.good();
     let finished = client.get(job).await.unwrap();
     assert_eq!((&finished.result[..], finished.attempts), (&b"released"[..], 1));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn command_that_cannot_start_uses_up_no_attempts() {
+    let cluster = Cluster::start().await;
+    let client = cluster.client().await;
+    let script = cluster.path().join("job");
+    let install = |text: &str| {
+        std::fs::write(&script, text).unwrap();
+        std::fs::set_permissions(&script, PermissionsExt::from_mode(0o755)).unwrap();
+    };
+    let line = format!("worker run script -- {}", script.display());
+    install("#!/bin/sh\r\necho done\r\n");
+    let rejected = tokio::time::timeout(LONG, cluster.muster(&line)).await;
+    rejected.expect("the script is rejected").bad(&["CRLF"]);
+
+    install("#!/bin/sh\nrm \"$0\"\n");
+    let _worker = cluster.begin(&line);
+    let removing = enqueue(&client, "", Enqueue::new()).await;
+    assert_eq!(client.wait(removing, LONG).await.unwrap().state, JobState::Succeeded);
+    let job = enqueue(&client, "", Enqueue::new().max_attempts(1)).await;
+    let show = format!("job get {job}");
+    let has_error = async || {
+        cluster
+            .muster(&show)
+            .await
+            .stdout
+            .contains("CommandNotRun")
+            .then_some(())
+    };
+    eventually("the job shows its error", LONG, has_error).await;
+    assert_ne!(client.get(job).await.unwrap().state, JobState::Dead);
 }

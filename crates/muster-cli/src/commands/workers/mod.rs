@@ -1,6 +1,10 @@
 //! `muster worker …`
 
+pub(crate) mod guard;
+mod init;
 mod process;
+mod process_group;
+mod program;
 mod run;
 
 use std::time::{Duration, SystemTime};

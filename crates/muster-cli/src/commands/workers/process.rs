@@ -3,16 +3,21 @@
 use std::collections::VecDeque;
 use std::ffi::OsString;
 use std::io;
+use std::os::unix::process::ExitStatusExt;
 use std::pin::pin;
 use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use muster_client::{Context, JobError, RawPayload};
-use rustix::process::{Pid, Signal, kill_process_group};
+use muster_client::{Context, JobError, RawPayload, StopReason};
+use rustix::process::Signal;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, Command};
+
+use super::guard::Guard;
+use super::process_group::ProcessGroup;
 
 /// The exit code for a permanent failure: `EX_DATAERR` in `sysexits.h`.
 const EXIT_PERMANENT: i32 = 65;
@@ -23,35 +28,28 @@ const LINE_BYTES_MAX: u64 = 4 << 10;
 const TAIL_BYTES_MAX: usize = 8 << 10;
 /// How long to keep reading after the command has exited. Only a process that left the process group can keep the pipes open.
 const PIPE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A process manager signals the processes of a service one after another. This is how long to wait for it to reach the others.
+const SIGNAL_SPREAD: Duration = Duration::from_millis(250);
+/// The delay of a job whose command could not be started.
+const NOT_RUN_DELAY: Duration = Duration::from_secs(10);
 
 /// The command that runs jobs.
 pub(super) struct JobCommand {
     pub(super) program: OsString,
     pub(super) arguments: Vec<OsString>,
-    /// The time between SIGTERM and SIGKILL.
-    pub(super) kill_after: Duration,
+    /// The time between SIGTERM and SIGKILL when the job is cancelled.
+    pub(super) kill_after_cancel: Duration,
+    /// The same when the worker shuts down.
+    pub(super) kill_after_shutdown: Duration,
+    pub(super) guard: Guard,
+    pub(super) is_shutting_down: AtomicBool,
 }
 
-/// The command and everything it started. Dropping it kills them, which is how a lost lease or a timeout stops the attempt.
-struct ProcessGroup(Option<Pid>);
-
-impl ProcessGroup {
-    fn of(child: &Child) -> Self {
-        Self(child.id().and_then(|id| Pid::from_raw(id.cast_signed())))
-    }
-
-    fn signal(&self, signal: Signal) {
-        if let Some(group) = self.0 {
-            // This fails only if all processes have already exited.
-            let _ = kill_process_group(group, signal);
-        }
-    }
-}
-
-impl Drop for ProcessGroup {
-    fn drop(&mut self) {
-        self.signal(Signal::KILL);
-    }
+enum Exit {
+    /// The command exited by itself.
+    Status(ExitStatus),
+    /// The worker or its process manager signalled the command, so its exit status says nothing about the job.
+    Interrupted,
 }
 
 /// What the command has written so far.
@@ -67,11 +65,13 @@ impl JobCommand {
     pub(super) async fn run(self: Arc<Self>, payload: RawPayload, context: Context) -> Result<Bytes, JobError> {
         let mut output = Output::default();
         let outcome = match self.execute(payload, &context, &mut output).await {
-            Ok(status) => output.into_outcome(status),
-            Err(error) => {
-                let message = format!("could not run {}: {error}", self.program.display());
-                Err(JobError::retry(message).with_class("CommandNotRun"))
+            Ok(Exit::Status(status)) => output.into_outcome(status),
+            Ok(Exit::Interrupted) => {
+                tracing::info!("the command was interrupted");
+                // The worker reports a cancellation instead if the job was cancelled.
+                return Err(JobError::preempted());
             }
+            Err(error) => Err(error),
         };
         match &outcome {
             Ok(_) => tracing::info!("the command succeeded"),
@@ -81,9 +81,29 @@ impl JobCommand {
         outcome
     }
 
-    async fn execute(&self, payload: RawPayload, context: &Context, output: &mut Output) -> io::Result<ExitStatus> {
-        let mut child = self.spawn(&payload, context)?;
-        let group = ProcessGroup::of(&child);
+    async fn execute(&self, payload: RawPayload, context: &Context, output: &mut Output) -> Result<Exit, JobError> {
+        let not_run = |outcome: JobError, error: io::Error| {
+            let message = format!("could not run {}: {error}", self.program.display());
+            outcome.with_class("CommandNotRun").with_message(message)
+        };
+        let child = self.spawn(&payload, context).map_err(|error| match error.kind() {
+            // The job's attributes do not fit into the environment.
+            io::ErrorKind::InvalidInput | io::ErrorKind::ArgumentListTooLong => not_run(JobError::retry(""), error),
+            // The fault is this machine's, so the job is not charged with an attempt.
+            _ => not_run(JobError::snooze(NOT_RUN_DELAY), error),
+        })?;
+        let exit = self.communicate(child, payload, context, output).await;
+        exit.map_err(|error| not_run(JobError::retry(""), error))
+    }
+
+    async fn communicate(
+        &self,
+        mut child: Child,
+        payload: RawPayload,
+        context: &Context,
+        output: &mut Output,
+    ) -> io::Result<Exit> {
+        let group = ProcessGroup::watch(&child, &self.guard).await?;
         let (Some(mut stdin), Some(stdout), Some(stderr)) =
             (child.stdin.take(), child.stdout.take(), child.stderr.take())
         else {
@@ -110,6 +130,7 @@ impl JobCommand {
             .env("MUSTER_JOB_TENANT", context.tenant())
             .env("MUSTER_JOB_QUEUE", context.queue())
             .env("MUSTER_JOB_KIND", context.kind())
+            .env("MUSTER_JOB_SCHEMA_VERSION", context.schema_version().to_string())
             .env("MUSTER_JOB_ATTEMPT", context.attempt().to_string())
             .env("MUSTER_JOB_MAX_ATTEMPTS", context.max_attempts().to_string())
             .env("MUSTER_JOB_FENCE", context.fence().to_string())
@@ -128,7 +149,7 @@ impl JobCommand {
     }
 
     /// Waits for the command to exit, sending heartbeats and stopping it on request. Kills whatever it leaves running.
-    async fn wait(&self, child: &mut Child, group: ProcessGroup, context: &Context) -> io::Result<ExitStatus> {
+    async fn wait(&self, child: &mut Child, group: ProcessGroup<'_>, context: &Context) -> io::Result<Exit> {
         let heartbeats = async {
             let Some(timeout) = context.heartbeat_timeout() else {
                 return std::future::pending().await;
@@ -138,20 +159,47 @@ impl JobCommand {
                 tokio::time::sleep(timeout / 4).await;
             }
         };
-        let stop = async {
-            context.cancelled().await;
-            group.signal(Signal::TERM);
-            tokio::time::sleep(self.kill_after).await;
-            group.signal(Signal::KILL);
+        let exit = async {
+            tokio::select! {
+                biased;
+                status = child.wait() => Ok(self.classify(status?, group).await),
+                reason = context.cancelled() => self.stop(child, group, reason).await.map(|()| Exit::Interrupted),
+            }
         };
-        let exit = tokio::select! {
-            status = child.wait() => Some(status),
-            () = stop => None,
-            () = heartbeats => None,
+        tokio::select! {
+            exit = exit => exit,
+            never = heartbeats => never,
+        }
+    }
+
+    /// Sends SIGTERM, and gives all processes of the group the same time to exit before it kills them.
+    async fn stop(&self, child: &mut Child, group: ProcessGroup<'_>, reason: StopReason) -> io::Result<()> {
+        let kill_after = match reason {
+            StopReason::Shutdown => self.kill_after_shutdown,
+            _ => self.kill_after_cancel,
         };
-        match exit {
-            Some(status) => status,
-            None => child.wait().await,
+        group.signal(Signal::TERM);
+        let all_exited = async { tokio::join!(child.wait(), group.emptied()) };
+        let _ = tokio::time::timeout(kill_after, all_exited).await;
+        drop(group);
+        child.wait().await.map(drop)
+    }
+
+    /// Determines whether a command that the worker did not signal was interrupted by a signal to the whole service.
+    async fn classify(&self, status: ExitStatus, group: ProcessGroup<'_>) -> Exit {
+        // A shell reports a child that died of a signal as 128 plus the signal.
+        let signal = status.signal().or(status.code().map(|code| code - 128));
+        let was_terminated = [Signal::TERM, Signal::INT, Signal::HUP]
+            .iter()
+            .any(|known| Some(known.as_raw()) == signal);
+        let is_shutting_down = || self.is_shutting_down.load(Ordering::Relaxed);
+        if was_terminated || is_shutting_down() {
+            tokio::time::sleep(SIGNAL_SPREAD).await;
+        }
+        if group.finish().await || was_terminated && is_shutting_down() {
+            Exit::Interrupted
+        } else {
+            Exit::Status(status)
         }
     }
 }

@@ -1,21 +1,30 @@
 //! `muster worker run`: a worker that runs a command for each job.
 
 use std::ffi::OsString;
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clap::Args;
 use muster_client::{Worker, shutdown_signal};
 use muster_server::LogFormat;
+use tokio::signal::unix::{SignalKind, signal};
 
+use super::guard::Guard;
 use super::process::JobCommand;
+use super::{init, program};
 use crate::commands::Run;
+use crate::exit;
 use crate::failure::Failure;
 use crate::input::parse;
 
 const ACTION: &str = "run the worker";
+const KILL_AFTER_CANCEL: Duration = Duration::from_secs(5);
+/// With the default drain period, the worker then exits within the 30 seconds that Kubernetes allows.
+const KILL_AFTER_SHUTDOWN: Duration = Duration::from_secs(2);
+/// The time for a killed command to exit.
+const KILL_TIME: Duration = Duration::from_millis(500);
 
 /// The arguments of `muster worker run`.
 #[derive(Args, Debug)]
@@ -37,12 +46,15 @@ pub struct RunArgs {
     /// The worker's build id, by which rollouts route jobs [default: $MUSTER_BUILD]
     #[arg(long)]
     build: Option<String>,
-    /// How long to wait for running commands to finish after the worker receives SIGTERM or SIGINT
+    /// How long to wait for running commands to finish after the worker receives SIGTERM, SIGINT or SIGHUP
     #[arg(long, default_value = "25s", value_parser = parse::duration, value_name = "DURATION")]
     drain: Duration,
-    /// Time between SIGTERM and SIGKILL when a job is cancelled
-    #[arg(long, default_value = "5s", value_parser = parse::duration, value_name = "DURATION")]
-    kill_after: Duration,
+    /// Time between SIGTERM and SIGKILL when the worker stops a command [default: 5s for a cancelled job, 2s at shutdown]
+    #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
+    kill_after: Option<Duration>,
+    /// Serve the health checks /live and /ready over HTTP on this address
+    #[arg(long, value_name = "HOST:PORT")]
+    health_address: Option<String>,
     /// Format of the worker's own log on standard error; RUST_LOG filters it
     #[arg(long, value_enum, default_value = "text")]
     log_format: LogFormat,
@@ -54,25 +66,31 @@ pub struct RunArgs {
 pub(super) async fn run(run: &Run, args: RunArgs) -> Result<(), Failure> {
     let mut words = args.command.into_iter();
     let program = words.next().unwrap_or_default();
-    // Otherwise a typing error would use up the attempts of every queued job.
-    if !is_executable(Path::new(&program)) {
-        let message = format!(
-            "the command {:?} was not found or is not executable",
-            program.display().to_string()
-        );
-        return Err(Failure::usage(ACTION, message));
+    program::check(Path::new(&program)).map_err(|message| Failure::usage(ACTION, message))?;
+    let not_started = |error| Failure::local(ACTION, format!("cannot start a helper process: {error}"), exit::FAILED);
+    if std::process::id() == 1 {
+        // The worker has printed its own errors.
+        std::process::exit(init::supervise().await.map_err(not_started)?);
     }
     let command = Arc::new(JobCommand {
         program,
         arguments: words.collect(),
-        kill_after: args.kill_after,
+        kill_after_cancel: args.kill_after.unwrap_or(KILL_AFTER_CANCEL),
+        kill_after_shutdown: args.kill_after.unwrap_or(KILL_AFTER_SHUTDOWN),
+        guard: Guard::start().await.map_err(not_started)?,
+        is_shutting_down: AtomicBool::new(false),
     });
+    let handler = Arc::clone(&command);
     let mut builder = Worker::builder(&run.client)
         .concurrency(args.concurrency)
         .drain(args.drain)
+        .stop_grace(command.kill_after_shutdown.saturating_add(KILL_TIME))
         .raw_handler(args.kind, move |payload, context| {
-            Arc::clone(&command).run(payload, context)
+            Arc::clone(&handler).run(payload, context)
         });
+    if let Some(address) = args.health_address {
+        builder = builder.health_address(address);
+    }
     for queue in args.queue {
         builder = builder.queue(queue);
     }
@@ -88,18 +106,36 @@ pub(super) async fn run(run: &Run, args: RunArgs) -> Result<(), Failure> {
     let failed = |error| Failure::new(ACTION, error);
     let worker = builder.build().map_err(failed)?;
     muster_server::start_logs(args.log_format, "info");
-    worker.run_until(shutdown_signal()).await.map(drop).map_err(failed)
+    worker.run_until(shutdown(Arc::clone(&command))).await.map_err(failed)?;
+    if command.guard.is_lost() {
+        let message = "the worker shut down because its process muster-worker-guard exited or stopped responding";
+        return Err(Failure::local(ACTION, message, exit::FAILED));
+    }
+    Ok(())
 }
 
-/// Looks for the program as a shell does.
-fn is_executable(program: &Path) -> bool {
-    let runs = |path: &Path| {
-        path.metadata()
-            .is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
-    };
-    if program.components().count() > 1 {
-        return runs(program);
+async fn shutdown(command: Arc<JobCommand>) {
+    // As a task, it keeps counting signals if the shutdown has another cause.
+    let terminate = tokio::spawn(shutdown_signal());
+    tokio::select! {
+        _ = terminate => {}
+        () = hangup() => {}
+        () = command.guard.lost() => {}
     }
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).any(|dir| runs(&dir.join(program)))
+    command.is_shutting_down.store(true, Ordering::Relaxed);
+}
+
+/// Waits for SIGHUP, unless the worker was started to ignore it, as with `nohup`.
+async fn hangup() {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    // SIGHUP is the lowest bit of the mask.
+    let is_ignored = ignored
+        .and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
+        .is_some_and(|mask| mask & 1 == 1);
+    if !is_ignored && let Ok(mut hangups) = signal(SignalKind::hangup()) {
+        hangups.recv().await;
+    } else {
+        std::future::pending::<()>().await;
+    }
 }

@@ -1,0 +1,206 @@
+//! Tests how `muster worker run` behaves under a process manager.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use muster_client::{Client, Enqueue, JobId, JobState, RawJob};
+use muster_tests::{Cluster, Running, binary, eventually, free_ports};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::{LONG, wait_until_killed};
+
+/// Records the IDs of the worker, the command and its child, and runs until the file `go` exists. The payload is its action on
+/// SIGTERM. The outer shell waits for the inner one without handling SIGTERM if it is told to `fork`.
+const SCRIPT: &str = r#"
+cd "$1"
+if [ "$2" = fork ]; then WORKER=$PPID sh "$0" "$1"; exit; fi
+trap "$(cat)" TERM
+tail -f /dev/null > /dev/null 2>&1 &
+echo ${WORKER:-$PPID} $$ $! > "$MUSTER_JOB_ID.new"
+mv "$MUSTER_JOB_ID.new" "$MUSTER_JOB_ID"
+until [ -e "$MUSTER_JOB_ID.go" ]; do sleep 0.05; done
+"#;
+
+/// A worker with one running command.
+struct Scene {
+    worker: Running,
+    job: JobId,
+    client: Client,
+    go: PathBuf,
+    /// The IDs of the worker, the command and the command's child.
+    pids: [u32; 3],
+}
+
+impl Scene {
+    /// Each scene has its own kind, so that it does not receive a job that an earlier one handed back.
+    async fn start(cluster: &Cluster, options: &str, argument: &str, on_term: &'static str) -> Self {
+        let (client, dir, job) = (cluster.client().await, cluster.path().display(), JobId::new());
+        std::fs::write(cluster.path().join("job.sh"), SCRIPT).unwrap();
+        let worker = cluster.begin(&format!(
+            "worker run {job} {options} -- sh {dir}/job.sh {dir} {argument}"
+        ));
+        let enqueued = client.enqueue_raw(
+            RawJob::new(job.to_string(), on_term),
+            Enqueue::new().id(job).max_attempts(1),
+        );
+        enqueued.await.unwrap();
+        let read = async || std::fs::read_to_string(cluster.path().join(job.to_string())).ok();
+        let pids = eventually("the command has started", LONG, read).await;
+        let pids: Vec<u32> = pids.split_whitespace().map(|pid| pid.parse().unwrap()).collect();
+        let go = cluster.path().join(format!("{job}.go"));
+        Self {
+            worker,
+            job,
+            client,
+            go,
+            pids: pids.try_into().unwrap(),
+        }
+    }
+
+    async fn expect_handed_back(self) {
+        self.worker.end().await.good();
+        let job = self.client.get(self.job).await.unwrap();
+        assert_eq!((job.state, job.crashes, job.failure), (JobState::Available, 0, None));
+    }
+}
+
+fn kill(signal: &str, pids: &[u32]) {
+    // A process may have exited in response to the signal to an earlier one.
+    let mut kill = Command::new("sh");
+    kill.args(["-c", r#"kill -"$0" "$@""#, signal])
+        .args(pids.iter().map(u32::to_string));
+    kill.output().unwrap();
+}
+
+fn children(parent: u32) -> Vec<u32> {
+    let child = |entry: std::fs::DirEntry| {
+        let status = std::fs::read_to_string(entry.path().join("status")).ok()?;
+        let is_child = status.lines().any(|line| line == format!("PPid:\t{parent}"));
+        entry.file_name().to_str()?.parse().ok().filter(|_| is_child)
+    };
+    std::fs::read_dir("/proc")
+        .unwrap()
+        .flatten()
+        .filter_map(child)
+        .collect()
+}
+
+async fn probe(address: &str, path: &str) -> String {
+    let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
+    stream
+        .write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())
+        .await
+        .unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    response
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn command_that_exits_with_0_after_the_drain_period_is_handed_back() {
+    let cluster = Cluster::start().await;
+    let scene = Scene::start(&cluster, "--drain 100ms", "", "exit 0").await;
+    kill("TERM", &scene.pids[..1]);
+    scene.expect_handed_back().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cancelled_command_that_exits_with_0_is_cancelled() {
+    let cluster = Cluster::start().await;
+    let scene = Scene::start(&cluster, "--kill-after 1s", "", "exit 0").await;
+    scene.client.cancel(scene.job).await.unwrap();
+    assert_eq!(
+        scene.client.wait(scene.job, LONG).await.unwrap().state,
+        JobState::Cancelled
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn signal_to_the_whole_service_hands_commands_back() {
+    let cluster = Cluster::start().await;
+    for on_term in ["exit 0", "exit 1", "-"] {
+        let scene = Scene::start(&cluster, "--drain 10m", "", on_term).await;
+        // As systemd does with `KillMode=control-group`: the main process first, and then the others.
+        let [worker, command, child] = scene.pids;
+        let helpers = children(worker).into_iter().filter(|pid| *pid != command);
+        kill(
+            "TERM",
+            &[worker]
+                .into_iter()
+                .chain(helpers)
+                .chain([command, child])
+                .collect::<Vec<_>>(),
+        );
+        scene.expect_handed_back().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_process_of_a_command_has_until_kill_after_to_clean_up() {
+    let cluster = Cluster::start().await;
+    let cleanup = "sleep 1; touch cleaned; exit 0";
+    let scene = Scene::start(&cluster, "--drain 100ms --kill-after 10s", "fork", cleanup).await;
+    kill("TERM", &scene.pids[..1]);
+    scene.expect_handed_back().await;
+    assert!(cluster.path().join("cleaned").exists());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn commands_do_not_outlive_a_killed_worker() {
+    let cluster = Cluster::start().await;
+    let scene = Scene::start(&cluster, "", "", "").await;
+    kill("KILL", &scene.pids[..1]);
+    for pid in scene.pids {
+        wait_until_killed(pid).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sighup_drains_the_worker_and_makes_it_unready() {
+    let cluster = Cluster::start().await;
+    let address = format!("127.0.0.1:{}", free_ports(1)[0]);
+    let options = format!("--drain 10m --health-address {address}");
+    let scene = Scene::start(&cluster, &options, "", "exit 1").await;
+    let second = cluster.muster(&format!("worker run other {options} -- true")).await;
+    second.bad(&["cannot listen", &address]);
+    let responds = async |path, text| probe(&address, path).await.contains(text).then_some(());
+    eventually("the worker is ready", LONG, || responds("/ready", "200 OK")).await;
+
+    kill("HUP", &scene.pids[..1]);
+    eventually("the worker is not ready", LONG, || responds("/ready", "shutting down")).await;
+    assert!(probe(&address, "/live").await.contains("200 OK"));
+    std::fs::write(&scene.go, "").unwrap();
+    scene.worker.end().await.good();
+    let job = scene.client.get(scene.job).await.unwrap();
+    assert_eq!((job.state, job.attempts), (JobState::Succeeded, 1));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn as_pid_1_the_worker_reaps_orphans_and_stops_on_sigterm() {
+    // `kill -0` succeeds for a zombie.
+    const SCRIPT: &str = r"
+        orphan=$(setsid sleep 0.1 > /dev/null 2>&1 & echo $!)
+        while kill -0 $orphan; do sleep 0.05; done
+        kill -TERM 1";
+    let cluster = Cluster::start().await;
+    let client = cluster.client().await;
+    let job = client
+        .enqueue_raw(RawJob::new("script", ""), Enqueue::new())
+        .await
+        .unwrap()
+        .id;
+    let container = tokio::process::Command::new("unshare")
+        .args(["--user", "--map-root-user", "--pid", "--fork", "--kill-child"])
+        .arg(binary())
+        .args(["worker", "run", "script", "--", "sh", "-c", SCRIPT])
+        .env("MUSTER_ADDRESS", cluster.addresses().join(","))
+        .env("XDG_CONFIG_HOME", "/nonexistent")
+        .kill_on_drop(true)
+        .output();
+    let output = tokio::time::timeout(LONG, container)
+        .await
+        .expect("the orphan is reaped")
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(client.get(job).await.unwrap().state, JobState::Succeeded);
+}
