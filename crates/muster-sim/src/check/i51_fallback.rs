@@ -157,12 +157,12 @@ mod tests {
             Effect::SessionQuiet { session: SESSION },
         ] {
             accept(super::check, &|history| {
-                waits(history, GRACE, None, std::slice::from_ref(&before), &[])
+                waits(history, GRACE, None, std::slice::from_ref(&before), &[]);
             });
         }
         for between in [rollout(RolloutChange::Changed), worker_of_v2()] {
             accept(super::check, &|history| {
-                waits(history, GRACE, None, &[], std::slice::from_ref(&between))
+                waits(history, GRACE, None, &[], std::slice::from_ref(&between));
             });
         }
     }
