@@ -222,21 +222,20 @@ def test_payload_without_a_definition_cannot_contain_a_secret():
         muster.NewJob("sign-in", {"login": Login(password="hunter2")})
 
 
-def test_unset_fields_stay_unset():
+def test_argument_includes_the_defaults_of_unset_fields():
+    assert json.loads(deliver(Patch, Patch(name="Ada"))[1]) == {"name": "Ada", "email": None}
+
+
+def test_unset_fields_of_a_step_stay_unset():
     request = Request(patches=[Patch(name="Ada"), Patch(email=None)])
     request.tags.append("changed in place")
-    received, text = deliver(Request, request)
-    assert received == request
-    assert [patch.model_dump(exclude_unset=True) for patch in received.patches] == [{"name": "Ada"}, {"email": None}]
-    assert json.loads(text)["kind"] == "request"
-    stepped = attempt(Any, lambda: muster.current().step("load", Patch, type=Patch).model_dump(exclude_unset=True))
-    assert stepped.result == {}
 
+    def handler():
+        received = muster.current().step("load", lambda: request, type=Request)
+        assert received == request
+        return [patch.model_dump(exclude_unset=True) for patch in received.patches]
 
-def test_unset_fields_stay_unset_next_to_converted_values_but_not_in_a_dictionary():
-    received, _ = deliver(tuple[Patch, Any], (Patch(), ID))
-    assert (received[0].model_fields_set, received[1]) == (set(), str(ID))
-    assert deliver(tuple[Patch, Any], (Patch(), Patch()))[0][1] == {"name": None, "email": None}
+    assert attempt(Any, handler).result == [{"name": "Ada"}, {"email": None}]
 
 
 def test_recorded_job_matches_a_model_with_unset_fields():

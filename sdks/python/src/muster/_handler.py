@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from functools import cached_property
 from typing import Any
 
-from . import _json, _models, _roundtrip
+from . import _json, _roundtrip
 from . import _values as check
 from ._annotations import annotations_of
 from ._context import Context
@@ -53,10 +53,6 @@ class Handler:
         # Resolved on first use, because annotations can refer to classes that the module defines later.
         return annotations_of(self.function)
 
-    @cached_property
-    def _model_parameters(self) -> set[str]:
-        return {name for name, hint in self._annotations.items() if name != "return" and _models.models_in(hint)}
-
     def _parameter(self, argument: str) -> str:
         return argument if argument in self._names else self._rest or ""
 
@@ -72,12 +68,8 @@ class Handler:
             except TypeError as error:
                 raise InvalidArgument("arguments", f"{error} for {self.kind}") from None
             kwargs.update(kwargs.pop(self._rest, {}) if self._rest else {})
-        encoded = dict(kwargs) if self._model_parameters else kwargs
-        for name in kwargs if self._model_parameters else ():
-            if (parameter := self._parameter(name)) in self._model_parameters:
-                encoded[name] = _roundtrip.keep_unset(kwargs[name], self._annotations[parameter])
         try:
-            data = _json.encode("arguments", encoded)
+            data = _json.encode("arguments", kwargs)
         except InvalidArgument:
             for name, value in kwargs.items():
                 _json.encode(name, value)

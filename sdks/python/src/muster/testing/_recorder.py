@@ -52,19 +52,9 @@ class Recorder:
         """Returns the jobs of this kind whose arguments include the given ones."""
         kind = job if isinstance(job, str) else job.kind
         wanted = _json.decode("arguments", _json.encode("arguments", arguments)).items()
-
-        def matches(found: RecordedJob) -> bool:
-            if not wanted or wanted <= found.arguments.items():
-                return True
-            # The payload omits the unset fields of Pydantic models, so their defaults are restored for the comparison.
-            handler = self._app._handlers.get(kind) if isinstance(job, str) else job._handler
-            if handler is None or not handler._model_parameters:
-                return False
-            return bool(
-                wanted <= _json.decode("payload", _json.encode("payload", handler.decode(found.payload))).items()
-            )
-
-        return [found for found in self.jobs if found.kind == kind and matches(found)]
+        return [
+            found for found in self.jobs if found.kind == kind and (not wanted or wanted <= found.arguments.items())
+        ]
 
     def assert_enqueued(self, job: Job[..., Any] | str, /, **arguments: Any) -> RecordedJob:
         """Asserts that exactly one job matches, and returns it."""
