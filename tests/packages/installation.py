@@ -42,7 +42,9 @@ class Installation:
         return attempt(self.helm_program, *arguments, *target, stdin=stdin)
 
     def try_apply(self, *options: str, chart: Path = CHART, **values: Any) -> CompletedProcess[str]:
-        merged = json.dumps({**self.values, **values})
+        # The schema of chart 0.3 rejects this value.
+        recommended = {"admissionPolicy": True} if chart == CHART else {}
+        merged = json.dumps({**recommended, **self.values, **values})
         return self.helm("upgrade", "--install", "muster", chart, "--values", "-", *options, stdin=merged)
 
     def apply(self, *options: str, chart: Path = CHART, **values: Any) -> None:

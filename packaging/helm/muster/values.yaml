@@ -17,8 +17,8 @@ replicas: 3
 firstNode: 1
 # OnDelete stops Kubernetes from restarting pods while you change the membership.
 updateStrategy: RollingUpdate
-# Pauses a rolling update while a pod is down. Needs Kubernetes 1.30 and the permission to manage ValidatingAdmissionPolicies.
-admissionPolicy: true
+# Recommended. Pauses a rolling update while a pod is down. Needs Kubernetes 1.30 and the permission to manage ValidatingAdmissionPolicies.
+admissionPolicy: false
 # Pods that you delete come back without a running node, so that you can restore or repair their volumes. Implies OnDelete.
 maintenance: false
 

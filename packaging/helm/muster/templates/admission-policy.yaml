@@ -8,9 +8,9 @@ ready pods: no event would trigger a retry when a pod becomes available.
 Both objects outlive the release. Once the last binding with a StatefulSet parameter is deleted, the API server stops updating its
 cache of StatefulSets until it restarts (https://github.com/kubernetes/kubernetes/issues/130887).
 
-The value is absent, and counts as true, after `helm upgrade --reuse-values` from chart 0.3.
+The policy is optional, because a user with permissions for one namespace cannot create cluster-scoped objects.
 */}}
-{{- if and (ne (toString .Values.admissionPolicy) "false") (.Capabilities.APIVersions.Has "admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy") }}
+{{- if and .Values.admissionPolicy (.Capabilities.APIVersions.Has "admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy") }}
 {{- $name := printf "%s.%s" (include "muster.name" .) .Release.Namespace }}
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
