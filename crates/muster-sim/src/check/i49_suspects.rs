@@ -1,5 +1,6 @@
 //! I49: a suspect is charged for a lost worker or a timeout exactly if it may have started. It may have started if its
-//! worker confirmed the start or cannot confirm starts. Only a job that has crashed is a suspect. Checked against the log.
+//! worker confirmed the start or cannot confirm starts. Only a job that has crashed is a suspect, and a job succeeds
+//! only if it may have started. Checked against the log.
 
 use std::collections::{HashMap, HashSet};
 
@@ -45,6 +46,12 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     why: How::Crashed | How::TimedOut,
                     ..
                 } => Some((job, !has_not_started(job), "is charged, but has not started")),
+                Effect::Reported {
+                    job,
+                    how: How::Succeeded,
+                    verdict: ReportVerdict::Accepted,
+                    ..
+                } => Some((job, !has_not_started(job), "succeeds, but its start was not confirmed")),
                 _ => None,
             };
             if let Some((job, holds, violation)) = verdict {
@@ -102,6 +109,12 @@ mod tests {
                 &|history| suspect_then(history, vec![CONFIRMS, lost(How::Crashed)]),
                 &|history| suspect_then(history, vec![CONFIRMS, lost(How::TimedOut)]),
                 &|history| suspect_then(history, vec![CONFIRMS, CONFIRMED, NOT_CHARGED]),
+                &|history| {
+                    suspect_then(
+                        history,
+                        vec![CONFIRMS, reported(JOB, 21 << 24, ReportVerdict::Accepted)],
+                    )
+                },
                 &|history| suspect_then(history, vec![NOT_CHARGED]),
                 &|history| history.push(applied(20, vec![accepted(JOB, 0), granted(JOB, 20 << 24, 1), SUSPECT])),
             ],
