@@ -44,6 +44,7 @@ fn fatal(message: &str) -> Outcome {
         error: Some(error),
         not_retryable: true,
         retry_after: None,
+        crashed: false,
     })
 }
 
