@@ -82,7 +82,7 @@ def check_features_of_0_3(node: int, name: str, *, active: bool) -> None:
 
 def check_features_of_0_4(node: int, name: str, *, active: bool) -> None:
     """Loses a job with its worker, and then reports that its handler's process crashed."""
-    kind = f"{name}.crash"
+    kind = f"{name}.suspect"
     fetch = {"kinds": [{"kind": kind}], "confirmsStarts": True}
     call(node, "JobService/Enqueue", job={"kind": kind, "maxAttempts": 1, "maxCrashes": 2})
     call(node, "WorkerService/FetchJobs", leaseFor="1s", **fetch)
@@ -93,7 +93,7 @@ def check_features_of_0_4(node: int, name: str, *, active: bool) -> None:
     require(supported == active, f"node {node} supports ConfirmStart: {supported}")
     call(node, "WorkerService/ReportAttempt", report={**lease, "failed": {"crashed": True}})
     dead = call(node, "JobService/GetJob", id=job["id"])["job"]
-    require(dead["crashes"] == (2 if active else 1), f"node {node} stored {dead}")
+    require(dead.get("crashes") == (2 if active else 1), f"node {node} stored {dead}")
 
 
 class Upgrade:
