@@ -213,10 +213,10 @@ async fn a_drained_node_gives_up_the_lead_and_its_workers_and_no_attempt_is_lost
     let client = cluster.client().await;
     let leader = cluster.leader().await;
     let ledger = Ledger::default();
+    let ids = fill(&client, "slow", JOBS).await;
     // Workers that begin at the leader, so that it has sessions.
     let at_leader = cluster.client_at(leader).await;
     let workers = [1, 2, 3].map(|_| Working::start(&at_leader, "slow", 4, Duration::from_millis(400), &ledger));
-    let ids = fill(&client, "slow", JOBS).await;
     let busy = eventually("a node with sessions and work", LONG, || async {
         let status = leaders_view(&cluster).await;
         let busy = status.members.iter().find(|member| member.worker_sessions > 0)?;
