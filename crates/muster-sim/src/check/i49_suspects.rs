@@ -113,7 +113,7 @@ mod tests {
                     suspect_then(
                         history,
                         vec![CONFIRMS, reported(JOB, 21 << 24, ReportVerdict::Accepted)],
-                    )
+                    );
                 },
                 &|history| suspect_then(history, vec![NOT_CHARGED]),
                 &|history| history.push(applied(20, vec![accepted(JOB, 0), granted(JOB, 20 << 24, 1), SUSPECT])),
