@@ -10,73 +10,38 @@ mod alert;
 mod apply;
 mod attempt;
 mod audit;
-mod backoff;
 mod batch;
-mod blob;
 mod cancel;
 mod charts;
 mod check;
 mod cluster;
-mod command;
-mod command_size;
+mod collections;
 mod core;
 mod dead;
-mod debug;
 mod defaults;
-mod dirty;
 mod dispatch;
-mod ended;
 mod event;
-mod explain;
-mod fifo;
-mod gcra;
-mod hash;
 mod history;
 mod identity;
-mod ids;
-mod internal_jobs;
-mod job;
-mod job_index;
-mod kind;
+mod jobs;
 mod level;
-mod lifecycle;
-mod limit;
-mod lineage;
-mod live;
-mod long;
+mod long_running;
+mod manual_actions;
 mod memory;
 mod notes;
-mod operate;
-mod order;
-mod paging;
-mod pauses;
-mod prefetch;
-mod query;
-mod quota;
+mod protocol;
 pub mod ranges;
-mod recent_names;
-mod reply;
-mod requests;
-mod restore;
 mod rollout;
-mod row;
-mod rows;
 mod schedule;
 mod session;
-mod settings;
-mod shared;
-mod slab;
-mod small_map;
 mod stats;
 mod step;
-mod stored_text;
+mod storage;
 mod suspect;
-mod table;
 mod tenancy;
-mod tenant;
+mod tenants;
 #[cfg(test)]
 mod testing;
-mod timer;
 mod unique;
 mod view;
 mod workflow;
@@ -94,66 +59,66 @@ pub use crate::batch::{
     BatchChange, BatchChanged, BatchCommand, BatchCounts, BatchJob, BatchRow, Callback, Entrance, NewBatch, Occasion,
     Sweep,
 };
-pub use crate::blob::{BLOB_WAIT_MAX, Blob};
 pub use crate::cancel::{CancelCommand, CancelOutcome, GraceRow};
 pub use crate::charts::{CHART_MAX, CHART_MIN, Chart, ChartCounts, ChartPoint, ChartRow, ChartTenant};
 pub use crate::cluster::{
     ChangeOutcome, ChangeRow, ChangesRow, ClusterCommand, ClusterRefusal, EndedChange, JoinTokenRow, Member,
     MembershipChange, NodeRow, NodeState, TokenHash,
 };
-pub use crate::command::*;
+pub use crate::collections::shared::Shared;
 pub use crate::core::{Core, DEFAULT_TENANT, SYSTEM_TENANT};
 pub use crate::dead::{
     DeadCommand, DeadGroupsRow, GroupId, NewPayload, OTHER_GROUP, Redrive, RedriveId, RedriveRow, RedriveStep, Seen,
     Skipped, common_message,
 };
-pub use crate::debug::{DEBUG_KEY, DebugCommand, DebugRow};
 pub use crate::defaults::{DefaultsRow, JobDefaults, OptionSet, SetDefaults};
 pub use crate::event::{
     EventCommand, EventRule, EventRuleRow, EventWait, KeptEventRow, NewEvent, Published, ReceivedEvent,
 };
-pub use crate::explain::*;
 pub use crate::history::{
     HELD, HistoryCommand, HistoryQuotaRow, HistoryRow, KEPT_IDS, KEPT_KEYS, Keep, Purge, Release, Removal, Removed,
     Retained, Revived, SetHistory,
 };
 pub use crate::identity::{Grant, IdentityCommand, KeyId, KeyRow, Right, Role};
-pub use crate::ids::*;
-pub use crate::job::*;
+pub use crate::jobs::blob::{BLOB_WAIT_MAX, Blob};
+pub use crate::jobs::debug::{DEBUG_KEY, DebugCommand, DebugRow};
+pub use crate::jobs::job::*;
+pub use crate::jobs::lineage::REPLAY_KEY;
 pub use crate::level::{Feature, LEVEL_MAX, LEVEL_MIN, SECOND_RELEASE, THIRD_RELEASE, level_means};
-pub use crate::limit::*;
-pub use crate::lineage::REPLAY_KEY;
-pub use crate::long::{Detachment, LeaseCommand, LeaseRow, OUTAGE_GRACE, poller_id};
+pub use crate::long_running::{Detachment, LeaseCommand, LeaseRow, OUTAGE_GRACE, poller_id};
+pub use crate::manual_actions::OperateCommand;
 pub use crate::memory::{MemoryBudget, MemoryShortage};
 pub use crate::notes::{
     AttemptLog, JobCheckpointRow, JobLogRow, LOG_BYTES_MAX, Log, LogLine, NewLines, Note, NoteReply, Progress, SaidRow,
 };
-pub use crate::operate::OperateCommand;
-pub use crate::pauses::{PauseRow, PauseTarget};
-pub use crate::query::*;
-pub use crate::quota::{Excess, Quota, QuotaBound, QuotaUse};
-pub use crate::reply::*;
-pub use crate::requests::RequestRow;
-pub use crate::restore::RestoreError;
+pub use crate::protocol::command::*;
+pub use crate::protocol::explain::*;
+pub use crate::protocol::ids::*;
+pub use crate::protocol::query::*;
+pub use crate::protocol::reply::*;
+pub use crate::protocol::requests::RequestRow;
+pub use crate::protocol::settings::{Prices, SettingsCommand, SettingsRow, SigningKey};
 pub use crate::rollout::{
     BUILD_LABEL, BuildResults, Departure, RolloutAction, RolloutCommand, RolloutKey, RolloutRow, RolloutSettings,
     RolloutState,
 };
-pub use crate::row::*;
 pub use crate::schedule::{
     Advance, CalendarRow, CatchUp, Cause, Day, DueSchedule, FinishedRun, LATE, NEVER, Overlap, ScheduleCommand,
     ScheduleId, ScheduleRow, ScheduleSpec, ScheduleView, ScheduledRun, TickOutcome, TickRecord, TicksRow, Timing,
     instant_text, scheduled_job,
 };
-pub use crate::settings::{Prices, SettingsCommand, SettingsRow, SigningKey};
-pub use crate::shared::Shared;
 pub use crate::stats::{
     ALL_TENANTS, BUCKET_BOUNDS, CLUSTER_SERIES_MAX, Counts, Histogram, LastFailure, Minute, OVERSIZED_BYTES,
     RecentStats, Resolution, Series, StatsRow, StatsScope, TENANT_SERIES_MAX,
 };
 pub use crate::step::{STEP_NAME_MAX, STEPS_BYTES_MAX, STEPS_MAX, Step, StepReport};
+pub use crate::storage::restore::RestoreError;
+pub use crate::storage::row::*;
 pub use crate::suspect::{Precaution, Suspect};
 pub use crate::tenancy::{PurgeReceipt, TenancyCommand};
+pub use crate::tenants::limit::*;
+pub use crate::tenants::pauses::{PauseRow, PauseTarget};
+pub use crate::tenants::quota::{Excess, Quota, QuotaBound, QuotaUse};
 pub use crate::unique::{OnConflict, Unique, UniqueRow, Until};
 pub use crate::view::load::{LaneLimit, LaneLoad};
 pub use crate::workflow::{

@@ -5,14 +5,14 @@
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 
-use crate::command::{AGING_STRICT, TenantSettings};
 use crate::defaults::JobDefaults;
 use crate::history::{Keep, SetHistory};
-use crate::ids::Millis;
-use crate::job::{Backoff, JobExtras, JobOptions, Start};
-use crate::limit::{LIMIT_KEYS_MAX, LimitLevel, LimitRule, RateLimit};
-use crate::reply::Refusal;
+use crate::jobs::job::{Backoff, JobExtras, JobOptions, Start};
+use crate::protocol::command::{AGING_STRICT, TenantSettings};
+use crate::protocol::ids::Millis;
+use crate::protocol::reply::Refusal;
 use crate::schedule::{CatchUp, ScheduleSpec, Timing};
+use crate::tenants::limit::{LIMIT_KEYS_MAX, LimitLevel, LimitRule, RateLimit};
 use crate::unique::{Unique, Until};
 
 /// Longest span of most settings: 31 days.

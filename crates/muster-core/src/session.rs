@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use crate::dispatch::Ready;
-use crate::row::SessionRow;
+use crate::storage::row::SessionRow;
 
 #[derive(Debug)]
 pub(crate) struct Session {

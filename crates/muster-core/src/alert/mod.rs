@@ -12,15 +12,15 @@ use serde::{Deserialize, Serialize};
 pub use row::{AlertCondition, AlertDestination, AlertGrouping, AlertRow, AlertRule, FiringAlert};
 
 use crate::apply::out_of_range;
-use crate::command::Command;
 use crate::core::Core;
 use crate::event::{EventCommand, NewEvent};
-use crate::hash::{Effect, digest, text};
-use crate::ids::{LogIndex, Millis, Name, TenantId};
-use crate::job::JobSpec;
+use crate::jobs::job::JobSpec;
 use crate::level::THIRD_RELEASE;
+use crate::protocol::command::Command;
+use crate::protocol::hash::{Effect, digest, text};
+use crate::protocol::ids::{LogIndex, Millis, Name, TenantId};
+use crate::protocol::reply::{Refusal, Reply};
 use crate::ranges::{self, ALERT_DESTINATIONS_MAX, ALERT_RULES_MAX, ALERT_WINDOW, ALERTS_FIRING_MAX, SPAN_MAX};
-use crate::reply::{Refusal, Reply};
 
 /// A change to one alert rule of a tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{LogIndex, Millis, Name, TenantId, Timestamp};
+use crate::protocol::ids::{LogIndex, Millis, Name, TenantId, Timestamp};
 
 /// The condition under which an alert fires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

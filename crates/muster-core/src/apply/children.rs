@@ -5,9 +5,9 @@ use bytes::Bytes;
 use super::report::Ending;
 use crate::batch::Entrance;
 use crate::core::Core;
-use crate::ids::LeaseId;
-use crate::job::{JobError, JobSpec, JobState, Origin};
-use crate::reply::Refusal;
+use crate::jobs::job::{JobError, JobSpec, JobState, Origin};
+use crate::protocol::ids::LeaseId;
+use crate::protocol::reply::Refusal;
 
 /// Class of the error of a job that could not succeed, since a child of it was refused.
 pub const CHILD_REFUSED: &str = "ChildRefused";

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use crate::core::Core;
-use crate::hash::Effect;
-use crate::ids::Timestamp;
-use crate::job::{JobSpec, Start};
-use crate::live::Job;
-use crate::reply::Reply;
-use crate::timer::replicated;
+use crate::jobs::job::{JobSpec, Start};
+use crate::jobs::live::Job;
+use crate::jobs::timer::replicated;
+use crate::protocol::hash::Effect;
+use crate::protocol::ids::Timestamp;
+use crate::protocol::reply::Reply;
 
 impl Core {
     /// What is added to replicated time for the time of day, in milliseconds.

@@ -5,8 +5,8 @@ use crate::cluster::{
     ChangeOutcome, ChangeRow, ClusterCommand, ClusterRefusal, EndedChange, JoinTokenRow, MembershipChange, NodeRow,
     NodeState, TokenHash,
 };
-use crate::ids::{LogIndex, Millis, Name, NodeId};
-use crate::stored_text::worded;
+use crate::protocol::ids::{LogIndex, Millis, Name, NodeId};
+use crate::storage::stored_text::worded;
 
 /// Tokens outstanding at most.
 const TOKENS_MAX: usize = 64;

@@ -5,10 +5,10 @@ use bytes::Bytes;
 
 use super::session::waiting;
 use crate::core::Core;
-use crate::ids::{Millis, Name, Timestamp};
-use crate::job::{JobError, JobState};
+use crate::jobs::job::{JobError, JobState};
 use crate::level::SECOND_RELEASE;
-use crate::stored_text::worded;
+use crate::protocol::ids::{Millis, Name, Timestamp};
+use crate::storage::stored_text::worded;
 
 /// Shortest wait of a job that its handler puts off.
 const WAIT_MIN: Millis = 1_000;

@@ -2,12 +2,12 @@
 
 use super::out_of_range;
 use crate::core::Core;
-use crate::hash::{Effect, text};
-use crate::ids::Name;
-use crate::pauses::PauseTarget;
-use crate::reply::{Refusal, Reply};
-use crate::stored_text::worded;
-use crate::tenant::PAUSED_KINDS_MAX;
+use crate::protocol::hash::{Effect, text};
+use crate::protocol::ids::Name;
+use crate::protocol::reply::{Refusal, Reply};
+use crate::storage::stored_text::worded;
+use crate::tenants::pauses::PauseTarget;
+use crate::tenants::tenant::PAUSED_KINDS_MAX;
 
 impl Core {
     pub(crate) fn pause_kind(&mut self, tenant: Name, kind: Name, paused: bool, note: Name) -> Result<Reply, Refusal> {

@@ -1,11 +1,11 @@
 //! Raises the feature level and adjusts the state hash accordingly.
 
-use crate::command::Command;
 use crate::core::Core;
-use crate::hash::Effect;
 use crate::level::{ANSWERS_IN_HASH, Feature, LEVEL_MAX, LEVEL_MIN, SECOND_RELEASE};
-use crate::reply::{Refusal, Reply, ReportReply};
-use crate::stored_text::worded;
+use crate::protocol::command::Command;
+use crate::protocol::hash::Effect;
+use crate::protocol::reply::{Refusal, Reply, ReportReply};
+use crate::storage::stored_text::worded;
 
 impl Command {
     /// The level that this command brings into force, if it does.

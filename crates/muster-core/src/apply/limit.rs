@@ -2,10 +2,10 @@
 
 use super::out_of_range;
 use crate::core::Core;
-use crate::hash::{Effect, digest};
-use crate::ids::Name;
-use crate::limit::{LIMIT_RULES_MAX, LimitRule, LimitSelector};
-use crate::reply::{Refusal, Reply};
+use crate::protocol::hash::{Effect, digest};
+use crate::protocol::ids::Name;
+use crate::protocol::reply::{Refusal, Reply};
+use crate::tenants::limit::{LIMIT_RULES_MAX, LimitRule, LimitSelector};
 
 impl Core {
     pub(super) fn set_limit(&mut self, rule: LimitRule) -> Result<Reply, Refusal> {

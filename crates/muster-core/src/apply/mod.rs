@@ -28,15 +28,15 @@ pub use children::CHILD_REFUSED;
 pub(crate) use enqueue::Decision;
 pub(crate) use session::End;
 
-use crate::command::{Command, CommandBatch};
 use crate::core::{Core, ENDED, Entry};
-use crate::hash::Effect;
 use crate::history::SetHistory;
-use crate::ids::LogIndex;
-use crate::prefetch::GROUP;
+use crate::jobs::prefetch::GROUP;
+use crate::protocol::command::{Command, CommandBatch};
+use crate::protocol::hash::Effect;
+use crate::protocol::ids::LogIndex;
+use crate::protocol::reply::{Applied, Refusal, Reply};
 use crate::ranges::OutOfRange;
-use crate::reply::{Applied, Refusal, Reply};
-use crate::row::EndedJob;
+use crate::storage::row::EndedJob;
 
 /// Ended jobs forgotten per entry, beyond as many as it added: bounds the pause after a quiet time.
 const FORGET_MAX: usize = 2_000;

@@ -3,9 +3,9 @@
 
 use crate::cluster::Member;
 use crate::core::Core;
-use crate::hash::Effect;
-use crate::ids::{LogIndex, SessionId};
-use crate::reply::Applied;
+use crate::protocol::hash::Effect;
+use crate::protocol::ids::{LogIndex, SessionId};
+use crate::protocol::reply::Applied;
 
 use super::session::End;
 

@@ -1,10 +1,10 @@
 //! Applies an administrative command at most once per request id.
 
 use super::{Core, Refusal, Reply};
-use crate::command::Command;
-use crate::hash::Effect;
-use crate::ids::{LogIndex, RequestId};
-use crate::requests::RequestRow;
+use crate::protocol::command::Command;
+use crate::protocol::hash::Effect;
+use crate::protocol::ids::{LogIndex, RequestId};
+use crate::protocol::requests::RequestRow;
 
 impl Core {
     pub(super) fn once(

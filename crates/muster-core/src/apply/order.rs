@@ -1,9 +1,9 @@
 //! Releases an ordering key that is held by a dead job.
 
 use crate::core::Core;
-use crate::hash::{Effect, text};
-use crate::ids::Name;
-use crate::reply::{Refusal, Reply};
+use crate::protocol::hash::{Effect, text};
+use crate::protocol::ids::Name;
+use crate::protocol::reply::{Refusal, Reply};
 
 impl Core {
     pub(crate) fn release_order(&mut self, tenant: Name, queue: Name, key: Name) -> Result<Reply, Refusal> {

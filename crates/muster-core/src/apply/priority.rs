@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use super::out_of_range;
 use crate::core::Core;
-use crate::hash::Effect;
-use crate::ids::{JobId, Name};
-use crate::job::{JobState, Priority};
-use crate::reply::{Event, Refusal, Reply};
+use crate::jobs::job::{JobState, Priority};
+use crate::protocol::hash::Effect;
+use crate::protocol::ids::{JobId, Name};
+use crate::protocol::reply::{Event, Refusal, Reply};
 
 /// Most jobs of one command.
 const JOBS_MAX: usize = 10_000;

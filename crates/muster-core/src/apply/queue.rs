@@ -2,13 +2,13 @@
 
 use super::out_of_range;
 use crate::core::Core;
-use crate::hash::{Effect, text};
-use crate::ids::Name;
-use crate::pauses::PauseTarget;
+use crate::protocol::hash::{Effect, text};
+use crate::protocol::ids::Name;
+use crate::protocol::reply::{Refusal, Reply};
 use crate::ranges::check_queue_weight;
-use crate::reply::{Refusal, Reply};
-use crate::stored_text::worded;
-use crate::tenant::{PAUSED_QUEUES_MAX, WEIGHTED_QUEUES_MAX};
+use crate::storage::stored_text::worded;
+use crate::tenants::pauses::PauseTarget;
+use crate::tenants::tenant::{PAUSED_QUEUES_MAX, WEIGHTED_QUEUES_MAX};
 
 impl Core {
     pub(crate) fn pause_queue(

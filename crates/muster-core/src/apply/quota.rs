@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 
 use crate::core::Core;
-use crate::gcra;
-use crate::hash::FixedState;
-use crate::ids::Timestamp;
-use crate::job::JobSpec;
+use crate::jobs::job::JobSpec;
 use crate::memory::Demand;
-use crate::quota::{Quota, QuotaUse};
-use crate::reply::Refusal;
+use crate::protocol::hash::FixedState;
+use crate::protocol::ids::Timestamp;
+use crate::protocol::reply::Refusal;
+use crate::tenants::gcra;
+use crate::tenants::quota::{Quota, QuotaUse};
 
 /// What the earlier items of an all-or-nothing call would use, by tenant: all in all, and of their own.
 #[derive(Default)]

@@ -3,10 +3,10 @@
 use super::out_of_range;
 use crate::core::Core;
 use crate::dead::RedriveId;
-use crate::ids::JobId;
-use crate::job::{JobSpec, JobState, Origin};
+use crate::jobs::job::{JobSpec, JobState, Origin};
 use crate::level::{Feature, SECOND_RELEASE, THIRD_RELEASE};
-use crate::reply::{Enqueued, Refusal};
+use crate::protocol::ids::JobId;
+use crate::protocol::reply::{Enqueued, Refusal};
 
 impl Core {
     /// The core can judge the old job only as long as it remembers it; the API has read it from history.

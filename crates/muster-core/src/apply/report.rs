@@ -5,16 +5,16 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::session::{node_lost, waiting, worker_lost};
 use crate::attempt::AttemptEnd;
-use crate::backoff;
-use crate::command::{AttemptOutcome, AttemptReport};
 use crate::core::Core;
-use crate::hash;
-use crate::ids::{LeaseId, Millis, Name, NodeId, SessionId};
-use crate::job::{JobError, JobState};
+use crate::jobs::backoff;
+use crate::jobs::job::{JobError, JobState};
+use crate::jobs::lifecycle::LastReport;
+use crate::jobs::prefetch::GROUP;
 use crate::level::SECOND_RELEASE;
-use crate::lifecycle::LastReport;
-use crate::prefetch::GROUP;
-use crate::reply::{Refusal, Reply, ReportReply};
+use crate::protocol::command::{AttemptOutcome, AttemptReport};
+use crate::protocol::hash;
+use crate::protocol::ids::{LeaseId, Millis, Name, NodeId, SessionId};
+use crate::protocol::reply::{Refusal, Reply, ReportReply};
 
 /// How an attempt ended, whoever says so.
 pub(super) enum Ending {

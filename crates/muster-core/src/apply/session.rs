@@ -1,13 +1,13 @@
 //! Opens, closes and expires worker sessions, and updates their credits.
 
-use crate::command::SessionSpec;
 use crate::core::Core;
-use crate::hash::Effect;
-use crate::ids::{LeaseId, LogIndex, NodeId, SessionId};
-use crate::job::{JobError, JobState};
-use crate::reply::{Event, Refusal, Reply};
-use crate::row::{ClosedSession, SessionRow};
-use crate::stored_text::worded;
+use crate::jobs::job::{JobError, JobState};
+use crate::protocol::command::SessionSpec;
+use crate::protocol::hash::Effect;
+use crate::protocol::ids::{LeaseId, LogIndex, NodeId, SessionId};
+use crate::protocol::reply::{Event, Refusal, Reply};
+use crate::storage::row::{ClosedSession, SessionRow};
+use crate::storage::stored_text::worded;
 
 use super::report::{Crash, Ending};
 

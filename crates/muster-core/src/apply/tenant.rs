@@ -1,11 +1,11 @@
 //! Applies tenant settings.
 
 use super::quota::converted;
-use crate::command::{TenantChanges, TenantSettings};
 use crate::core::Core;
-use crate::hash::{Effect, digest, text};
-use crate::ids::Name;
-use crate::reply::{Refusal, Reply};
+use crate::protocol::command::{TenantChanges, TenantSettings};
+use crate::protocol::hash::{Effect, digest, text};
+use crate::protocol::ids::Name;
+use crate::protocol::reply::{Refusal, Reply};
 
 impl Core {
     pub(super) fn set_tenant(

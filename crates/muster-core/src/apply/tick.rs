@@ -4,10 +4,10 @@ use bytes::Bytes;
 
 use super::report::{Crash, Ending};
 use crate::core::Core;
-use crate::job::{JobError, JobState};
-use crate::reply::{Event, Reply};
-use crate::stored_text::worded;
-use crate::timer::{Timer, What};
+use crate::jobs::job::{JobError, JobState};
+use crate::jobs::timer::{Timer, What};
+use crate::protocol::reply::{Event, Reply};
+use crate::storage::stored_text::worded;
 
 /// Most timers fired by one `Tick`. More that are due make the next one due at once.
 pub(crate) const TIMERS_MAX: usize = 1_000;

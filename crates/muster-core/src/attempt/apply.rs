@@ -2,9 +2,9 @@
 
 use super::row::{Attempt, AttemptEnd};
 use crate::core::Core;
-use crate::ids::{Name, NodeId};
-use crate::job::JobError;
+use crate::jobs::job::JobError;
 use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
+use crate::protocol::ids::{Name, NodeId};
 
 /// The worker of a first attempt that succeeded.
 pub(crate) struct SoleWorker {

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{LeaseId, Name, NodeId, Timestamp};
-use crate::job::JobError;
+use crate::jobs::job::JobError;
+use crate::protocol::ids::{LeaseId, Name, NodeId, Timestamp};
 
 /// Attempts kept of one job: the first, which mostly says what is wrong, and the latest.
 const KEPT_MAX: usize = 21;

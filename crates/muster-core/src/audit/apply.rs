@@ -5,12 +5,12 @@ use std::sync::Arc;
 use super::command::{AuditCommand, AuditNote, SetAudit};
 use super::row::{AuditOutcome, AuditRecord, AuditedCall};
 use crate::apply::out_of_range;
-use crate::command::Command;
 use crate::core::Core;
-use crate::hash::{Effect, digest};
-use crate::ids::TenantId;
 use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
-use crate::reply::{Event, Refusal, Reply};
+use crate::protocol::command::Command;
+use crate::protocol::hash::{Effect, digest};
+use crate::protocol::ids::TenantId;
+use crate::protocol::reply::{Event, Refusal, Reply};
 
 impl Core {
     /// Applies a command and records who asked for it, with its outcome. A repeat is recorded once.

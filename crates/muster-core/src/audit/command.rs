@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::row::AuditedCall;
-use crate::command::Command;
-use crate::ids::{Millis, Name, RequestId, TenantId};
+use crate::protocol::command::Command;
+use crate::protocol::ids::{Millis, Name, RequestId, TenantId};
 use crate::ranges::{AUDIT_BYTES, AUDIT_KEPT, OutOfRange};
 
 /// What is done to the audit log.

@@ -13,7 +13,7 @@ pub use command::{AuditCommand, AuditNote, SetAudit};
 pub use row::{AuditOutcome, AuditPart, AuditRecord, AuditRow, AuditedCall};
 
 use crate::core::Core;
-use crate::row::{Changes, Row};
+use crate::storage::row::{Changes, Row};
 
 /// The end of the chain.
 #[derive(Debug, Default)]

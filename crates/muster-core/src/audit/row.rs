@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::identity::KeyId;
-use crate::ids::{LogIndex, Millis, Name, TenantId, Timestamp};
-use crate::reply::Refusal;
+use crate::protocol::ids::{LogIndex, Millis, Name, TenantId, Timestamp};
+use crate::protocol::reply::Refusal;
 
 /// How long records are kept unless an operator says otherwise: 90 days.
 const KEEP_DEFAULT: Millis = 90 * 24 * 3_600_000;

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use super::{BatchChange, BatchChanged, BatchCommand, BatchCounts, BatchRow, Callback, Entrance, Key, NewBatch, Sweep};
 use crate::apply::out_of_range;
 use crate::core::Core;
-use crate::hash::{Effect, digest};
-use crate::ids::{JobId, Millis, Name, TenantId};
-use crate::job::{JobSpec, Origin, Payload};
+use crate::jobs::job::{JobSpec, Origin, Payload};
 use crate::level::SECOND_RELEASE;
 use crate::memory::Demand;
-use crate::query::Acceptance;
+use crate::protocol::hash::{Effect, digest};
+use crate::protocol::ids::{JobId, Millis, Name, TenantId};
+use crate::protocol::query::Acceptance;
+use crate::protocol::reply::{Event, Refusal, Reply};
 use crate::ranges::{BATCH_DEPTH_MAX, BATCHES_MAX, CANCELS_MAX, check_cancel_grace};
-use crate::reply::{Event, Refusal, Reply};
-use crate::stored_text::worded;
+use crate::storage::stored_text::worded;
 
 /// Live jobs that one step of a cancel looks at.
 const LOOKS_MAX: usize = 10_000;

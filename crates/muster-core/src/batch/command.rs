@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::row::{BatchCounts, Occasion};
-use crate::command::Command;
-use crate::ids::{JobId, Millis, Name, TenantId};
-use crate::job::JobSpec;
+use crate::jobs::job::JobSpec;
+use crate::protocol::command::Command;
+use crate::protocol::ids::{JobId, Millis, Name, TenantId};
 
 /// What is done with a batch. Jobs come in by the commands that enqueue them ([`JobSpec::put_in_batch`]).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

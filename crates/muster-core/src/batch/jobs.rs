@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use super::{BatchChange, BatchJob, BatchRow, Entrance};
 use crate::core::Core;
-use crate::ids::{JobId, TenantId};
-use crate::job::{JobSpec, JobState};
-use crate::reply::Refusal;
+use crate::jobs::job::{JobSpec, JobState};
+use crate::protocol::ids::{JobId, TenantId};
+use crate::protocol::reply::Refusal;
 
 impl JobSpec {
     /// Whether it is of this batch, or of one within it.

@@ -19,8 +19,8 @@ pub use command::{BatchChange, BatchChanged, BatchCommand, NewBatch};
 pub use row::{BatchCounts, BatchJob, BatchRow, Callback, Entrance, Occasion, Sweep};
 
 use crate::core::Core;
-use crate::ids::{JobId, Millis, TenantId, Timestamp};
-use crate::rows::Rows;
+use crate::protocol::ids::{JobId, Millis, TenantId, Timestamp};
+use crate::storage::rows::Rows;
 
 /// How long a batch is kept that succeeded, and one that ended otherwise: as long as their jobs are by default.
 const KEPT_SUCCEEDED: Millis = 24 * 3_600_000;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{JobId, LeaseId, Millis, Name, TenantId, Timestamp};
-use crate::job::{JobSpec, JobState};
-use crate::query::Acceptance;
+use crate::jobs::job::{JobSpec, JobState};
+use crate::protocol::ids::{JobId, LeaseId, Millis, Name, TenantId, Timestamp};
+use crate::protocol::query::Acceptance;
 
 /// The pace of a batch is taken over one to two times this.
 const PACE_STEP: Millis = 30_000;

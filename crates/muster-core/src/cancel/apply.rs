@@ -6,15 +6,15 @@ use super::command::CancelCommand;
 use super::row::GraceRow;
 use crate::apply::out_of_range;
 use crate::core::Core;
-use crate::hash::{Effect, digest};
-use crate::ids::{JobId, Millis, Name, Timestamp};
-use crate::job::JobState;
+use crate::jobs::job::JobState;
+use crate::jobs::live::Job;
 use crate::level::SECOND_RELEASE;
-use crate::limit::LimitLevel;
-use crate::live::Job;
+use crate::protocol::hash::{Effect, digest};
+use crate::protocol::ids::{JobId, Millis, Name, Timestamp};
+use crate::protocol::reply::{Event, Refusal, Reply};
 use crate::ranges::{CANCELS_MAX, GRACES_MAX, check_cancel_grace};
-use crate::reply::{Event, Refusal, Reply};
-use crate::stored_text::worded;
+use crate::storage::stored_text::worded;
+use crate::tenants::limit::LimitLevel;
 
 impl Core {
     pub(crate) fn cancel(&mut self, tenant: &Name, id: JobId, grace: Option<Millis>) -> Result<JobState, Refusal> {

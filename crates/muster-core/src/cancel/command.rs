@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::command::Command;
-use crate::ids::{JobId, Millis, Name};
-use crate::limit::LimitLevel;
+use crate::protocol::command::Command;
+use crate::protocol::ids::{JobId, Millis, Name};
+use crate::tenants::limit::LimitLevel;
 
 /// What is cancelled, and how.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,9 +9,9 @@ pub use command::CancelCommand;
 pub use row::{CancelOutcome, GraceRow};
 
 use crate::core::Core;
-use crate::ids::{Millis, Name, TenantId};
-use crate::limit::LimitLevel;
-use crate::rows::Rows;
+use crate::protocol::ids::{Millis, Name, TenantId};
+use crate::storage::rows::Rows;
+use crate::tenants::limit::LimitLevel;
 
 /// How long running jobs have after a cancel, by kind and queue.
 pub(crate) type Graces = Rows<GraceRow>;

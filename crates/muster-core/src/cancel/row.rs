@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{Millis, Name, TenantId};
-use crate::job::{JobRow, JobState};
-use crate::limit::LimitLevel;
+use crate::jobs::job::{JobRow, JobState};
+use crate::protocol::ids::{Millis, Name, TenantId};
+use crate::tenants::limit::LimitLevel;
 
 /// The grace of a queue or kind.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -12,12 +12,12 @@ pub use row::{ChartCounts, ChartRow, ChartTenant};
 pub use view::{Chart, ChartPoint};
 
 use crate::core::Core;
-use crate::hash::{Effect, digest};
-use crate::ids::{Millis, TenantId, Timestamp};
 use crate::level::SECOND_RELEASE;
-use crate::restore::RestoreError;
-use crate::row::{Changes, Row, RowKey};
-use crate::rows::Rows;
+use crate::protocol::hash::{Effect, digest};
+use crate::protocol::ids::{Millis, TenantId, Timestamp};
+use crate::storage::restore::RestoreError;
+use crate::storage::row::{Changes, Row, RowKey};
+use crate::storage::rows::Rows;
 
 /// A chart reaches back at least so far.
 pub const CHART_MIN: Millis = MINUTE;

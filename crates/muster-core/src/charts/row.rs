@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::MINUTE;
-use crate::ids::{Millis, TenantId, Timestamp};
+use crate::protocol::ids::{Millis, TenantId, Timestamp};
 
 /// What happened in a step of time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 use super::row::ChartCounts;
 use super::{FINE_FOR, MINUTE, TEN_MINUTES};
 use crate::core::Core;
-use crate::ids::{Millis, TenantId, Timestamp};
+use crate::protocol::ids::{Millis, TenantId, Timestamp};
 
 /// What happened lately, step by step.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use crate::core::{Core, ENDED};
-use crate::job::JobState;
-use crate::live::Persistence;
-use crate::order::NO_ORDER;
-use crate::query::LiveCounts;
+use crate::jobs::job::JobState;
+use crate::jobs::live::Persistence;
+use crate::jobs::order::NO_ORDER;
+use crate::jobs::timer::Timer;
+use crate::protocol::query::LiveCounts;
 use crate::step::STEPS_MAX;
-use crate::timer::Timer;
 
 pub(crate) fn same<T: PartialEq + Debug>(what: &str, kept: T, counted: T) -> Result<(), String> {
     if kept == counted {

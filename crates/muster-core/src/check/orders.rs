@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{holds, same};
 use crate::core::Core;
-use crate::ids::Name;
-use crate::job::JobState;
-use crate::order::NO_ORDER;
+use crate::jobs::job::JobState;
+use crate::jobs::order::NO_ORDER;
+use crate::protocol::ids::Name;
 
 impl Core {
     pub(super) fn check_orders(&self) -> Result<(), String> {

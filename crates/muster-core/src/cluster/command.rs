@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::row::{ChangeOutcome, TokenHash};
-use crate::ids::{LogIndex, Millis, Name, NodeId};
+use crate::protocol::ids::{LogIndex, Millis, Name, NodeId};
 
 /// A command about nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

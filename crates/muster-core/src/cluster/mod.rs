@@ -14,11 +14,11 @@ pub use row::{ChangeOutcome, ChangeRow, ChangesRow, EndedChange, JoinTokenRow, N
 pub use view::Member;
 
 use crate::core::Core;
-use crate::hash::{Effect, digest, text};
-use crate::ids::{LogIndex, NodeId};
-use crate::reply::{Applied, Event};
-use crate::row::{Changes, Row};
-use crate::rows::{Rows, Stored};
+use crate::protocol::hash::{Effect, digest, text};
+use crate::protocol::ids::{LogIndex, NodeId};
+use crate::protocol::reply::{Applied, Event};
+use crate::storage::row::{Changes, Row};
+use crate::storage::rows::{Rows, Stored};
 
 /// Nodes, join tokens and the change under way.
 #[derive(Debug, Default)]

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{LogIndex, Name, NodeId, Timestamp};
+use crate::protocol::ids::{LogIndex, Name, NodeId, Timestamp};
 
 /// Why a command about nodes was refused; nothing changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]

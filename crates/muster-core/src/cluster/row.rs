@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::command::MembershipChange;
 use super::view::Member;
-use crate::ids::{LogIndex, Name, NodeId, Timestamp};
+use crate::protocol::ids::{LogIndex, Name, NodeId, Timestamp};
 
 /// SHA-256 of a join token's secret.
 pub type TokenHash = [u8; 32];

@@ -2,7 +2,7 @@
 
 use super::row::{ChangesRow, JoinTokenRow, NodeRow};
 use crate::core::Core;
-use crate::ids::{Name, NodeId};
+use crate::protocol::ids::{Name, NodeId};
 
 /// A member as Raft's membership has it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,10 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::row::{NewPayload, Seen, Skipped};
-use crate::command::Command;
-use crate::ids::{JobId, Name};
-use crate::limit::RateLimit;
-use crate::query::JobFilter;
+use crate::protocol::command::Command;
+use crate::protocol::ids::{JobId, Name};
+use crate::protocol::query::JobFilter;
+use crate::tenants::limit::RateLimit;
 
 /// Identity of a redrive of many jobs, chosen at random by who begins it; never 0.
 pub type RedriveId = u64;

@@ -20,9 +20,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::check::holds;
 use crate::core::Core;
 use crate::history::{Removed, Revived};
-use crate::ids::{JobId, Timestamp};
-use crate::job::{JobError, JobSpec};
-use crate::rows::Rows;
+use crate::jobs::job::{JobError, JobSpec};
+use crate::protocol::ids::{JobId, Timestamp};
+use crate::storage::rows::Rows;
 
 /// What dead jobs have in common.
 pub type GroupId = u64;
@@ -115,9 +115,9 @@ impl Core {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::{AttemptOutcome, Command};
-    use crate::job::{JobState, Origin};
-    use crate::reply::{Event, Reply};
+    use crate::jobs::job::{JobState, Origin};
+    use crate::protocol::command::{AttemptOutcome, Command};
+    use crate::protocol::reply::{Event, Reply};
     use crate::testing::*;
 
     fn died(bed: &mut Harness, id: u128, message: &str) -> GroupId {
@@ -155,7 +155,7 @@ mod tests {
     fn a_tenant_has_so_many_new_groups_a_day() {
         let mut bed = Harness::new();
         bed.open(1, 9);
-        let tenant = crate::ids::TenantId(1);
+        let tenant = crate::protocol::ids::TenantId(1);
         let first = died(&mut bed, 1, "a");
         let day = bed.now / DAY;
         let mut groups: Vec<GroupId> = (2..=GROUPS_MAX as u64).chain([first]).collect();

@@ -5,13 +5,13 @@ use super::{DeadCommand, Redrive, RedriveId, RedriveRow, RedriveStep, Seen};
 use crate::apply::out_of_range;
 use crate::batch::BatchJob;
 use crate::core::Core;
-use crate::gcra;
-use crate::hash::{Effect, digest};
-use crate::ids::{JobId, Name, TenantId};
-use crate::job::JobSpec;
+use crate::jobs::job::JobSpec;
 use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
-use crate::reply::{Refusal, Reply};
-use crate::stored_text::worded;
+use crate::protocol::hash::{Effect, digest};
+use crate::protocol::ids::{JobId, Name, TenantId};
+use crate::protocol::reply::{Refusal, Reply};
+use crate::storage::stored_text::worded;
+use crate::tenants::gcra;
 
 /// Redrives of a tenant that are under way.
 const OWN_MAX: usize = 16;
@@ -208,10 +208,10 @@ impl Core {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::Command;
-    use crate::ids::JobId;
-    use crate::limit::RateLimit;
-    use crate::query::JobFilter;
+    use crate::protocol::command::Command;
+    use crate::protocol::ids::JobId;
+    use crate::protocol::query::JobFilter;
+    use crate::tenants::limit::RateLimit;
     use crate::testing::*;
 
     fn begun(bed: &mut Harness, rate: Option<RateLimit>, limit: u64) -> Reply {

@@ -4,9 +4,9 @@
 //! All of those jobs count as replays. `unique/replays.rs` has the rules for their unique keys.
 
 use crate::core::Core;
-use crate::job::{JobRow, JobSpec, JobState, Origin};
+use crate::jobs::job::{JobRow, JobSpec, JobState, Origin};
+use crate::jobs::lineage::REPLAY_KEY;
 use crate::level::Feature;
-use crate::lineage::REPLAY_KEY;
 
 impl JobSpec {
     /// Whether the job is a replay or descends from one. A client cannot make its own job a replay by copying metadata.

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{GroupId, Redrive};
-use crate::gcra;
-use crate::ids::{JobId, LogIndex, Name, TenantId, Timestamp};
-use crate::job::Payload;
+use crate::jobs::job::Payload;
+use crate::protocol::ids::{JobId, LogIndex, Name, TenantId, Timestamp};
+use crate::tenants::gcra;
 
 /// The groups of dead jobs that a tenant got in a day.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,13 +3,13 @@
 use super::{DefaultsRow, JobDefaults, SetDefaults};
 use crate::apply::out_of_range;
 use crate::core::Core;
-use crate::hash::{Effect, digest};
-use crate::ids::{Name, TenantId};
 use crate::level::SECOND_RELEASE;
-use crate::limit::LimitLevel;
+use crate::protocol::hash::{Effect, digest};
+use crate::protocol::ids::{Name, TenantId};
+use crate::protocol::reply::{Refusal, Reply};
 use crate::ranges::DEFAULTS_MAX;
-use crate::reply::{Refusal, Reply};
-use crate::stored_text::worded;
+use crate::storage::stored_text::worded;
+use crate::tenants::limit::LimitLevel;
 
 impl Core {
     pub(crate) fn set_defaults(&mut self, command: SetDefaults) -> Result<Reply, Refusal> {

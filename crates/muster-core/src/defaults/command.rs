@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::row::{JobDefaults, OptionSet};
-use crate::command::Command;
-use crate::ids::Name;
-use crate::limit::LimitLevel;
+use crate::protocol::command::Command;
+use crate::protocol::ids::Name;
+use crate::tenants::limit::LimitLevel;
 
 /// Changes the defaults of a queue or kind. By the API for an operator. Refused for a value out of its range, and when 1,000 queues, or as many
 /// kinds, of the tenant have defaults.

@@ -15,10 +15,10 @@ pub use command::SetDefaults;
 pub use row::{DefaultsRow, JobDefaults, OptionSet};
 
 use crate::core::Core;
-use crate::ids::{Name, TenantId};
-use crate::job::JobSpec;
-use crate::limit::LimitLevel;
-use crate::rows::Rows;
+use crate::jobs::job::JobSpec;
+use crate::protocol::ids::{Name, TenantId};
+use crate::storage::rows::Rows;
+use crate::tenants::limit::LimitLevel;
 
 /// What queues and kinds give to their jobs.
 pub(crate) type Defaults = Rows<DefaultsRow>;

@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{Millis, Name, TenantId};
-use crate::job::{Backoff, JobOptions, JobSpec, Priority};
-use crate::limit::LimitLevel;
+use crate::jobs::job::{Backoff, JobOptions, JobSpec, Priority};
+use crate::protocol::ids::{Millis, Name, TenantId};
+use crate::tenants::limit::LimitLevel;
 use crate::unique::{OnConflict, Until};
 
 /// Some of the options that can have defaults.

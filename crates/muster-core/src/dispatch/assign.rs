@@ -8,14 +8,14 @@ use bytes::Bytes;
 use super::fair::slot_time;
 use super::gates::CLUSTER;
 use super::lane::LaneState;
-use crate::command::WorkerClass;
 use crate::core::Core;
-use crate::ids::LeaseId;
-use crate::job::JobState;
-use crate::limit::LimitLevel;
-use crate::live::Run;
-use crate::prefetch::GROUP;
-use crate::reply::{Assignment, Event};
+use crate::jobs::job::JobState;
+use crate::jobs::live::Run;
+use crate::jobs::prefetch::GROUP;
+use crate::protocol::command::WorkerClass;
+use crate::protocol::ids::LeaseId;
+use crate::protocol::reply::{Assignment, Event};
+use crate::tenants::limit::LimitLevel;
 
 /// Most leases granted in one entry. What is left over makes the next `Tick` due at once.
 pub(crate) const GRANTS_MAX: u32 = 10_000;

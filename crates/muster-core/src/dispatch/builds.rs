@@ -6,14 +6,14 @@ use smallvec::SmallVec;
 
 use super::lane::Lane;
 use super::route::matches;
-use crate::command::WorkerClass;
 use crate::core::Core;
-use crate::ids::{LogIndex, Timestamp};
-use crate::job::JobState;
+use crate::jobs::job::JobState;
 use crate::level::Feature;
-use crate::limit::LimitLevel;
+use crate::protocol::command::WorkerClass;
+use crate::protocol::ids::{LogIndex, Timestamp};
 use crate::rollout::{RolloutKey, RolloutRow, Side};
 use crate::stats::ALL_TENANTS;
+use crate::tenants::limit::LimitLevel;
 
 type Classes = SmallVec<[u32; 4]>;
 

@@ -8,10 +8,10 @@ use super::lane::LaneState;
 use super::route::matches;
 use crate::check::{holds, same};
 use crate::core::Core;
-use crate::ids::Name;
-use crate::job::JobState;
-use crate::row::LineRow;
-use crate::tenant::Running;
+use crate::jobs::job::JobState;
+use crate::protocol::ids::Name;
+use crate::storage::row::LineRow;
+use crate::tenants::tenant::Running;
 
 impl Core {
     /// Recounts what dispatch keeps incrementally.

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::fleets::FleetId;
-use crate::command::WorkerClass;
-use crate::ids::{Name, SessionId};
+use crate::protocol::command::WorkerClass;
+use crate::protocol::ids::{Name, SessionId};
 
 /// Place of a session among the ready ones of its class: most free slots first, then least served, then by id.
 pub(crate) type Ready = (Reverse<u64>, u64, SessionId, u32);

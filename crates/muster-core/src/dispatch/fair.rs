@@ -14,11 +14,11 @@
 use super::fleets::FleetId;
 use super::tags;
 use crate::core::Core;
-use crate::ids::{Millis, Timestamp};
-use crate::kind::PARTS;
-use crate::live::Run;
-use crate::row::ShareRow;
-use crate::tenant::Share;
+use crate::jobs::live::Run;
+use crate::protocol::ids::{Millis, Timestamp};
+use crate::storage::row::ShareRow;
+use crate::tenants::kind::PARTS;
+use crate::tenants::tenant::Share;
 
 /// Virtual time of one millisecond at weight 1.
 const SCALE: u64 = 10_000;

@@ -11,8 +11,8 @@ use super::class::Gather;
 use super::fleets::FleetId;
 use super::lane::LaneState;
 use crate::core::Core;
-use crate::ids::TenantId;
-use crate::row::GatherRow;
+use crate::protocol::ids::TenantId;
+use crate::storage::row::GatherRow;
 
 /// Most sessions of a class that are looked at for one to gather, those with most free slots first. More have to be looked
 /// at only where workers give fewer slots than they said.

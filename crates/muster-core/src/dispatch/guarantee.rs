@@ -18,10 +18,10 @@ use super::class::TenantRank;
 use super::fair::share_of;
 use super::fleets::FleetId;
 use crate::core::Core;
-use crate::ids::Millis;
 use crate::level::SECOND_RELEASE;
-use crate::row::ShareRow;
-use crate::tenant::Share;
+use crate::protocol::ids::Millis;
+use crate::storage::row::ShareRow;
+use crate::tenants::tenant::Share;
 
 impl Core {
     /// The tenant runs jobs in fewer slots than it is guaranteed.

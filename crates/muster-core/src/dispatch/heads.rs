@@ -5,9 +5,9 @@
 
 use super::gates::CLUSTER;
 use super::lane::{LaneState, Turn};
+use crate::collections::small_map::SmallMap;
 use crate::core::Core;
-use crate::small_map::SmallMap;
-use crate::tenant::ReadyLanes;
+use crate::tenants::tenant::ReadyLanes;
 
 impl Core {
     /// Brings the lane's place up to date after its jobs or the tenant's aging changed.

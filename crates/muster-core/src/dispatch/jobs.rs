@@ -1,9 +1,9 @@
 //! Updates lanes and gates when a job is added, changes state or is removed.
 
 use crate::core::Core;
-use crate::ids::{JobId, Timestamp};
-use crate::job::{JobState, Priority};
-use crate::live::Run;
+use crate::jobs::job::{JobState, Priority};
+use crate::jobs::live::Run;
+use crate::protocol::ids::{JobId, Timestamp};
 
 use super::gates::CLUSTER;
 

@@ -2,13 +2,13 @@
 
 use smallvec::SmallVec;
 
-use crate::fifo::{Fifo, FifoKey};
-use crate::ids::{LogIndex, Millis, Timestamp};
-use crate::job::{JobOptions, Priority};
-use crate::limit::JobLimits;
+use crate::collections::fifo::{Fifo, FifoKey};
+use crate::collections::shared::Shared;
+use crate::jobs::job::{JobOptions, Priority};
+use crate::protocol::ids::{LogIndex, Millis, Timestamp};
 use crate::rollout::RolloutKey;
-use crate::shared::Shared;
 use crate::stats::StatsSlot;
+use crate::tenants::limit::JobLimits;
 
 /// Turn of a job or lane within its line of its tenant: (`available_at + level × aging`, sequence). Least first.
 pub(crate) type Turn = (u64, u64);

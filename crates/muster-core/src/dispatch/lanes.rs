@@ -2,13 +2,13 @@
 
 use super::lane::Lane;
 use super::route::matches;
+use crate::collections::shared::Shared;
 use crate::core::Core;
-use crate::hash::text;
-use crate::ids::{LogIndex, Name};
-use crate::job::{JobOptions, JobSpec};
-use crate::limit::{JobLimits, LimitLevel};
-use crate::shared::Shared;
-use crate::tenant::Queue;
+use crate::jobs::job::{JobOptions, JobSpec};
+use crate::protocol::hash::text;
+use crate::protocol::ids::{LogIndex, Name};
+use crate::tenants::limit::{JobLimits, LimitLevel};
+use crate::tenants::tenant::Queue;
 
 /// Where to look for a lane. What hashes alike is told apart by comparison.
 fn lane_hash(tenant: u32, route: u32, limits: &JobLimits) -> u64 {

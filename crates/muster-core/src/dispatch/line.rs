@@ -11,9 +11,9 @@ use super::fleets::FleetId;
 use super::lane::COMMON;
 use super::tags;
 use crate::core::Core;
-use crate::ids::{Millis, Name};
-use crate::query::LiveCounts;
-use crate::row::LineRow;
+use crate::protocol::ids::{Millis, Name};
+use crate::protocol::query::LiveCounts;
+use crate::storage::row::LineRow;
 
 /// Weight of the common line.
 pub(crate) const COMMON_WEIGHT: u32 = 100;

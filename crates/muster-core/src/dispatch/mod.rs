@@ -46,14 +46,14 @@ mod tags;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::command::WorkerClass;
+use crate::collections::slab::Slab;
+use crate::collections::table::Table;
 use crate::core::Core;
-use crate::ids::Timestamp;
-use crate::row::Changes;
-use crate::slab::Slab;
+use crate::jobs::timer::Timers;
+use crate::protocol::command::WorkerClass;
+use crate::protocol::ids::Timestamp;
 use crate::stats::StatsSlot;
-use crate::table::Table;
-use crate::timer::Timers;
+use crate::storage::row::Changes;
 
 use self::rule_set::RuleSet;
 

@@ -3,9 +3,9 @@
 
 use super::gates::CLUSTER;
 use crate::core::Core;
-use crate::limit::LimitRule;
-use crate::restore::{RestoreError, wrong};
-use crate::row::FleetRow;
+use crate::storage::restore::{RestoreError, wrong};
+use crate::storage::row::FleetRow;
+use crate::tenants::limit::LimitRule;
 
 impl Core {
     /// Puts the stored rules into the book. No gate is there yet but the cluster's.

@@ -10,7 +10,7 @@
 
 use super::fair::share_of;
 use crate::core::Core;
-use crate::ids::Millis;
+use crate::protocol::ids::Millis;
 
 /// The old weight and the new one.
 type Weights = (u32, u32);

@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 
 use super::rule_set::fits;
-use crate::command::WorkerClass;
-use crate::hash::FixedState;
-use crate::ids::Name;
-use crate::job::{JobOptions, JobSpec};
-use crate::shared::Shared;
-use crate::slab::Slab;
+use crate::collections::shared::Shared;
+use crate::collections::slab::Slab;
+use crate::jobs::job::{JobOptions, JobSpec};
+use crate::protocol::command::WorkerClass;
+use crate::protocol::hash::FixedState;
+use crate::protocol::ids::Name;
 
 /// Routes without jobs are kept for reuse as long as there are fewer than this in all.
 const KEPT: usize = 4096;
@@ -151,7 +151,7 @@ pub(crate) fn matches(class: &WorkerClass, route: &RouteKey) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::KindVersions;
+    use crate::protocol::command::KindVersions;
 
     fn class(queues: &[&str], labels: &[(&str, &str)]) -> WorkerClass {
         WorkerClass {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::ids::Name;
-use crate::limit::{LimitLevel, LimitRule, LimitSelector};
+use crate::protocol::ids::Name;
+use crate::tenants::limit::{LimitLevel, LimitRule, LimitSelector};
 
 /// Whether a name is one that the pattern stands for.
 pub(crate) fn fits(pattern: &str, name: &str) -> bool {

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use super::class::Class;
 use super::gates::CLUSTER;
 use super::lane::LaneState;
-use crate::command::WorkerClass;
 use crate::core::Core;
-use crate::ids::SessionId;
 use crate::level::Feature;
-use crate::row::{FleetKey, SessionRow};
+use crate::protocol::command::WorkerClass;
+use crate::protocol::ids::SessionId;
 use crate::session::Session;
+use crate::storage::row::{FleetKey, SessionRow};
 
 impl Core {
     /// Puts a new or restored session into the indexes, and its class if it is the first of it.

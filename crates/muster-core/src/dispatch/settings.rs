@@ -2,10 +2,10 @@
 
 use super::lane::LaneState;
 use super::rule_set::is_for;
-use crate::command::TenantSettings;
 use crate::core::Core;
-use crate::ids::Name;
-use crate::limit::{LimitLevel, LimitRule, LimitSelector};
+use crate::protocol::command::TenantSettings;
+use crate::protocol::ids::Name;
+use crate::tenants::limit::{LimitLevel, LimitRule, LimitSelector};
 
 impl Core {
     /// Pauses a queue, or lets it go on. A paused queue is a closed gate: its lanes are parked as they are refused.

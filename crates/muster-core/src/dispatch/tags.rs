@@ -3,7 +3,7 @@
 //! A tag is the used run time divided by the weight, and the smallest tag is served next. The virtual time is the tag
 //! of the latest start. A start is charged an estimate, which is replaced by the actual usage when it ends.
 
-use crate::row::{LineRow, ShareRow};
+use crate::storage::row::{LineRow, ShareRow};
 
 /// The tag with which somebody's next start begins, at the time of all: whoever was idle continues from there, but for what they are owed.
 pub(crate) fn start(tag: u64, owed: u64, time: u64) -> u64 {

@@ -3,11 +3,11 @@
 use serde::{Deserialize, Serialize};
 
 use super::rules::EventRule;
-use crate::command::Command;
-use crate::hash::digest;
-use crate::ids::{JobId, Millis, Name, TenantId};
-use crate::job::JobSpec;
-use crate::reply::Enqueued;
+use crate::jobs::job::JobSpec;
+use crate::protocol::command::Command;
+use crate::protocol::hash::digest;
+use crate::protocol::ids::{JobId, Millis, Name, TenantId};
+use crate::protocol::reply::Enqueued;
 
 /// What is done with events.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -19,11 +19,11 @@ pub(crate) use waits::Waits;
 
 use crate::apply::{Decision, out_of_range};
 use crate::core::Core;
-use crate::hash::{Effect, text};
 use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
 use crate::memory::Demand;
+use crate::protocol::hash::{Effect, text};
+use crate::protocol::reply::{Event, Refusal, Reply};
 use crate::ranges::{EVENT_BYTES_MAX, EVENT_KEPT_MAX};
-use crate::reply::{Event, Refusal, Reply};
 
 impl Core {
     pub(crate) fn event_command(&mut self, command: EventCommand) -> Result<Reply, Refusal> {

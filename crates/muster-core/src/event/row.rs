@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{Millis, Name, TenantId, Timestamp};
-use crate::job::{JobSpec, Payload};
+use crate::jobs::job::{JobSpec, Payload};
+use crate::protocol::ids::{Millis, Name, TenantId, Timestamp};
 
 /// The event that a job waits for, or did.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,14 +9,14 @@ use super::NewEvent;
 use crate::apply::out_of_range;
 use crate::check::same;
 use crate::core::Core;
-use crate::hash::{Effect, digest, text};
-use crate::ids::{Name, TenantId, Timestamp};
-use crate::job::{JobSpec, Origin};
+use crate::jobs::job::{JobSpec, Origin};
 use crate::level::THIRD_RELEASE;
+use crate::protocol::hash::{Effect, digest, text};
+use crate::protocol::ids::{Name, TenantId, Timestamp};
+use crate::protocol::reply::{Refusal, Reply};
 use crate::ranges::{EVENT_RULES_MAX, RULES_OF_EVENT_MAX, UNIQUE_KEY_BYTES};
-use crate::reply::{Refusal, Reply};
-use crate::rows::Rows;
-use crate::stored_text::worded;
+use crate::storage::rows::Rows;
+use crate::storage::stored_text::worded;
 use crate::unique::Unique;
 
 /// Memory of a rule, about. It has no payload.

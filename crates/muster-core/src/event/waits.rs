@@ -9,13 +9,13 @@ use super::{KeptEventRow, NewEvent, ReceivedEvent};
 use crate::apply::out_of_range;
 use crate::check::{holds, same};
 use crate::core::Core;
-use crate::ids::{JobId, Name, TenantId, Timestamp};
-use crate::job::{JobError, JobSpec, JobState};
-use crate::live::Job;
+use crate::jobs::job::{JobError, JobSpec, JobState};
+use crate::jobs::live::Job;
+use crate::protocol::ids::{JobId, Name, TenantId, Timestamp};
+use crate::protocol::reply::Refusal;
 use crate::ranges::WAITERS_MAX;
-use crate::reply::Refusal;
-use crate::rows::{Rows, Stored};
-use crate::stored_text::worded;
+use crate::storage::rows::{Rows, Stored};
+use crate::storage::stored_text::worded;
 
 /// Memory of a kept event besides its own bytes.
 const KEPT_MEMORY: usize = 512;

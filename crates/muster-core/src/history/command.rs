@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::row::{DEFAULT_DISK_PERCENT, Keep, default_retention};
-use crate::command::Command;
-use crate::ids::{JobId, Name, Timestamp};
-use crate::query::JobFilter;
+use crate::protocol::command::Command;
+use crate::protocol::ids::{JobId, Name, Timestamp};
+use crate::protocol::query::JobFilter;
 
 /// What is done to the history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -17,14 +17,14 @@ use std::sync::Arc;
 
 use crate::apply::out_of_range;
 use crate::core::Core;
-use crate::debug::DEBUG_RETENTION;
-use crate::hash::{Effect, digest};
-use crate::ids::{JobId, Millis, Name, TenantId, Timestamp};
-use crate::job::{JobSpec, JobState};
+use crate::jobs::debug::DEBUG_RETENTION;
+use crate::jobs::job::{JobSpec, JobState};
 use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
-use crate::query::JobFilter;
-use crate::reply::{Event, Refusal, Reply};
-use crate::row::{Changes, Row};
+use crate::protocol::hash::{Effect, digest};
+use crate::protocol::ids::{JobId, Millis, Name, TenantId, Timestamp};
+use crate::protocol::query::JobFilter;
+use crate::protocol::reply::{Event, Refusal, Reply};
+use crate::storage::row::{Changes, Row};
 
 /// Most jobs of one command that names them.
 const DELETED_MAX: usize = 1_000;
@@ -239,8 +239,8 @@ fn keep(rules: &[Keep], job: &JobSpec, state: JobState) -> Option<Millis> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::{Command, TenantSettings};
-    use crate::job::{OrderingKey, OrderingPolicy};
+    use crate::jobs::job::{OrderingKey, OrderingPolicy};
+    use crate::protocol::command::{Command, TenantSettings};
     use crate::ranges;
     use crate::testing::*;
 
@@ -370,7 +370,7 @@ mod tests {
     }
 
     /// Job 1, ended.
-    fn bed_row() -> crate::job::JobRow {
+    fn bed_row() -> crate::jobs::job::JobRow {
         let mut bed = Harness::new();
         bed.open(1, 9);
         bed.enqueue(job(1));

@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::apply::out_of_range;
 use crate::core::Core;
-use crate::ids::{Name, TenantId};
-use crate::job::JobRow;
+use crate::jobs::job::JobRow;
+use crate::protocol::ids::{Name, TenantId};
+use crate::protocol::reply::Refusal;
 use crate::ranges::HISTORY_QUOTA_MIN;
-use crate::reply::Refusal;
 
 /// The size of a finished job apart from its variable parts.
 const FIXED_BYTES: u64 = 256;

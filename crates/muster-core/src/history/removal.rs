@@ -4,9 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use super::leaves_at;
 use super::row::{HELD, Keep};
-use crate::ids::{JobId, LogIndex, TenantId, Timestamp};
-use crate::job::JobRow;
-use crate::query::JobFilter;
+use crate::jobs::job::JobRow;
+use crate::protocol::ids::{JobId, LogIndex, TenantId, Timestamp};
+use crate::protocol::query::JobFilter;
 
 /// What is taken out. It does not touch jobs that end later.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

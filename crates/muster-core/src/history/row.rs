@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{Millis, Name, Timestamp};
-use crate::job::JobState;
+use crate::jobs::job::JobState;
+use crate::protocol::ids::{Millis, Name, Timestamp};
 
 const DAY: Millis = 24 * 3_600_000;
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use super::{Grant, IdentityCommand, KeyId, KeyRow, Role};
 use crate::apply::out_of_range;
 use crate::core::Core;
-use crate::hash::Effect;
-use crate::ids::{Name, TenantId, Timestamp};
-use crate::reply::{Refusal, Reply};
-use crate::stored_text::worded;
+use crate::protocol::hash::Effect;
+use crate::protocol::ids::{Name, TenantId, Timestamp};
+use crate::protocol::reply::{Refusal, Reply};
+use crate::storage::stored_text::worded;
 
 /// Keys in all, and keys that name one tenant.
 const KEYS_MAX: usize = 200_000;

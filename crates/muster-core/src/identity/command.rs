@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::row::{Grant, KeyId};
-use crate::ids::{Name, Timestamp};
+use crate::protocol::ids::{Name, Timestamp};
 
 /// A command about callers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -12,9 +12,9 @@ pub use role::{Right, Role};
 pub use row::{Grant, KeyId, KeyRow};
 
 use crate::core::Core;
-use crate::hash::{Effect, digest};
-use crate::ids::{JobId, Name, TenantId};
-use crate::rows::Rows;
+use crate::protocol::hash::{Effect, digest};
+use crate::protocol::ids::{JobId, Name, TenantId};
+use crate::storage::rows::Rows;
 
 /// All keys.
 #[derive(Debug, Default)]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::role::Role;
-use crate::ids::{Name, TenantId, Timestamp};
+use crate::protocol::ids::{Name, TenantId, Timestamp};
 
 /// Identity of a key; stands in its text.
 pub type KeyId = u64;

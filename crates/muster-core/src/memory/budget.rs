@@ -6,10 +6,10 @@
 use serde::{Deserialize, Serialize};
 
 use crate::core::Core;
-use crate::ids::{Name, TenantId};
-use crate::job::{JobSpec, Origin};
+use crate::jobs::job::{JobSpec, Origin};
 use crate::level::THIRD_RELEASE;
-use crate::reply::Refusal;
+use crate::protocol::ids::{Name, TenantId};
+use crate::protocol::reply::Refusal;
 
 /// Once half of the memory is in use, a tenant may hold at most this many times what remains free (dynamic thresholds, as in switch
 /// buffers). One greedy tenant gets four fifths, ten get 98 % together, and small tenants are admitted until almost nothing is left.

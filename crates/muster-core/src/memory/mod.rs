@@ -14,9 +14,9 @@ pub use budget::{MemoryBudget, MemoryShortage};
 
 use crate::core::Core;
 use crate::dispatch::Lane;
-use crate::ids::TenantId;
-use crate::job::{JobError, JobSpec};
-use crate::live::Job;
+use crate::jobs::job::{JobError, JobSpec};
+use crate::jobs::live::Job;
+use crate::protocol::ids::TenantId;
 use crate::step::Step;
 
 /// Memory of a live job besides its own bytes: the job and its places in the indexes, as `examples/core_speed` measures it.

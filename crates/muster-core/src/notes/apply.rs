@@ -5,9 +5,9 @@ use bytes::Bytes;
 use super::command::{Note, NoteReply, Progress};
 use super::row::{JobCheckpointRow, SaidRow};
 use crate::core::Core;
-use crate::hash::{Effect, text};
-use crate::ids::{JobId, LeaseId, Timestamp};
-use crate::reply::{Event, Reply};
+use crate::protocol::hash::{Effect, text};
+use crate::protocol::ids::{JobId, LeaseId, Timestamp};
+use crate::protocol::reply::{Event, Reply};
 
 impl Core {
     /// `said_at`: by the clock of the node that carries them, growing from one command to its next.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::log::NewLines;
-use crate::ids::{JobId, LeaseId, Name, Timestamp};
+use crate::protocol::ids::{JobId, LeaseId, Name, Timestamp};
 
 /// What an attempt says of itself. One that says nothing more is a sign of life.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,10 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use super::Notes;
 use crate::core::Core;
-use crate::hash::{Effect, digest};
-use crate::ids::{JobId, LeaseId, LogIndex, Name, Timestamp};
-use crate::job::JobRow;
-use crate::reply::Event;
+use crate::jobs::job::JobRow;
+use crate::protocol::hash::{Effect, digest};
+use crate::protocol::ids::{JobId, LeaseId, LogIndex, Name, Timestamp};
+use crate::protocol::reply::Event;
 
 /// What the lines that are kept of an attempt may take.
 pub const LOG_BYTES_MAX: usize = 16 << 10;

@@ -19,10 +19,10 @@ pub use row::{JobCheckpointRow, SaidRow};
 
 use crate::check::{holds, same};
 use crate::core::Core;
-use crate::ids::JobId;
-use crate::restore::{RestoreError, wrong};
-use crate::row::{Changes, Row};
-use crate::rows::Rows;
+use crate::protocol::ids::JobId;
+use crate::storage::restore::{RestoreError, wrong};
+use crate::storage::row::{Changes, Row};
+use crate::storage::rows::Rows;
 
 /// What live jobs said. A job of which there is something here has its `ColdFields`, so that the others need not be looked for.
 #[derive(Debug, Default)]

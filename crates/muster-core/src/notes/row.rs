@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::command::Progress;
-use crate::ids::{JobId, LogIndex, Timestamp};
+use crate::protocol::ids::{JobId, LogIndex, Timestamp};
 
 /// What the last attempt of a live job said of itself, but for its checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

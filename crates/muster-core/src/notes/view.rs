@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use crate::core::Core;
-use crate::ids::{JobId, Timestamp};
-use crate::job::JobRow;
+use crate::jobs::job::JobRow;
+use crate::protocol::ids::{JobId, Timestamp};
 
 use super::row::SaidRow;
 

@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::command::Command;
-use crate::ids::{Millis, Name};
-use crate::limit::LimitLevel;
+use crate::protocol::command::Command;
+use crate::protocol::ids::{Millis, Name};
+use crate::tenants::limit::LimitLevel;
 
 /// An operator's change to the rollout of one queue or kind.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,11 +3,11 @@
 use serde::{Deserialize, Serialize};
 
 use super::{RolloutRow, RolloutState, Side};
-use crate::command::WorkerClass;
 use crate::core::Core;
-use crate::hash::{Effect, digest};
-use crate::ids::Timestamp;
-use crate::rows::Stored;
+use crate::protocol::command::WorkerClass;
+use crate::protocol::hash::{Effect, digest};
+use crate::protocol::ids::Timestamp;
+use crate::storage::rows::Stored;
 
 /// The most departures that a rollout stores for each side. The oldest is dropped first.
 const DEPARTURES_MAX: usize = 16;

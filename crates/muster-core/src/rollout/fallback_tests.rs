@@ -360,7 +360,7 @@ fn random_changes_are_deterministic_and_every_unserved_job_has_a_reason() {
         bed.limit(LimitLevel::Kind, "mail", None, 3);
         let mut sessions = vec![];
         for step in 1..=150_u128 {
-            let below = |salt: u8, end: usize| (hash::digest(&(seed, step, salt)) % end as u64) as usize;
+            let below = |salt: u8, end: usize| (protocol::hash::digest(&(seed, step, salt)) % end as u64) as usize;
             let build = BUILDS[below(0, 3)];
             let session = sessions.get(below(1, sessions.len().max(1))).copied();
             match (below(2, 12), session) {

@@ -21,16 +21,16 @@ pub use row::{BUILD_LABEL, BuildResults, RolloutKey, RolloutRow, RolloutState};
 
 use crate::apply::out_of_range;
 use crate::attempt::AttemptEnd;
-use crate::command::WorkerClass;
 use crate::core::Core;
-use crate::hash::{Effect, digest};
-use crate::ids::{Name, TenantId, Timestamp};
 use crate::level::{Feature, THIRD_RELEASE};
-use crate::limit::LimitLevel;
+use crate::protocol::command::WorkerClass;
+use crate::protocol::hash::{Effect, digest};
+use crate::protocol::ids::{Name, TenantId, Timestamp};
+use crate::protocol::reply::{Refusal, Reply};
 use crate::ranges::{self, PERCENT, ROLLOUT_ATTEMPTS, ROLLOUT_FALLBACK, ROLLOUT_TENANTS_MAX, ROLLOUTS_MAX};
-use crate::reply::{Refusal, Reply};
-use crate::rows::{Rows, Stored};
 use crate::stats::{ALL_TENANTS, MINUTE};
+use crate::storage::rows::{Rows, Stored};
+use crate::tenants::limit::LimitLevel;
 
 /// The most rolled-back builds that a queue or kind remembers.
 const REJECTED_MAX: usize = 16;

@@ -5,13 +5,13 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Departure;
 use crate::attempt::AttemptEnd;
-use crate::command::WorkerClass;
-use crate::hash::text;
-use crate::ids::{LogIndex, Millis, Name, TenantId, Timestamp};
-use crate::job::JobSpec;
-use crate::limit::LimitLevel;
-use crate::live::Job;
+use crate::jobs::job::JobSpec;
+use crate::jobs::live::Job;
+use crate::protocol::command::WorkerClass;
+use crate::protocol::hash::text;
+use crate::protocol::ids::{LogIndex, Millis, Name, TenantId, Timestamp};
 use crate::stats::Histogram;
+use crate::tenants::limit::LimitLevel;
 
 /// The worker label that holds the worker's build id.
 pub const BUILD_LABEL: &str = "muster.build";

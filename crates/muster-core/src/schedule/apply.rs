@@ -8,15 +8,15 @@ use super::tick::record;
 use super::{NEVER, Overlap, ScheduleCommand, Timing, scheduled_job};
 use crate::apply::out_of_range;
 use crate::core::Core;
-use crate::hash::{Effect, digest, text};
-use crate::ids::{Millis, Name, TenantId, Timestamp};
 use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
 use crate::memory::Demand;
-use crate::pauses::PauseTarget;
-use crate::quota::{Excess, QuotaBound};
+use crate::protocol::hash::{Effect, digest, text};
+use crate::protocol::ids::{Millis, Name, TenantId, Timestamp};
+use crate::protocol::reply::{Refusal, Reply};
 use crate::ranges::{BACKFILL_MAX, CALENDAR_DAYS_MAX, CALENDARS_MAX, SCHEDULES_DEFAULT};
-use crate::reply::{Refusal, Reply};
-use crate::stored_text::worded;
+use crate::storage::stored_text::worded;
+use crate::tenants::pauses::PauseTarget;
+use crate::tenants::quota::{Excess, QuotaBound};
 
 /// A clock that is set back by more than this was wrong, as for cron. By less, schedules rest until it has caught up, so that no tick runs twice.
 const SET_BACK_MAX: Millis = 3 * 3_600_000;

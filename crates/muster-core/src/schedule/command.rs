@@ -5,9 +5,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::row::{Day, ScheduleId, ScheduleSpec};
-use crate::command::Command;
-use crate::ids::{LogIndex, Name, Timestamp};
-use crate::job::JobSpec;
+use crate::jobs::job::JobSpec;
+use crate::protocol::command::Command;
+use crate::protocol::ids::{LogIndex, Name, Timestamp};
 
 /// A command about schedules. All but [`ScheduleCommand::Advance`] and [`ScheduleCommand::SetZones`] come from the API, for people.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

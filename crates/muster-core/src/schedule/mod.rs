@@ -23,12 +23,12 @@ pub use row::{
 
 use crate::check::{holds, same};
 use crate::core::Core;
-use crate::ids::{Name, TenantId, Timestamp};
-use crate::job::{JobSpec, Origin};
+use crate::jobs::job::{JobSpec, Origin};
+use crate::jobs::timer::replicated;
 use crate::memory::TenantTotals;
-use crate::row::{Changes, Row};
-use crate::rows::Rows;
-use crate::timer::replicated;
+use crate::protocol::ids::{Name, TenantId, Timestamp};
+use crate::storage::row::{Changes, Row};
+use crate::storage::rows::Rows;
 
 /// All schedules and calendars.
 #[derive(Debug, Default)]

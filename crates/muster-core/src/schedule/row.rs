@@ -6,8 +6,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128};
 
-use crate::ids::{JobId, LogIndex, Millis, Name, TenantId, Timestamp};
-use crate::job::{JobSpec, JobState};
+use crate::jobs::job::{JobSpec, JobState};
+use crate::protocol::ids::{JobId, LogIndex, Millis, Name, TenantId, Timestamp};
 
 /// Identity of a schedule: never reused, so one that is deleted and made again under its old name is another one.
 pub type ScheduleId = u64;

@@ -1,13 +1,13 @@
 //! Tests of schedules. Each test acts as the leader and supplies the tick times.
 
 use super::*;
-use crate::command::{AttemptOutcome, Command, TenantChanges};
-use crate::ids::{JobId, Millis};
-use crate::job::JobState;
-use crate::quota::{Excess, QuotaBound};
+use crate::jobs::job::JobState;
+use crate::protocol::command::{AttemptOutcome, Command, TenantChanges};
+use crate::protocol::ids::{JobId, Millis};
+use crate::protocol::reply::{Refusal, Reply};
 use crate::ranges::BACKFILL_MAX;
-use crate::reply::{Refusal, Reply};
 use crate::tenancy::TenancyCommand;
+use crate::tenants::quota::{Excess, QuotaBound};
 use crate::testing::*;
 
 /// A schedule that ticks every ten seconds.
@@ -272,7 +272,7 @@ fn other_times_count_from_now_on_and_lose_no_tick_that_is_due() {
     let mut bed = bed(Overlap::Skip);
     let next = bed.core.next_schedule().expect("there is a next one");
     let mut other = spec(Overlap::Skip);
-    other.job.priority = crate::job::Priority::High;
+    other.job.priority = crate::jobs::job::Priority::High;
     bed.one(set("s", &other, false));
     assert_eq!(bed.core.next_schedule(), Some(next), "the times are the same");
     let stale = found(&bed, &[]);
@@ -345,7 +345,7 @@ fn what_makes_no_schedule_is_refused() {
         |spec| spec.catch_up = CatchUp::All { max: 0 },
         |spec| (spec.starts_at, spec.ends_at) = (7, 7),
         |spec| spec.job.idempotency_key = Some("k".into()),
-        |spec| spec.job.start = crate::job::Start::At(7),
+        |spec| spec.job.start = crate::jobs::job::Start::At(7),
     ];
     for change in wrong {
         let mut spec = good.clone();

@@ -6,13 +6,13 @@ use super::row::{CatchUp, Cause, LATE, NEVER, Overlap, ScheduleId, ScheduleRow, 
 use super::row::{TickOutcome, TickRecord, instant_text};
 use super::{Advance, marks, scheduled_job};
 use crate::core::Core;
-use crate::hash::{Effect, digest};
-use crate::ids::{Millis, Name, TenantId, Timestamp};
-use crate::job::{JobSpec, JobState, Origin};
+use crate::jobs::job::{JobSpec, JobState, Origin};
 use crate::level::THIRD_RELEASE;
-use crate::query::Acceptance;
+use crate::protocol::hash::{Effect, digest};
+use crate::protocol::ids::{Millis, Name, TenantId, Timestamp};
+use crate::protocol::query::Acceptance;
+use crate::protocol::reply::{Enqueued, Event, Refusal, Ticked};
 use crate::ranges::BACKFILL_MAX;
-use crate::reply::{Enqueued, Event, Refusal, Ticked};
 
 /// Records kept of each schedule.
 pub(super) const RECORDS_MAX: usize = 16;

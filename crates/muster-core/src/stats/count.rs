@@ -3,11 +3,11 @@
 use super::{Counts, DAY, LastFailure, MINUTE, OVERSIZED_BYTES, Resolution};
 use crate::attempt::AttemptEnd;
 use crate::core::{Core, SYSTEM_TENANT};
-use crate::hash::Effect;
 use crate::history::HELD;
-use crate::ids::{Millis, Name, Timestamp};
-use crate::job::{JobRow, JobSpec, JobState};
+use crate::jobs::job::{JobRow, JobSpec, JobState};
 use crate::level::THIRD_RELEASE;
+use crate::protocol::hash::Effect;
+use crate::protocol::ids::{Millis, Name, Timestamp};
 
 /// The storage time that is metered for a job that is retained indefinitely.
 const INDEFINITE: Millis = 365 * DAY;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::Millis;
+use crate::protocol::ids::Millis;
 
 /// The inclusive upper bounds of the buckets, in milliseconds. A further bucket holds all longer durations. The bucket numbers are stored.
 pub const BUCKET_BOUNDS: [Millis; 47] = [

@@ -19,8 +19,8 @@ pub use row::{
 };
 
 use crate::core::Core;
-use crate::ids::{LogIndex, Millis, Name, TenantId, Timestamp};
-use crate::row::{Changes, Row, RowKey};
+use crate::protocol::ids::{LogIndex, Millis, Name, TenantId, Timestamp};
+use crate::storage::row::{Changes, Row, RowKey};
 
 pub(crate) const MINUTE: Millis = 60_000;
 pub(crate) const DAY: Millis = 24 * 60 * MINUTE;

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::histogram::Histogram;
 use super::{DAY, MINUTE};
-use crate::ids::{JobId, LogIndex, Millis, Name, TenantId, Timestamp};
+use crate::protocol::ids::{JobId, LogIndex, Millis, Name, TenantId, Timestamp};
 
 /// The most named series that a tenant has in one interval.
 pub const TENANT_SERIES_MAX: usize = 200;

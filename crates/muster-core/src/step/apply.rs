@@ -3,10 +3,10 @@
 use super::row::{STEPS_BYTES_MAX, STEPS_MAX, Step, StepReport};
 use crate::apply::out_of_range;
 use crate::core::Core;
-use crate::hash::{Effect, digest};
 use crate::level::SECOND_RELEASE;
 use crate::memory::Demand;
-use crate::reply::{Refusal, Reply};
+use crate::protocol::hash::{Effect, digest};
+use crate::protocol::reply::{Refusal, Reply};
 
 impl Core {
     pub(crate) fn keep_step(&mut self, report: StepReport) -> Result<Reply, Refusal> {

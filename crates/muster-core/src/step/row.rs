@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{JobId, LeaseId, Name};
+use crate::protocol::ids::{JobId, LeaseId, Name};
 use crate::ranges::OutOfRange;
 
 /// Steps of a job.

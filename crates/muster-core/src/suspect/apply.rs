@@ -2,11 +2,11 @@
 
 use super::{Precaution, Suspect};
 use crate::core::Core;
-use crate::hash::Effect;
-use crate::ids::{JobId, LeaseId, Name};
+use crate::jobs::live::Job;
 use crate::level::Feature;
-use crate::live::Job;
-use crate::reply::{Refusal, Reply};
+use crate::protocol::hash::Effect;
+use crate::protocol::ids::{JobId, LeaseId, Name};
+use crate::protocol::reply::{Refusal, Reply};
 
 impl Job {
     fn suspect(&self) -> Option<Suspect> {

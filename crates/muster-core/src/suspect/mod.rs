@@ -10,8 +10,8 @@ mod tests;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::LeaseId;
-use crate::job::{JobRow, JobSpec};
+use crate::jobs::job::{JobRow, JobSpec};
+use crate::protocol::ids::LeaseId;
 
 /// The stored state of a job that was lost with its worker or its handler's process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

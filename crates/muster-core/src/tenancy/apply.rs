@@ -5,18 +5,18 @@ use bytes::Bytes;
 use super::command::{PurgeReceipt, TenancyCommand};
 use crate::apply::out_of_range;
 use crate::attempt::AttemptEnd;
-use crate::command::TenantSettings;
 use crate::core::{Core, DEFAULT_TENANT, SYSTEM_TENANT};
-use crate::hash::{Effect, text};
 use crate::history::{Purge, Removed};
-use crate::ids::{JobId, Name};
-use crate::job::JobState;
+use crate::jobs::job::JobState;
 use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
-use crate::limit::{LimitLevel, LimitSelector};
-use crate::pauses::PauseTarget;
-use crate::query::JobFilter;
-use crate::reply::{Event, Refusal, Reply};
-use crate::stored_text::worded;
+use crate::protocol::command::TenantSettings;
+use crate::protocol::hash::{Effect, text};
+use crate::protocol::ids::{JobId, Name};
+use crate::protocol::query::JobFilter;
+use crate::protocol::reply::{Event, Refusal, Reply};
+use crate::storage::stored_text::worded;
+use crate::tenants::limit::{LimitLevel, LimitSelector};
+use crate::tenants::pauses::PauseTarget;
 
 /// Jobs and ordering keys of one command: bounds the pause that it makes.
 const STEP: usize = 1_000;

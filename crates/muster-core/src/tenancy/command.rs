@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::command::Command;
-use crate::ids::{Name, TenantId, Timestamp};
+use crate::protocol::command::Command;
+use crate::protocol::ids::{Name, TenantId, Timestamp};
 
 /// What is done to a tenant as a whole.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

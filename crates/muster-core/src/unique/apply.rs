@@ -8,14 +8,14 @@ use super::{Key, OnConflict, Taken, key_of, row_key};
 use crate::apply::out_of_range;
 use crate::attempt::Attempts;
 use crate::core::{Core, ENDED};
-use crate::hash::Effect;
-use crate::ids::{JobId, Timestamp};
-use crate::job::{JobRow, JobSpec, JobState, Start};
+use crate::jobs::job::{JobRow, JobSpec, JobState, Start};
+use crate::jobs::live::Persistence;
 use crate::level::THIRD_RELEASE;
-use crate::live::Persistence;
-use crate::reply::{Enqueued, Event, Refusal};
-use crate::row::EndedJob;
+use crate::protocol::hash::Effect;
+use crate::protocol::ids::{JobId, Timestamp};
+use crate::protocol::reply::{Enqueued, Event, Refusal};
 use crate::schedule::marks;
+use crate::storage::row::EndedJob;
 
 /// What a job with a unique key is to do.
 pub(crate) enum UniqueDecision {

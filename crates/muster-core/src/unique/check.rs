@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::{Key, Taken, key_of, row_key};
 use crate::check::{holds, same};
 use crate::core::Core;
-use crate::job::JobState;
-use crate::rows::Stored;
+use crate::jobs::job::JobState;
+use crate::storage::rows::Stored;
 
 impl Core {
     /// At most one job holds a key and at most one waits for it, and no key is taken without a job that holds it.

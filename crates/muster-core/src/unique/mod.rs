@@ -16,15 +16,15 @@ use std::collections::BTreeSet;
 pub(crate) use apply::UniqueDecision;
 pub use row::{OnConflict, Unique, UniqueRow, Until};
 
+use crate::collections::table::Table;
 use crate::core::Core;
-use crate::explain::KeyWait;
-use crate::ids::{JobId, Name, TenantId, Timestamp};
-use crate::job::{JobSpec, JobState};
-use crate::live::Job;
+use crate::jobs::job::{JobSpec, JobState};
+use crate::jobs::live::Job;
 use crate::memory::TenantTotals;
-use crate::restore::{RestoreError, wrong};
-use crate::rows::{Rows, Stored};
-use crate::table::Table;
+use crate::protocol::explain::KeyWait;
+use crate::protocol::ids::{JobId, Name, TenantId, Timestamp};
+use crate::storage::restore::{RestoreError, wrong};
+use crate::storage::rows::{Rows, Stored};
 
 /// A key with what it is unique in: number of the tenant, kind, key.
 type Key = (u32, Name, Name);

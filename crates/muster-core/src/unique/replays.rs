@@ -3,8 +3,8 @@
 
 use super::{OnConflict, Taken};
 use crate::core::Core;
-use crate::ids::JobId;
-use crate::job::{JobError, JobSpec};
+use crate::jobs::job::{JobError, JobSpec};
+use crate::protocol::ids::JobId;
 
 /// The error class of a replay that was cancelled because live work needed its unique key.
 const REPLAY_YIELDED: &str = "ReplayYielded";

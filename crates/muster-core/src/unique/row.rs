@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{JobId, Millis, Name, TenantId, Timestamp};
+use crate::protocol::ids::{JobId, Millis, Name, TenantId, Timestamp};
 
 /// Of the jobs of a kind in a tenant that have this key, one at a time holds it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,9 +5,9 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 use crate::core::Core;
 use crate::dispatch::{Class, GateKey};
-use crate::ids::{Name, TenantId};
-use crate::limit::LimitLevel;
-use crate::query::{KindView, UnroutableKey, UnroutableView};
+use crate::protocol::ids::{Name, TenantId};
+use crate::protocol::query::{KindView, UnroutableKey, UnroutableView};
+use crate::tenants::limit::LimitLevel;
 
 impl Core {
     /// Kinds of a tenant that have had jobs, as far as they are remembered, or settings, by name; at most `limit`, after `after`.

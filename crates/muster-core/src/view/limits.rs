@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::core::Core;
 use crate::dispatch::{Gate, GateKey, Lane, LaneState, Turn, fits};
-use crate::gcra;
-use crate::ids::{JobId, Name, SessionId, TenantId, Timestamp};
-use crate::limit::{LimitLevel, LimitRule, LimitSelector};
-use crate::query::{LimitUse, LimitUses, LimiterView};
+use crate::protocol::ids::{JobId, Name, SessionId, TenantId, Timestamp};
+use crate::protocol::query::{LimitUse, LimitUses, LimiterView};
+use crate::tenants::gcra;
+use crate::tenants::limit::{LimitLevel, LimitRule, LimitSelector};
 
 /// Most lanes that are looked at to tell who waits.
 const LANES_MAX: usize = 100;

@@ -2,8 +2,8 @@
 
 use crate::core::Core;
 use crate::dispatch::{Fit, Lane, fit};
-use crate::ids::{Millis, Name, TenantId, Timestamp};
-use crate::limit::{LimitLevel, RateLimit};
+use crate::protocol::ids::{Millis, Name, TenantId, Timestamp};
+use crate::tenants::limit::{LimitLevel, RateLimit};
 
 /// The live jobs of one lane. Several lanes can have the same tenant, queue and kind.
 #[derive(Clone, Debug, PartialEq, Eq)]

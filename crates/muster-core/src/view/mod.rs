@@ -12,14 +12,14 @@ use std::sync::Arc;
 
 use crate::core::Core;
 
-use crate::ids::{JobId, Name, RequestId, SessionId, TenantId};
-use crate::job::{JobRow, JobSpec, JobState};
-use crate::limit::LimitLevel;
-use crate::query::{Acceptance, JobFilter, LiveCounts, QueueListing, QueueView, SessionView, TenantView};
-use crate::quota::{Quota, QuotaUse};
-use crate::reply::Reply;
-use crate::row::SessionRow;
-use crate::tenant::Tenant;
+use crate::jobs::job::{JobRow, JobSpec, JobState};
+use crate::protocol::ids::{JobId, Name, RequestId, SessionId, TenantId};
+use crate::protocol::query::{Acceptance, JobFilter, LiveCounts, QueueListing, QueueView, SessionView, TenantView};
+use crate::protocol::reply::Reply;
+use crate::storage::row::SessionRow;
+use crate::tenants::limit::LimitLevel;
+use crate::tenants::quota::{Quota, QuotaUse};
+use crate::tenants::tenant::Tenant;
 
 impl Core {
     /// Identity of a tenant.

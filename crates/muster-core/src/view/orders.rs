@@ -1,9 +1,9 @@
 //! Queries about ordering keys.
 
 use crate::core::Core;
-use crate::ids::{Name, TenantId};
-use crate::order::Order;
-use crate::query::OrderView;
+use crate::jobs::order::Order;
+use crate::protocol::ids::{Name, TenantId};
+use crate::protocol::query::OrderView;
 
 impl Core {
     /// An ordering key of a queue that has live jobs or is held.

@@ -8,14 +8,14 @@ use super::{EndCounts, Need, ParentEnd, ParentRow, WorkflowCommand, WorkflowJob,
 use super::{Graph, KEPT_RESULTS_MAX, MemberEnd, NONE, UNKNOWN, capacity, memory, parent_memory};
 use crate::apply::out_of_range;
 use crate::core::Core;
-use crate::hash::{Effect, digest};
-use crate::ids::{JobId, Millis, Name, TenantId};
-use crate::job::{JobError, JobRow, JobSpec, JobState, Start};
+use crate::jobs::job::{JobError, JobRow, JobSpec, JobState, Start};
+use crate::jobs::order::{NO_ORDER, place};
 use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
-use crate::order::{NO_ORDER, place};
+use crate::protocol::hash::{Effect, digest};
+use crate::protocol::ids::{JobId, Millis, Name, TenantId};
+use crate::protocol::reply::{Refusal, Reply};
 use crate::ranges::{WORKFLOW_EDGES_MAX, WORKFLOW_JOBS_MAX, check_cancel_grace};
-use crate::reply::{Refusal, Reply};
-use crate::stored_text::worded;
+use crate::storage::stored_text::worded;
 
 impl Core {
     pub(crate) fn workflow_command(&mut self, command: WorkflowCommand) -> Result<Reply, Refusal> {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{EndedList, NONE, Workflows, capacity};
 use crate::check::{holds, same};
 use crate::core::Core;
-use crate::ids::{JobId, Timestamp};
+use crate::protocol::ids::{JobId, Timestamp};
 
 impl Core {
     /// A job waits for as many parents as live, and each ended parent is kept as long as it has live children.

@@ -3,10 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::row::{EndCounts, ParentRow};
-use crate::command::Command;
 use crate::event::NewEvent;
-use crate::ids::{JobId, Millis, Name};
-use crate::job::JobSpec;
+use crate::jobs::job::JobSpec;
+use crate::protocol::command::Command;
+use crate::protocol::ids::{JobId, Millis, Name};
 
 /// What is done with a workflow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -24,12 +24,12 @@ pub use command::{WorkflowCommand, WorkflowRetry};
 pub use row::{EndCounts, Need, Parent, ParentEnd, ParentRow, WorkflowJob, WorkflowRow};
 
 use crate::core::Core;
-use crate::ids::{JobId, TenantId, Timestamp};
-use crate::job::{JobError, JobRow, JobSpec, JobState};
-use crate::live::Job;
+use crate::jobs::job::{JobError, JobRow, JobSpec, JobState};
+use crate::jobs::live::Job;
 use crate::memory::TenantTotals;
-use crate::restore::{RestoreError, wrong};
-use crate::rows::{Rows, Stored};
+use crate::protocol::ids::{JobId, TenantId, Timestamp};
+use crate::storage::restore::{RestoreError, wrong};
+use crate::storage::rows::{Rows, Stored};
 
 /// Bytes of results that a job gets with its lease; it learns the ids of the other parents.
 pub const PARENT_RESULTS_MAX: usize = 1 << 20;

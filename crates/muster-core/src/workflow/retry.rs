@@ -9,12 +9,12 @@ use super::{NONE, WorkflowRetry};
 use crate::apply::out_of_range;
 use crate::core::Core;
 use crate::event::{KeptEventRow, NewEvent, ReceivedEvent};
-use crate::hash::{Effect, text};
-use crate::ids::{JobId, Millis, TenantId};
-use crate::job::{JobSpec, JobState};
+use crate::jobs::job::{JobSpec, JobState};
 use crate::level::THIRD_RELEASE;
 use crate::memory::Demand;
-use crate::reply::{Refusal, Reply};
+use crate::protocol::hash::{Effect, text};
+use crate::protocol::ids::{JobId, Millis, TenantId};
+use crate::protocol::reply::{Refusal, Reply};
 
 /// The event name under which staged events are stored. It contains a space, so no published event or waiting job has it.
 const STAGED: &str = "workflow retry";

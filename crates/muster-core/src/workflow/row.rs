@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{JobId, Millis, Name, TenantId, Timestamp};
-use crate::job::{JobError, JobSpec, JobState};
+use crate::jobs::job::{JobError, JobSpec, JobState};
+use crate::protocol::ids::{JobId, Millis, Name, TenantId, Timestamp};
 
 /// What a job demands of the end of a parent. If that ends otherwise, the job is cancelled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use super::{FleetId, Fleets, timer};
 use crate::check::{holds, same};
+use crate::collections::slab::Slab;
 use crate::dispatch::class::Class;
-use crate::row::FleetKey;
-use crate::slab::Slab;
-use crate::timer::Timer;
+use crate::jobs::timer::Timer;
+use crate::storage::row::FleetKey;
 
 impl Fleets {
     pub(in crate::dispatch) fn check(&self, next: FleetId, classes: &Slab<Class>) -> Result<(), String> {

@@ -7,11 +7,11 @@ mod check;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use crate::command::WorkerClass;
-use crate::hash::FixedState;
-use crate::ids::{Millis, Timestamp};
-use crate::row::{Changes, FleetKey, FleetRow, Row, RowKey};
-use crate::timer::{Timer, Timers};
+use crate::jobs::timer::{Timer, Timers};
+use crate::protocol::command::WorkerClass;
+use crate::protocol::hash::FixedState;
+use crate::protocol::ids::{Millis, Timestamp};
+use crate::storage::row::{Changes, FleetKey, FleetRow, Row, RowKey};
 
 /// Identity of a fleet, never reused.
 pub(crate) type FleetId = u64;

@@ -7,9 +7,9 @@ use crate::check::{holds, same};
 use crate::core::Core;
 use crate::dispatch::class::ReadyKey;
 use crate::dispatch::lane::LaneState;
-use crate::ids::Name;
-use crate::job::JobState;
-use crate::limit::LimitLevel;
+use crate::jobs::job::JobState;
+use crate::protocol::ids::Name;
+use crate::tenants::limit::LimitLevel;
 
 fn called(gate: &Gate) -> String {
     format!("{} {:?}", gate.key.level.as_str(), gate.key.name)

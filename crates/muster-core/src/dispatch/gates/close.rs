@@ -2,12 +2,12 @@
 
 use super::gate::{Gate, GateKey};
 use crate::core::Core;
-use crate::gcra;
-use crate::hash::Effect;
-use crate::ids::{JobId, Name, Timestamp};
-use crate::job::JobState;
-use crate::limit::LimitLevel;
-use crate::reply::Event;
+use crate::jobs::job::JobState;
+use crate::protocol::hash::Effect;
+use crate::protocol::ids::{JobId, Name, Timestamp};
+use crate::protocol::reply::Event;
+use crate::tenants::gcra;
+use crate::tenants::limit::LimitLevel;
 
 impl Core {
     /// This job's start would have come too early: nothing starts here before `at`, unless the job is gone.

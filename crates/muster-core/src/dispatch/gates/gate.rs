@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use crate::dispatch::class::ReadyKey;
 use crate::dispatch::lane::Turn;
-use crate::gcra;
-use crate::ids::{JobId, Name, Timestamp};
-use crate::limit::{LimitLevel, LimitRule, RateLimit};
+use crate::protocol::ids::{JobId, Name, Timestamp};
+use crate::tenants::gcra;
+use crate::tenants::limit::{LimitLevel, LimitRule, RateLimit};
 
 /// Owner of the gate of a queue or kind that is not in use: no number of one.
 pub(crate) const NOBODY: u32 = u32::MAX;
@@ -86,7 +86,7 @@ impl Gate {
             LimitLevel::Queue | LimitLevel::Kind => NOBODY,
             _ => key.tenant,
         };
-        let name = crate::hash::text(&key.name);
+        let name = crate::protocol::hash::text(&key.name);
         let digest = name ^ (u64::from(key.tenant) << 8 | key.level as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         Self {
             key,

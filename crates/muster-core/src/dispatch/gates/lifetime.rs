@@ -3,9 +3,9 @@
 use super::gate::{CLUSTER, Gate, GateKey, Limit, NOBODY};
 use crate::core::Core;
 use crate::dispatch::rule_set::is_for;
-use crate::gcra;
-use crate::ids::Name;
-use crate::limit::{LimitLevel, LimitRule, LimitSelector};
+use crate::protocol::ids::Name;
+use crate::tenants::gcra;
+use crate::tenants::limit::{LimitLevel, LimitRule, LimitSelector};
 
 impl Core {
     /// Makes the gate of the whole cluster, the first of all.

@@ -23,10 +23,10 @@ mod rows;
 use std::collections::BTreeSet;
 use std::ops::{Index, IndexMut};
 
-use crate::ids::Timestamp;
-use crate::row::RowKey;
-use crate::slab::Slab;
-use crate::table::Table;
+use crate::collections::slab::Slab;
+use crate::collections::table::Table;
+use crate::protocol::ids::Timestamp;
+use crate::storage::row::RowKey;
 
 pub(crate) use self::gate::{CLUSTER, Gate, GateKey};
 

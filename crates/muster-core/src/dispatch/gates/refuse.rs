@@ -3,10 +3,10 @@
 use super::gate::{CLUSTER, Gate};
 use crate::core::Core;
 use crate::dispatch::lane::{Lane, LaneState};
-use crate::gcra;
-use crate::ids::{Name, Timestamp};
-use crate::kind::Kind;
-use crate::limit::LimitLevel;
+use crate::protocol::ids::{Name, Timestamp};
+use crate::tenants::gcra;
+use crate::tenants::kind::Kind;
+use crate::tenants::limit::LimitLevel;
 
 impl Core {
     /// Nothing starts through this gate, whatever it costs.

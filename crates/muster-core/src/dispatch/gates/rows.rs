@@ -3,11 +3,11 @@
 use super::Gates;
 use super::gate::GateKey;
 use crate::core::Core;
-use crate::dirty::put_or_delete;
-use crate::ids::TenantId;
-use crate::limit::LimitLevel;
-use crate::restore::{RestoreError, wrong};
-use crate::row::{Changes, GateRow, Row, RowKey};
+use crate::protocol::ids::TenantId;
+use crate::storage::dirty::put_or_delete;
+use crate::storage::restore::{RestoreError, wrong};
+use crate::storage::row::{Changes, GateRow, Row, RowKey};
+use crate::tenants::limit::LimitLevel;
 
 impl Gates {
     /// Marks a gate's row to be written, or deleted if the gate is as new; a gate that neither has nor needs one is not

@@ -4,9 +4,9 @@ use super::LOOK_MAX;
 use super::start::turn;
 use crate::core::Core;
 use crate::dispatch::{Lane, LaneState};
-use crate::explain::{Backlog, LimitCause, ShareView, WaitReason};
-use crate::ids::Millis;
-use crate::job::JobState;
+use crate::jobs::job::JobState;
+use crate::protocol::explain::{Backlog, LimitCause, ShareView, WaitReason};
+use crate::protocol::ids::Millis;
 use crate::session::Session;
 
 impl Core {

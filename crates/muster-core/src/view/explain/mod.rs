@@ -7,13 +7,13 @@ mod workers;
 
 use crate::core::Core;
 use crate::dispatch::{Gate, LaneState};
-use crate::explain::{Explanation, Holder, LimitCause, LimitWait, OrderWait, WaitReason, WorkerMatch};
-use crate::gcra;
-use crate::ids::{JobId, SessionId, TenantId};
-use crate::job::JobState;
-use crate::limit::LimitLevel;
-use crate::live::Job;
-use crate::order::{NO_ORDER, place};
+use crate::jobs::job::JobState;
+use crate::jobs::live::Job;
+use crate::jobs::order::{NO_ORDER, place};
+use crate::protocol::explain::{Explanation, Holder, LimitCause, LimitWait, OrderWait, WaitReason, WorkerMatch};
+use crate::protocol::ids::{JobId, SessionId, TenantId};
+use crate::tenants::gcra;
+use crate::tenants::limit::LimitLevel;
 
 /// Most lanes or tenants that are looked at one by one.
 const LOOK_MAX: usize = 2_000;

@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::command::{ANY_KIND, WorkerClass};
 use crate::core::Core;
 use crate::dispatch::{Fit, Lane, fit};
-use crate::explain::{RolloutRule, RoutingCause, RoutingProblem, UnservedJob};
-use crate::ids::Name;
-use crate::limit::LimitLevel;
+use crate::protocol::command::{ANY_KIND, WorkerClass};
+use crate::protocol::explain::{RolloutRule, RoutingCause, RoutingProblem, UnservedJob};
+use crate::protocol::ids::Name;
 use crate::rollout::{RolloutKey, RolloutRow, RolloutState, Side};
-use crate::rows::Stored;
+use crate::storage::rows::Stored;
+use crate::tenants::limit::LimitLevel;
 
 /// The most queues that a problem names.
 const QUEUES_MAX: usize = 5;

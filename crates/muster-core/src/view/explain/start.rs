@@ -3,11 +3,11 @@
 use super::LOOK_MAX;
 use crate::core::Core;
 use crate::dispatch::{Lane, Turn};
-use crate::explain::{LanePosition, WorkerMatch};
-use crate::gcra;
-use crate::ids::{Millis, Timestamp};
-use crate::job::JobState;
-use crate::live::Job;
+use crate::jobs::job::JobState;
+use crate::jobs::live::Job;
+use crate::protocol::explain::{LanePosition, WorkerMatch};
+use crate::protocol::ids::{Millis, Timestamp};
+use crate::tenants::gcra;
 
 impl Core {
     pub(super) fn lane_position(&self, number: u32) -> Option<LanePosition> {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::LOOK_MAX;
 use crate::core::Core;
 use crate::dispatch::{COMMON, Fit, Lane, TenantRank, fit};
-use crate::explain::{ShareView, WorkerMatch};
+use crate::protocol::explain::{ShareView, WorkerMatch};
 
 impl Core {
     pub(in crate::view) fn worker_match(&self, lane: u32) -> WorkerMatch {

@@ -1,0 +1,158 @@
+//! Hash tables that grow incrementally.
+//!
+//! Resizing a single table with millions of entries would block `apply` for hundreds of milliseconds. These tables
+//! consist of shards that grow independently, and each entry stores four bytes of its hash, so that resizing does not
+//! read the keys.
+
+use std::borrow::Borrow;
+use std::hash::{BuildHasher, Hash};
+
+use hashbrown::HashTable;
+
+use crate::protocol::hash::FixedState;
+
+const PARTS: usize = 256;
+
+/// Values by their keys, or by hashes alone.
+#[derive(Debug)]
+pub(crate) struct Table<K, V> {
+    parts: Vec<HashTable<Slot<K, V>>>,
+}
+
+#[derive(Debug)]
+struct Slot<K, V> {
+    tag: u32,
+    key: K,
+    value: V,
+}
+
+/// A table takes its place from the low bits and compares the high ones first: both must differ with the tag (Fibonacci hashing,
+/// Knuth, The Art of Computer Programming, volume 3, 6.4).
+fn spread(tag: u32) -> u64 {
+    u64::from(tag).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+}
+
+/// The last part gets twice as much as the first, in even steps: so one grows after the other and not all about the same time.
+/// With `u` from 0 to 1 the part is at `log2(1 + u)`, here as `u × (4 − u) ÷ 3`.
+fn part_and_tag(hash: u64) -> (usize, u32) {
+    let u = hash >> 48;
+    let part = u * ((4 << 16) - u) * PARTS as u64 / (3 << 32);
+    (part as usize, hash as u32)
+}
+
+impl<K, V> Default for Table<K, V> {
+    fn default() -> Self {
+        Self {
+            parts: (0..PARTS).map(|_| HashTable::new()).collect(),
+        }
+    }
+}
+
+impl<K, V> Table<K, V> {
+    /// What stands under this hash and `is` the one that is meant; that is asked of few others.
+    pub(crate) fn find(&self, hash: u64, is: impl Fn(&K, &V) -> bool) -> Option<&V> {
+        let (part, tag) = part_and_tag(hash);
+        let slot = self.parts[part].find(spread(tag), |slot| slot.tag == tag && is(&slot.key, &slot.value))?;
+        Some(&slot.value)
+    }
+
+    pub(crate) fn find_mut(&mut self, hash: u64, is: impl Fn(&K, &V) -> bool) -> Option<&mut V> {
+        let (part, tag) = part_and_tag(hash);
+        let slot = self.parts[part].find_mut(spread(tag), |slot| slot.tag == tag && is(&slot.key, &slot.value))?;
+        Some(&mut slot.value)
+    }
+
+    /// Adds what is not here.
+    pub(crate) fn add(&mut self, hash: u64, key: K, value: V) {
+        let (part, tag) = part_and_tag(hash);
+        self.parts[part].insert_unique(spread(tag), Slot { tag, key, value }, |slot| spread(slot.tag));
+    }
+
+    pub(crate) fn take(&mut self, hash: u64, is: impl Fn(&K, &V) -> bool) -> Option<V> {
+        let (part, tag) = part_and_tag(hash);
+        let slot = self.parts[part].find_entry(spread(tag), |slot| slot.tag == tag && is(&slot.key, &slot.value));
+        Some(slot.ok()?.remove().0.value)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.parts.iter().map(HashTable::len).sum()
+    }
+
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &K> {
+        self.parts.iter().flatten().map(|slot| &slot.key)
+    }
+}
+
+/// As a map. No order is ever looked at, and hashes are the same on every node.
+impl<K: Eq + Hash, V> Table<K, V> {
+    /// The value that is most likely that of this key; no key is looked at.
+    pub(crate) fn guess<Q: ?Sized + Eq + Hash>(&self, key: &Q) -> Option<&V>
+    where
+        K: Borrow<Q>,
+    {
+        self.find(hash(key), |_, _| true)
+    }
+
+    pub(crate) fn get<Q: ?Sized + Eq + Hash>(&self, key: &Q) -> Option<&V>
+    where
+        K: Borrow<Q>,
+    {
+        self.find(hash(key), |own, _| own.borrow() == key)
+    }
+
+    /// Returns what stood there.
+    pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
+        let hash = hash(&key);
+        if let Some(own) = self.find_mut(hash, |own, _| *own == key) {
+            return Some(std::mem::replace(own, value));
+        }
+        self.add(hash, key, value);
+        None
+    }
+
+    pub(crate) fn remove(&mut self, key: &K) -> Option<V> {
+        self.take(hash(key), |own, _| own == key)
+    }
+}
+
+fn hash<K: ?Sized + Hash>(key: &K) -> u64 {
+    FixedState::default().hash_one(key)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashMap;
+
+    use super::*;
+    use crate::protocol::ids::Name;
+
+    #[test]
+    fn the_last_part_is_twice_as_large_as_the_first() {
+        let mut sizes = [0_u32; PARTS];
+        for u in 0..1_u64 << 16 {
+            sizes[part_and_tag(u << 48).0] += 1;
+        }
+        assert!(
+            (185..=195).contains(&sizes[0]) && (375..=390).contains(&sizes[PARTS - 1]),
+            "{sizes:?}"
+        );
+        assert!(sizes.windows(2).all(|pair| pair[0] <= pair[1] + 1));
+    }
+
+    #[test]
+    fn behaves_as_a_map() {
+        let (mut table, mut model) = (Table::default(), HashMap::new());
+        for step in 0..100_000_u64 {
+            let name = Name::from((step.wrapping_mul(0x9e37_79b9) % 20_000).to_string().as_str());
+            if step % 3 == 0 {
+                assert_eq!(table.remove(&name), model.remove(&name));
+            } else {
+                table.insert(name.clone(), step);
+                model.insert(name.clone(), step);
+            }
+            assert_eq!((table.get(&name), table.len()), (model.get(&name), model.len()));
+        }
+        assert!(table.keys().all(|name| model.remove(name).is_some()));
+        assert!(model.is_empty());
+    }
+}

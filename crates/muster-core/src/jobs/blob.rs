@@ -1,0 +1,148 @@
+//! References to large payloads in the object store.
+//!
+//! Each object belongs to exactly one job, and a redrive copies it. An object is therefore in use exactly as long as
+//! its job exists, so no reference counting is needed and an unused object can never become used again.
+
+use serde::{Deserialize, Serialize};
+
+use crate::jobs::job::JobSpec;
+use crate::protocol::ids::{JobId, Millis, TenantId, Timestamp};
+use crate::ranges::OutOfRange;
+
+/// How long after its payload was stored a job may be accepted: 12 hours of replicated time. What is older and belongs to no job is removed, after
+/// more than this.
+pub const BLOB_WAIT_MAX: Millis = 12 * 3_600_000;
+
+/// What the address of a payload takes, about.
+pub(crate) const BLOB_BYTES: usize = 128;
+
+/// Where a large payload lies.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Blob {
+    /// The cluster that stored it. A restored one goes on to find what the old one has.
+    pub cluster: u128,
+    /// Owner of the job.
+    pub tenant: TenantId,
+    /// The job whose payload it is.
+    pub job: JobId,
+    /// BLAKE3 of its bytes.
+    pub hash: [u8; 32],
+    /// How many they are.
+    pub bytes: u64,
+    /// When it was stored, in replicated time.
+    pub stored_at: Timestamp,
+    /// [`JobSpec::fingerprint`] with the payload in its place, so that a repeat is recognised also after the inline limit was changed.
+    pub fingerprint: u64,
+}
+
+impl JobSpec {
+    /// Where its payload lies, if not in itself.
+    pub fn blob(&self) -> Option<&Blob> {
+        self.extras.as_ref()?.blob.as_deref()
+    }
+
+    /// Notes where its payload lies; `None`: in itself.
+    pub fn set_blob(&mut self, blob: Option<Blob>) {
+        if blob.is_some() || self.blob().is_some() {
+            self.extras.get_or_insert_default().blob = blob.map(Box::new);
+        }
+    }
+
+    /// Bytes of the payload that are to be fetched before the job can run; 0: it is here.
+    pub fn bytes_away(&self) -> u64 {
+        match self.blob() {
+            Some(blob) if self.payload.data.is_empty() => blob.bytes,
+            _ => 0,
+        }
+    }
+
+    /// A stored payload leaves with the call that brought it, so it cannot become that of another job. The policy may come from defaults,
+    /// which only `apply` knows.
+    pub(crate) fn check_blob(&self) -> Result<(), OutOfRange> {
+        match (self.blob(), self.unique()) {
+            (Some(blob), Some(unique)) if unique.on_conflict.changes_holder() => Err(OutOfRange::new(
+                "payload.data",
+                format!("{} bytes long", blob.bytes),
+                "at most the tenant's payload_bytes_max, for a job that replaces or debounces",
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether its payload may be gone before the job is known: it was stored too long ago, or for another job.
+    pub(crate) fn may_lose_blob(&self, now: Timestamp) -> bool {
+        let may = |blob: &Blob| blob.job != self.id || blob.stored_at.saturating_add(BLOB_WAIT_MAX) < now;
+        self.blob().is_some_and(may)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Harness, job, unique};
+    use crate::{Command, Enqueued, OnConflict, Refusal, Reply, Until};
+
+    fn put_away(mut spec: JobSpec, stored_at: Timestamp) -> JobSpec {
+        let fingerprint = spec.fingerprint();
+        let bytes = std::mem::take(&mut spec.payload.data).len() as u64;
+        let blob = Blob {
+            cluster: 1,
+            tenant: TenantId(1),
+            job: spec.id,
+            hash: [7; 32],
+            bytes,
+            stored_at,
+            fingerprint,
+        };
+        spec.set_blob(Some(blob));
+        spec
+    }
+
+    fn enqueue(bed: &mut Harness, spec: JobSpec) -> Result<Enqueued, Refusal> {
+        match bed.one(Command::Enqueue(Box::new(spec))) {
+            Reply::Enqueued(job) => Ok(job),
+            Reply::Refused(refusal) => Err(refusal),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn a_repeat_is_recognised_wherever_the_payload_lies() {
+        let (here, away) = (job(1), put_away(job(1), 0));
+        assert_eq!(away.fingerprint(), here.fingerprint());
+        assert_eq!((away.bytes_away(), here.bytes_away()), (5, 0));
+    }
+
+    #[test]
+    fn a_payload_that_may_be_removed_already_brings_no_job() {
+        let mut bed = Harness::new();
+        let stored_at = bed.now;
+        bed.enqueue(put_away(job(1), stored_at));
+        bed.now += BLOB_WAIT_MAX + 1;
+        let late = enqueue(&mut bed, put_away(job(2), stored_at));
+        assert!(matches!(late, Err(Refusal::SearchHistoryAgain { .. })), "{late:?}");
+        let mut of_another = put_away(job(3), bed.now);
+        of_another.id = JobId(4);
+        let of_another = enqueue(&mut bed, of_another);
+        assert!(
+            matches!(of_another, Err(Refusal::SearchHistoryAgain { .. })),
+            "{of_another:?}"
+        );
+        let repeat = enqueue(&mut bed, put_away(job(1), stored_at));
+        assert!(repeat.is_ok_and(|job| job.existed));
+    }
+
+    #[test]
+    fn a_later_payload_takes_the_place_of_one_that_lies_elsewhere() {
+        let mut bed = Harness::new();
+        let stored_at = bed.now;
+        let call = |id| unique(id, "k", Until::Finished, OnConflict::Replace);
+        bed.enqueue(put_away(unique(1, "k", Until::Finished, OnConflict::Reject), stored_at));
+        let large = enqueue(&mut bed, put_away(call(3), stored_at));
+        assert!(matches!(large, Err(Refusal::OutOfRange { .. })), "{large:?}");
+        let changed = enqueue(&mut bed, call(2));
+        assert!(changed.is_ok_and(|job| job.job == JobId(1)));
+        let row = bed.row(1);
+        assert_eq!((row.spec.blob(), &*row.spec.payload.data), (None, &b"2"[..]));
+    }
+}

@@ -1,0 +1,209 @@
+//! Debug mode. The flag is stored in a job's metadata, so workers and trace exporters see it without a lookup.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::apply::out_of_range;
+use crate::core::Core;
+use crate::jobs::job::JobSpec;
+use crate::level::THIRD_RELEASE;
+use crate::protocol::command::Command;
+use crate::protocol::hash::{Effect, digest};
+use crate::protocol::ids::{JobId, Millis, Name, TenantId, Timestamp};
+use crate::protocol::reply::{Refusal, Reply};
+use crate::ranges::{DEBUG_FOR_MAX, DEBUG_KINDS_MAX};
+use crate::stats::DAY;
+use crate::storage::rows::Stored;
+
+/// The metadata key whose value is `true` for a job in debug mode.
+pub const DEBUG_KEY: &str = "muster-debug";
+/// The shortest retention of a job in debug mode.
+pub(crate) const DEBUG_RETENTION: Millis = 7 * DAY;
+
+/// Turns on debug mode.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DebugCommand {
+    /// For a live job. Its worker sees the change in the next attempt.
+    Job {
+        /// The tenant.
+        tenant: Name,
+        /// The job.
+        job: JobId,
+    },
+    /// For each job of a kind that starts an attempt within `duration`; 0 turns it off.
+    Kind {
+        /// The tenant.
+        tenant: Name,
+        /// The kind.
+        kind: Name,
+        /// The length of the period.
+        duration: Millis,
+    },
+}
+
+impl From<DebugCommand> for Command {
+    fn from(command: DebugCommand) -> Self {
+        Self::Debug(Box::new(command))
+    }
+}
+
+/// A kind that is in debug mode.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DebugRow {
+    /// The tenant.
+    pub tenant: TenantId,
+    /// The kind.
+    pub kind: Name,
+    /// The replicated time at which debug mode ends.
+    pub until: Timestamp,
+}
+
+impl JobSpec {
+    /// Whether the job is in debug mode.
+    pub fn is_debug(&self) -> bool {
+        self.pair(DEBUG_KEY) == Some("true")
+    }
+}
+
+impl Core {
+    /// The kinds of a tenant that are in debug mode, including those whose period ended less than a minute ago.
+    pub fn debug_kinds(&self, tenant: TenantId) -> impl Iterator<Item = &DebugRow> {
+        self.debug
+            .between((tenant, Name::default()), (TenantId(tenant.0 + 1), Name::default()))
+    }
+
+    pub(crate) fn debug_command(&mut self, command: DebugCommand) -> Result<Reply, Refusal> {
+        self.needs_level(THIRD_RELEASE)?;
+        let print = digest(&command);
+        match command {
+            DebugCommand::Job { tenant, job } => {
+                let tenant = self.tenant_number(&tenant)?;
+                let is_own = |number: &u32| self.dispatch.lanes()[self.jobs[*number].lane].tenant == tenant;
+                let number = self.live_number(job).filter(is_own).ok_or(Refusal::UnknownJob(job))?;
+                self.enable_debug(tenant, number);
+            }
+            DebugCommand::Kind { tenant, kind, duration } => self.debug_kind(self.owner(&tenant)?, kind, duration)?,
+        }
+        self.effects.note(Effect::DebugSet, print, 0);
+        Ok(Reply::Done)
+    }
+
+    fn debug_kind(&mut self, tenant: TenantId, kind: Name, duration: Millis) -> Result<(), Refusal> {
+        if duration > DEBUG_FOR_MAX {
+            return Err(out_of_range("duration", format!("{duration} ms"), "at most 24 hours"));
+        }
+        if duration == 0 {
+            self.debug.remove(&(tenant, kind));
+            return Ok(());
+        }
+        if self.debug_kinds(tenant).filter(|row| row.kind != kind).count() >= DEBUG_KINDS_MAX {
+            let allowed = format!("at most {DEBUG_KINDS_MAX} kinds in debug mode per tenant");
+            return Err(out_of_range("kind", kind, &allowed));
+        }
+        self.debug.insert(DebugRow {
+            tenant,
+            kind,
+            until: self.meta.now + duration,
+        });
+        Ok(())
+    }
+
+    /// Puts a job that is about to start into debug mode if its kind is.
+    pub(crate) fn debug_if_selected(&mut self, tenant: u32, number: u32) {
+        if self.debug.len() == 0 {
+            return;
+        }
+        let key = (
+            self.tenants[tenant as usize].row.id,
+            self.jobs[number].spec.kind.clone(),
+        );
+        if self.debug.get(&key).is_some_and(|row| row.until > self.meta.now) {
+            self.enable_debug(tenant, number);
+        }
+    }
+
+    fn enable_debug(&mut self, tenant: u32, number: u32) {
+        if !self.jobs[number].spec.is_debug() {
+            self.forget_bytes(tenant, number);
+            Arc::make_mut(&mut self.jobs[number].spec).add_metadata([(DEBUG_KEY.into(), "true".into())]);
+            self.count_bytes(tenant, number);
+            self.mark_job(number);
+        }
+    }
+
+    pub(crate) fn forget_expired_debug_modes(&mut self) {
+        let expired = self.debug.iter().filter(|row| row.until <= self.meta.now);
+        for key in expired.map(Stored::key).collect::<Vec<_>>() {
+            self.debug.remove(&key);
+        }
+    }
+
+    pub(crate) fn forget_debug_modes_of(&mut self, tenant: TenantId) {
+        for key in self.debug_kinds(tenant).map(Stored::key).collect::<Vec<_>>() {
+            self.debug.remove(&key);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::{HistoryCommand, Keep, SetHistory};
+    use crate::testing::*;
+
+    #[test]
+    fn a_kind_is_in_debug_mode_for_a_limited_time_and_its_jobs_are_retained_longer() {
+        let mut bed = Harness::new();
+        let rule = Keep {
+            queue: "".into(),
+            kind: "".into(),
+            state: None,
+            time: 1_000,
+        };
+        bed.one(
+            HistoryCommand::Set(SetHistory {
+                retention: Some(vec![rule]),
+                ..SetHistory::default()
+            })
+            .into(),
+        );
+        bed.open(1, 9);
+        let (tenant, kind) = ("default".into(), "mail".into());
+        assert_eq!(
+            bed.one(
+                DebugCommand::Kind {
+                    tenant,
+                    kind,
+                    duration: 500
+                }
+                .into()
+            ),
+            Reply::Done
+        );
+        for (id, expected) in [(1, (true, DEBUG_RETENTION)), (2, (false, 1_000))] {
+            bed.enqueue(job(id));
+            bed.end(id, succeeded());
+            let row = bed.ended(id);
+            assert_eq!((row.spec.is_debug(), row.leaves_at - row.ended_at), expected);
+            bed.now += 500;
+        }
+    }
+
+    #[test]
+    fn only_its_own_tenant_can_debug_a_job() {
+        let mut bed = Harness::new();
+        bed.enqueue(job(1));
+        let debug = |tenant: &str| {
+            DebugCommand::Job {
+                tenant: tenant.into(),
+                job: JobId(1),
+            }
+            .into()
+        };
+        assert_eq!(bed.one(debug("_system")), Reply::Refused(Refusal::UnknownJob(JobId(1))));
+        assert!(!bed.row(1).spec.is_debug());
+        assert_eq!(bed.one(debug("default")), Reply::Done);
+        assert!(bed.row(1).spec.is_debug());
+    }
+}

@@ -1,0 +1,212 @@
+//! Remembers recently finished jobs, so that duplicate calls and reports are recognised without a disk read.
+
+use std::collections::VecDeque;
+
+use crate::protocol::ids::{LogIndex, Millis, Timestamp};
+use crate::storage::row::{EndedJob, EndedRow};
+
+/// How long an ended job is remembered at least, unless there are too many.
+pub(crate) const KEPT_FOR: Millis = 60_000;
+/// How many are remembered at most (more only until the next entry).
+pub(crate) const KEPT_MAX: usize = 200_000;
+
+/// As long as there are fewer, memory is not reserved for `KEPT_MAX`.
+const FEW: usize = 4_096;
+
+const NUMBERS: u32 = 0x7fff_ffff;
+
+/// Ended jobs in the order of their ends, under numbers of 31 bits that wrap.
+#[derive(Debug, Default)]
+pub(crate) struct Ring {
+    rows: VecDeque<Head>,
+    jobs: VecDeque<EndedJob>,
+    /// Number of the oldest job.
+    base: u32,
+    /// Rows up to this index have been taken for writing.
+    taken: LogIndex,
+    /// Rows not yet taken, and their jobs.
+    fresh: usize,
+    fresh_jobs: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Head {
+    index: LogIndex,
+    at: Timestamp,
+    jobs: usize,
+}
+
+/// The oldest row, taken out.
+#[derive(Debug)]
+pub(crate) struct Forgotten {
+    pub(crate) index: LogIndex,
+    /// Jobs with their numbers.
+    pub(crate) jobs: Vec<(u32, EndedJob)>,
+    /// It had been taken for writing.
+    pub(crate) written: bool,
+}
+
+impl Ring {
+    /// Remembers a job; returns its number.
+    pub(crate) fn push(&mut self, index: LogIndex, at: Timestamp, job: EndedJob) -> u32 {
+        match self.rows.back_mut() {
+            Some(row) if row.index == index => row.jobs += 1,
+            _ => {
+                self.rows.push_back(Head { index, at, jobs: 1 });
+                self.fresh += 1;
+            }
+        }
+        let number = self.base.wrapping_add(self.jobs.len() as u32) & NUMBERS;
+        if self.jobs.len() == FEW {
+            // Room for all at once. Growing step by step, it would copy a hundred thousand in the middle of an entry.
+            self.jobs.reserve(KEPT_MAX + KEPT_MAX / 4);
+        }
+        self.jobs.push_back(job);
+        self.fresh_jobs += 1;
+        number
+    }
+
+    pub(crate) fn get(&self, number: u32) -> Option<&EndedJob> {
+        self.jobs.get((number.wrapping_sub(self.base) & NUMBERS) as usize)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.jobs.len()
+    }
+
+    /// Whether the oldest row is to be forgotten at `now`.
+    pub(crate) fn overdue(&self, now: Timestamp) -> bool {
+        self.jobs.len() > KEPT_MAX
+            || self
+                .rows
+                .front()
+                .is_some_and(|row| row.at.saturating_add(KEPT_FOR) < now)
+    }
+
+    pub(crate) fn forget_oldest(&mut self) -> Option<Forgotten> {
+        let row = self.rows.pop_front()?;
+        let numbers = (0..).map(|i| self.base.wrapping_add(i) & NUMBERS);
+        let jobs: Vec<_> = numbers.zip(self.jobs.drain(..row.jobs.min(self.jobs.len()))).collect();
+        self.base = self.base.wrapping_add(jobs.len() as u32) & NUMBERS;
+        let written = row.index <= self.taken;
+        if !written {
+            self.fresh -= 1;
+            self.fresh_jobs -= jobs.len();
+        }
+        Some(Forgotten {
+            index: row.index,
+            jobs,
+            written,
+        })
+    }
+
+    pub(crate) fn rows(&self) -> impl Iterator<Item = EndedRow> {
+        let mut from = 0;
+        self.rows.iter().map(move |row| {
+            let jobs = self.jobs.range(from..from + row.jobs).cloned().collect();
+            from += row.jobs;
+            EndedRow {
+                index: row.index,
+                at: row.at,
+                jobs,
+            }
+        })
+    }
+
+    /// Rows not yet taken.
+    pub(crate) fn fresh(&self) -> usize {
+        self.fresh
+    }
+
+    /// Jobs of rows not yet taken.
+    pub(crate) fn fresh_jobs(&self) -> usize {
+        self.fresh_jobs
+    }
+
+    /// The oldest rows not yet taken, until they have `max` jobs. No entry must be in progress.
+    pub(crate) fn take_fresh(&mut self, max: usize) -> Vec<EndedRow> {
+        let mut rows = Vec::new();
+        let mut taken = 0;
+        while self.fresh > 0 && taken < max {
+            let row = self.rows[self.rows.len() - self.fresh];
+            let from = self.jobs.len() - self.fresh_jobs;
+            rows.push(EndedRow {
+                index: row.index,
+                at: row.at,
+                jobs: self.jobs.range(from..from + row.jobs).cloned().collect(),
+            });
+            self.taken = row.index;
+            self.fresh -= 1;
+            self.fresh_jobs -= row.jobs;
+            taken += row.jobs;
+        }
+        rows
+    }
+
+    /// All jobs with their numbers.
+    pub(crate) fn numbered(&self) -> impl Iterator<Item = (u32, &EndedJob)> {
+        self.jobs
+            .iter()
+            .enumerate()
+            .map(|(i, job)| (self.base.wrapping_add(i as u32) & NUMBERS, job))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::jobs::job::JobState;
+    use crate::protocol::command::Command;
+    use crate::protocol::ids::{JobId, TenantId};
+    use crate::testing::{Harness, job};
+
+    fn ended(id: u128) -> EndedJob {
+        EndedJob {
+            job: JobId(id),
+            tenant: TenantId(1),
+            state: JobState::Succeeded,
+            fingerprint: 0,
+            idempotency_key: None,
+            lease: None,
+            report_digest: 0,
+            merged_into: None,
+        }
+    }
+
+    #[test]
+    fn a_job_is_remembered_for_a_minute_unless_there_are_too_many() {
+        let mut ring = Ring::default();
+        ring.push(1, 1_000, ended(0));
+        assert!(!ring.overdue(1_000 + KEPT_FOR) && ring.overdue(1_001 + KEPT_FOR));
+        for id in 1..KEPT_MAX {
+            ring.push(2, 1_000, ended(id as u128));
+        }
+        assert!(!ring.overdue(1_000));
+        ring.push(3, 1_000, ended(0));
+        assert!(ring.overdue(1_000));
+    }
+
+    /// An entry forgets some thousands, and twice as many more as ended in it: so memory does not grow.
+    #[test]
+    fn the_more_jobs_end_the_more_are_forgotten() {
+        let mut bed = Harness::new();
+        let come_and_go = |ids: std::ops::Range<u128>| {
+            let commands = ids.flat_map(|id| {
+                let (tenant, id) = ("default".into(), JobId(id));
+                [
+                    Command::Enqueue(Box::new(job(id.0))),
+                    Command::Cancel { tenant, job: id },
+                ]
+            });
+            commands.collect()
+        };
+        for from in [0, 2_000, 4_000] {
+            bed.all(come_and_go(from..from + 2_000));
+        }
+        bed.now += KEPT_FOR + 1;
+        bed.one(Command::Tick);
+        assert_eq!(bed.core.ended.len(), 4_000);
+        bed.all(come_and_go(6_000..6_001));
+        assert_eq!(bed.core.ended.len(), 1);
+    }
+}

@@ -1,0 +1,90 @@
+//! Jobs that the core creates itself from stored templates.
+
+use std::sync::Arc;
+
+use crate::core::Core;
+use crate::jobs::job::{JobSpec, Origin, Start};
+use crate::protocol::ids::{JobId, Name};
+use crate::protocol::reply::{Enqueued, Event};
+use crate::ranges::OutOfRange;
+
+impl JobSpec {
+    /// Whether jobs can be made of this at any later time, and more than one.
+    pub fn check_template(&self) -> Result<(), OutOfRange> {
+        self.options.check()?;
+        let extras = self.extras.as_deref();
+        extras.map_or(Ok(()), crate::jobs::job::JobExtras::check)?;
+        let given = [
+            ("idempotency_key", self.idempotency_key.is_some()),
+            ("run_at", matches!(self.start, Start::At(_))),
+            ("on_cancel", extras.is_some_and(|extras| extras.on_cancel.is_some())),
+            ("workflow", self.member().is_some()),
+            ("batch", self.batch().is_some()),
+            ("wait_for", self.wait().is_some()),
+            ("payload.stored_bytes", self.blob().is_some()),
+        ];
+        match given.into_iter().find(|(_, given)| *given) {
+            Some((field, _)) => Err(OutOfRange::new(
+                field,
+                "given",
+                "no value, because the job is created later",
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Of pairs with one key the first of these counts, and then its own.
+    pub(crate) fn add_metadata(&mut self, pairs: impl IntoIterator<Item = (Name, Name)>) {
+        let own = std::mem::take(&mut self.metadata);
+        self.metadata = pairs.into_iter().chain(own).collect();
+        self.metadata.sort_by(|a, b| a.0.cmp(&b.0));
+        self.metadata.dedup_by(|later, first| later.0 == first.0);
+    }
+}
+
+impl Core {
+    /// A job as it was described, under an id of its own. `seed` tells it from the others of this entry.
+    pub(crate) fn job_from(&self, template: &JobSpec, origin: Origin, seed: u64) -> JobSpec {
+        let mut id = JobId::made_in(self.entry.index ^ self.meta.now.rotate_left(32), seed);
+        while self.known_number(id).is_some() {
+            id = id.retried();
+        }
+        JobSpec {
+            id,
+            seed,
+            origin,
+            // Nobody could foresee the id, so the history need not be searched for it.
+            history_searched: self.entry.index,
+            ..template.clone()
+        }
+    }
+
+    /// Accepts a job that was promised when something else was accepted, so nothing may refuse it. Its id is free.
+    pub(crate) fn accept_promised(&mut self, mut spec: JobSpec) {
+        let Ok(tenant) = self.tenant_number(&spec.tenant) else {
+            return;
+        };
+        self.fill_in(&mut spec);
+        let fingerprint = spec.fingerprint();
+        let made = self.accept(tenant, spec, fingerprint, None);
+        self.tell_made(made);
+    }
+
+    /// Enqueues a job of several, of which it is known that none is refused.
+    pub(crate) fn enqueue_admitted(&mut self, spec: JobSpec) -> Option<Enqueued> {
+        let made = self.as_admitted(|core| core.enqueue(spec));
+        debug_assert!(made.is_ok(), "a job was admitted and then refused: {made:?}");
+        made.ok().inspect(|made| self.tell_made(*made))
+    }
+
+    /// Announces a job that no reply tells of.
+    pub(crate) fn tell_made(&mut self, made: Enqueued) {
+        if let Some(number) = self.live_number(made.job).filter(|_| !made.existed) {
+            let spec = Arc::clone(&self.jobs[number].spec);
+            self.entry.events.push(Event::JobMade {
+                state: made.state,
+                spec,
+            });
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! The index from job id to live or recently finished job.
+//!
+//! Most lookups are for ids that are absent. The index stores only four bytes of each id's hash and a job number, so
+//! those lookups touch only the index, which is small enough to stay in the CPU cache.
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::collections::table::Table;
+use crate::core::{Core, ENDED};
+use crate::protocol::ids::JobId;
+
+/// Numbers of jobs by the hashes of their ids.
+#[derive(Debug, Default)]
+pub(crate) struct JobIndex {
+    numbers: Table<(), u32>,
+}
+
+fn hash(id: JobId) -> u64 {
+    xxh3_64(&id.0.to_le_bytes())
+}
+
+impl JobIndex {
+    /// The number of a job. `is`: whether a number is that of this id, asked of few others.
+    fn find(&self, id: JobId, is: impl Fn(u32) -> bool) -> Option<u32> {
+        self.numbers.find(hash(id), |(), number| is(*number)).copied()
+    }
+
+    /// The number that is most likely that of this id; nobody is asked whether it is.
+    pub(crate) fn guess(&self, id: JobId) -> Option<u32> {
+        self.find(id, |_| true)
+    }
+
+    /// Adds an id that is not here.
+    pub(crate) fn insert(&mut self, id: JobId, number: u32) {
+        self.numbers.add(hash(id), (), number);
+    }
+
+    /// A known id has another number from now on.
+    pub(crate) fn renumber(&mut self, id: JobId, from: u32, to: u32) {
+        if let Some(number) = self.numbers.find_mut(hash(id), |(), number| *number == from) {
+            *number = to;
+        }
+    }
+
+    pub(crate) fn remove(&mut self, id: JobId, number: u32) {
+        self.numbers.take(hash(id), |(), own| *own == number);
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.numbers.len()
+    }
+}
+
+impl Core {
+    /// The number of a live job, or that of a lately ended one with the mark `ENDED`.
+    pub(crate) fn known_number(&self, id: JobId) -> Option<u32> {
+        self.known.find(id, |number| {
+            let found = if number & ENDED == 0 {
+                self.jobs.get(number).map(|job| job.spec.id)
+            } else {
+                self.ended.get(number & !ENDED).map(|ended| ended.job)
+            };
+            found == Some(id)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_whose_hashes_begin_alike_are_told_apart() {
+        let mut known = JobIndex::default();
+        let ids: Vec<JobId> = (0..100_000_u128).map(|i| JobId(i << 80 | i)).collect();
+        for (id, number) in ids.iter().zip(0..) {
+            known.insert(*id, number);
+        }
+        assert_eq!(known.len(), ids.len());
+        let number = |known: &JobIndex, id: JobId| known.find(id, |number| ids[number as usize % ids.len()] == id);
+        for (id, expected) in ids.iter().zip(0..) {
+            assert_eq!(number(&known, *id), Some(expected));
+        }
+        assert_eq!(known.find(ids[5], |_| false), None);
+        known.renumber(ids[5], 5, 100_005);
+        assert_eq!(number(&known, ids[5]), Some(100_005));
+        known.remove(ids[5], 5);
+        assert_eq!(known.len(), ids.len(), "it has another number");
+        known.remove(ids[5], 100_005);
+        assert_eq!((known.len(), number(&known, ids[5])), (ids.len() - 1, None));
+    }
+}

@@ -1,0 +1,241 @@
+//! The compact in-memory representation of a live job.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::attempt::Attempts;
+use crate::collections::fifo::FifoKey;
+use crate::jobs::job::{JobError, JobRow, JobSpec, JobState, Lease, Returned, Start};
+use crate::jobs::timer::{Timer, What};
+use crate::protocol::ids::{JobId, LeaseId, LogIndex, Millis, SessionId, TenantId, Timestamp};
+use crate::protocol::query::Acceptance;
+use crate::step::Step;
+use crate::suspect::Suspect;
+
+#[derive(Debug)]
+pub(crate) struct Job {
+    pub(crate) spec: Arc<JobSpec>,
+    pub(crate) fingerprint: u64,
+    pub(crate) enqueued_at: Timestamp,
+    pub(crate) available_at: Timestamp,
+    pub(crate) sequence: u64,
+    pub(crate) changed_index: LogIndex,
+    pub(crate) started_at: Timestamp,
+    pub(crate) run: Option<Box<Run>>,
+    pub(crate) rare: Option<Box<ColdFields>>,
+    pub(crate) lane: u32,
+    /// Number of its ordering key, or `NO_ORDER`.
+    pub(crate) order: u32,
+    pub(crate) attempts: u32,
+    pub(crate) failures: u32,
+    pub(crate) crashes: u32,
+    pub(crate) state: JobState,
+    pub(crate) cancel_asked: bool,
+    /// Changed since rows were taken.
+    pub(crate) dirty: bool,
+    pub(crate) kept: Persistence,
+}
+
+/// What there is of a job outside memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Persistence {
+    Nothing,
+    /// A row has been taken, so its end must delete one.
+    Row,
+    /// Its payload lies in a file, too.
+    Paged,
+}
+
+/// The attempt in progress.
+#[derive(Debug)]
+pub(crate) struct Run {
+    pub(crate) lease: LeaseId,
+    pub(crate) deadline: Timestamp,
+    pub(crate) charged: Millis,
+    /// It began below the guarantee.
+    pub(crate) guaranteed: bool,
+    pub(crate) holder: SessionId,
+    pub(crate) session: u32,
+    /// Position among the session's leases.
+    pub(crate) held: u32,
+    /// When the lease ends without a sign of life; 0: never for that.
+    pub(crate) until: Timestamp,
+}
+
+/// What most jobs never have.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ColdFields {
+    pub(crate) error: Option<JobError>,
+    pub(crate) last_report: Option<LeaseId>,
+    pub(crate) redriven_from: Option<JobId>,
+    /// What `last_report` said, as a hash.
+    pub(crate) report_digest: u64,
+    pub(crate) returned: Option<Returned>,
+    /// Attempts that have ended.
+    pub(crate) past: Attempts,
+    /// When it loses its lease, since somebody cancelled it; 0: not for that.
+    pub(crate) cancel_until: Timestamp,
+    /// What its handler has done and is not to do again.
+    pub(crate) steps: Vec<Step>,
+    /// It waits for the holder of its unique key.
+    pub(crate) awaits_key: bool,
+    /// The id of the rollout that marked it as a canary job; 0 for a stable job.
+    pub(crate) canary: LogIndex,
+    pub(crate) suspect: Option<Suspect>,
+}
+
+impl Run {
+    /// What the hash of the state tells of it: its lease and who holds it.
+    pub(crate) fn digest(&self) -> u64 {
+        let holder = (self.holder.0 >> 64) as u64 ^ self.holder.0 as u64;
+        self.lease.fence() ^ holder.rotate_left(32)
+    }
+}
+
+impl Job {
+    pub(crate) fn place(&self, number: u32) -> FifoKey {
+        (self.available_at, self.sequence, number)
+    }
+
+    pub(crate) fn accepted(&self) -> Acceptance {
+        Acceptance {
+            at: self.enqueued_at,
+            sequence: self.sequence,
+        }
+    }
+
+    /// The time of day for which it waits.
+    pub(crate) fn waits_for(&self) -> Option<Timestamp> {
+        match self.spec.start {
+            Start::At(at) if self.state == JobState::Scheduled && self.started_at == 0 => Some(at),
+            _ => None,
+        }
+    }
+
+    /// When it expires if nothing of it is started by then.
+    fn expires_at(&self) -> Option<Timestamp> {
+        if self.started_at == 0 {
+            let expires_in = self.spec.options.expires_in;
+            return (expires_in != 0).then(|| self.spec.available_at.saturating_add(expires_in));
+        }
+        self.returned_expires_at()
+    }
+
+    /// The same of a job of which a worker had something, and no result came of it.
+    pub(crate) fn returned_expires_at(&self) -> Option<Timestamp> {
+        let expires_in = self.spec.options.expires_in;
+        let returned = self.rare.as_ref().is_some_and(|rare| rare.returned.is_some());
+        let counts = returned && self.failures == 0 && expires_in != 0;
+        counts.then(|| self.spec.available_at.saturating_add(expires_in))
+    }
+
+    /// The one timer that its state calls for.
+    pub(crate) fn timer(&self, number: u32) -> Option<Timer> {
+        let (at, what) = match self.state {
+            JobState::Scheduled | JobState::Retrying => match self.waits_for() {
+                Some(at) => (at, What::TimeOfDay),
+                None => (self.available_at, What::Due),
+            },
+            JobState::Blocked if self.awaits_event() => (self.waits_until()?, What::Event),
+            JobState::Available | JobState::Blocked => (self.expires_at()?, What::Expiry),
+            JobState::Running => (self.lease_ends(), What::Timeout),
+            _ => return None,
+        };
+        // An instant that never comes needs no timer; 0 is "never" for a deadline.
+        (at != u64::MAX && (what != What::Timeout || at != 0)).then_some(Timer {
+            at,
+            what,
+            order: self.sequence,
+            target: number,
+        })
+    }
+
+    /// When it loses its lease at the latest, unless something is heard of it; 0: never.
+    pub(crate) fn lease_ends(&self) -> Timestamp {
+        let Some(run) = &self.run else { return 0 };
+        let ends = [run.deadline, run.until, self.cancel_until().unwrap_or(0)];
+        ends.into_iter().filter(|end| *end != 0).min().unwrap_or(0)
+    }
+
+    /// When it loses its lease, since somebody cancelled it.
+    pub(crate) fn cancel_until(&self) -> Option<Timestamp> {
+        let until = self.rare.as_ref()?.cancel_until;
+        (until != 0).then_some(until)
+    }
+
+    pub(crate) fn rare(&mut self) -> &mut ColdFields {
+        self.rare.get_or_insert_default()
+    }
+
+    /// The lease of the last report that was taken, and what it said.
+    pub(crate) fn last_report(&self) -> Option<(LeaseId, u64)> {
+        let rare = self.rare.as_ref()?;
+        Some((rare.last_report?, rare.report_digest))
+    }
+
+    /// As persisted and shown.
+    pub(crate) fn row(&self, tenant: TenantId) -> JobRow {
+        let rare = self.rare.as_deref().cloned().unwrap_or_default();
+        JobRow {
+            spec: Arc::clone(&self.spec),
+            tenant,
+            fingerprint: self.fingerprint,
+            state: self.state,
+            enqueued_at: self.enqueued_at,
+            available_at: self.available_at,
+            sequence: self.sequence,
+            attempts: self.attempts,
+            failures: self.failures,
+            crashes: self.crashes,
+            lease: self.run.as_ref().map(|run| Lease {
+                id: run.lease,
+                session: run.holder,
+                deadline: run.deadline,
+                charged: run.charged,
+                guaranteed: run.guaranteed,
+            }),
+            last_report: rare.last_report,
+            cancel_asked: self.cancel_asked,
+            changed_index: self.changed_index,
+            started_at: self.started_at,
+            ended_at: 0,
+            error: rare.error,
+            result: Bytes::new(),
+            redriven_from: rare.redriven_from,
+            report_digest: rare.report_digest,
+            returned: rare.returned,
+            clock_offset: 0,
+            leaves_at: 0,
+            progress: None,
+            progress_at: 0,
+            expected_end: 0,
+            past: rare.past,
+            cancel_until: rare.cancel_until,
+            steps: rare.steps,
+            awaits_key: rare.awaits_key,
+            merged_into: None,
+            group: 0,
+            redriven_as: None,
+            logs: Vec::new(),
+            sole_worker: None,
+            sole_build: None,
+            canary: rare.canary,
+            suspect: rare.suspect,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::{Harness, job};
+
+    #[test]
+    fn what_never_comes_is_never_due() {
+        let mut bed = Harness::new();
+        let mut spec = job(1);
+        spec.options.expires_in = u64::MAX;
+        bed.enqueue(spec);
+        assert_eq!(bed.core.next_due(), None);
+    }
+}

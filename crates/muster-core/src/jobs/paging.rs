@@ -1,0 +1,138 @@
+//! Accounting for payloads that the node has moved to mapped files.
+//!
+//! The core reads all payloads in the same way, and counts paged bytes only to report memory usage. Paging differs
+//! between nodes and is not replicated.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::core::Core;
+use crate::jobs::job::JobSpec;
+use crate::jobs::live::Persistence;
+
+impl JobSpec {
+    /// The same with its payload at another place, which holds the same bytes.
+    #[must_use]
+    pub fn with_payload_at(&self, payload: Bytes) -> Self {
+        let mut moved = self.clone();
+        moved.payload.data = payload;
+        moved
+    }
+}
+
+impl Core {
+    /// Bytes that live jobs brought along and that lie in memory.
+    pub fn in_memory(&self) -> u64 {
+        self.job_bytes - self.paged
+    }
+
+    /// Bytes of payloads that lie in files.
+    pub fn paged(&self) -> u64 {
+        self.paged
+    }
+
+    /// Puts `moved` in place of the description `spec` of a waiting job: the same but for where its payload lies. Made by the caller, so that
+    /// this is quick. False if the job is not any more as `spec` was taken from it, or has no row to fall back on.
+    pub fn page(&mut self, spec: &Arc<JobSpec>, moved: Arc<JobSpec>) -> bool {
+        let Some(number) = self.live_number(spec.id) else {
+            return false;
+        };
+        let job = &mut self.jobs[number];
+        if job.kept != Persistence::Row || job.run.is_some() || !Arc::ptr_eq(&job.spec, spec) {
+            return false;
+        }
+        self.paged += moved.payload.data.len() as u64;
+        job.kept = Persistence::Paged;
+        job.spec = moved;
+        true
+    }
+
+    /// After a restore: notes which payloads do not lie in memory.
+    pub fn note_paged(&mut self, is_paged: impl Fn(&Bytes) -> bool) {
+        let paged = self.jobs.iter().filter(|(_, job)| is_paged(&job.spec.payload.data));
+        let paged: Vec<u32> = paged.map(|(number, _)| number).collect();
+        for number in paged {
+            let job = &mut self.jobs[number];
+            job.kept = Persistence::Paged;
+            self.paged += job.spec.payload.data.len() as u64;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::jobs::job::Priority;
+    use crate::protocol::command::Command;
+    use crate::protocol::ids::JobId;
+    use crate::storage::row::Row;
+    use crate::testing::{Harness, job};
+
+    fn with_payload(id: u128) -> JobSpec {
+        let mut spec = job(id);
+        spec.payload.data = Bytes::from(vec![7; 1_000]);
+        spec
+    }
+
+    #[test]
+    fn a_payload_that_moved_counts_no_more_until_it_is_gone() {
+        let mut bed = Harness::new();
+        bed.enqueue(with_payload(1));
+        let spec = Arc::clone(&bed.core.jobs[0].spec);
+        let elsewhere = || Arc::new(spec.with_payload_at(Bytes::from(vec![7; 1_000])));
+        assert!(!bed.core.page(&spec, elsewhere()), "no row of it was taken");
+        let rows = bed.core.take_changes().put;
+        assert!(rows.iter().any(|row| matches!(row, Row::Job(_))));
+        let moved = elsewhere();
+        assert_ne!(moved.payload.data.as_ptr(), spec.payload.data.as_ptr());
+        assert!(bed.core.page(&spec, moved.clone()));
+        assert!(!bed.core.page(&spec, elsewhere()), "it moved already");
+        assert_eq!(
+            bed.core.jobs[0].spec.payload.data.as_ptr(),
+            moved.payload.data.as_ptr(),
+            "nothing of it stays in memory"
+        );
+        assert_eq!((bed.core.in_memory(), bed.core.paged()), (0, 1_000));
+        bed.core.check_invariants().unwrap();
+        bed.one(Command::Cancel {
+            tenant: "default".into(),
+            job: JobId(1),
+        });
+        assert_eq!(bed.core.in_memory(), 0);
+        bed.core.check_invariants().unwrap();
+    }
+
+    #[test]
+    fn a_restored_state_is_told_where_payloads_lie() {
+        let mut bed = Harness::new();
+        bed.enqueue(with_payload(1));
+        bed.enqueue(with_payload(2));
+        let mut core = Core::restore(bed.core.rows()).unwrap();
+        let first = core.jobs[0].spec.payload.data.as_ptr();
+        core.note_paged(|bytes| bytes.as_ptr() == first);
+        assert_eq!(core.in_memory(), 1_000);
+        core.check_invariants().unwrap();
+    }
+
+    #[test]
+    fn a_payload_moves_only_while_its_job_is_as_it_was() {
+        let mut bed = Harness::new();
+        bed.enqueue(with_payload(1));
+        let spec = Arc::clone(&bed.core.jobs[0].spec);
+        bed.core.take_changes();
+        bed.one(Command::SetPriority {
+            tenant: "default".into(),
+            jobs: vec![JobId(1)],
+            priority: Priority::Critical,
+        });
+        let moved = Arc::new(spec.with_payload_at(Bytes::from(vec![7; 1_000])));
+        assert!(!bed.core.page(&spec, moved));
+        assert_eq!(bed.row(1).spec.priority, Priority::Critical);
+        bed.open(1, 1);
+        bed.core.take_changes();
+        let spec = Arc::clone(&bed.core.jobs[0].spec);
+        let moved = Arc::new(spec.with_payload_at(Bytes::from(vec![7; 1_000])));
+        assert!(!bed.core.page(&spec, moved), "it runs");
+    }
+}

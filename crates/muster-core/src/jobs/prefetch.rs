@@ -1,0 +1,131 @@
+//! Prefetches the memory that the next commands and starts will need.
+//!
+//! A job of an inactive tenant needs dozens of cache lines, each reached through the previous one, and these misses
+//! cost more than the work itself. This module follows the pointers of several jobs in lockstep so that the misses
+//! overlap (Chen, Ailamaki, Gibbons and Mowry, *Improving Hash Join Performance through Prefetching*, 2004). It affects
+//! only speed and changes no state.
+
+use std::cmp::Reverse;
+use std::hint::black_box;
+
+use crate::core::Core;
+use crate::dispatch::COMMON;
+use crate::jobs::job::JobSpec;
+use crate::protocol::command::{AttemptReport, Command};
+
+/// Jobs whose memory is fetched at once: what they need has room in the caches of one core.
+pub(crate) const GROUP: usize = 24;
+/// For fewer it costs more than it saves.
+pub(crate) const WORTH: usize = 8;
+
+impl Core {
+    /// For the jobs that the first `GROUP` of these commands bring. Commands with many of them look after themselves.
+    pub(crate) fn prefetch_commands(&self, commands: &[Command]) {
+        if commands.len() < WORTH {
+            return;
+        }
+        let specs = commands.iter().take(GROUP).flat_map(|command| match command {
+            Command::Enqueue(spec) => std::slice::from_ref(&**spec),
+            Command::EnqueueMany { jobs, .. } if jobs.len() < WORTH => jobs,
+            _ => &[],
+        });
+        self.prefetch_specs(specs);
+    }
+
+    /// For jobs that are accepted next.
+    pub(crate) fn prefetch_specs<'a>(&self, specs: impl Iterator<Item = &'a JobSpec>) {
+        let tenants: Vec<u32> = specs
+            .take(GROUP)
+            .filter_map(|spec| {
+                black_box(self.known.guess(spec.id));
+                self.tenant_of.guess(&spec.tenant).copied()
+            })
+            .collect();
+        if tenants.len() >= WORTH {
+            self.read_tenants(&tenants);
+        }
+    }
+
+    /// For the first `GROUP` of these reports.
+    pub(crate) fn prefetch_reports(&self, reports: &[AttemptReport]) {
+        if reports.len() < WORTH {
+            return;
+        }
+        let guessed = reports.iter().take(GROUP);
+        let jobs: Vec<u32> = guessed.filter_map(|report| self.known.guess(report.job)).collect();
+        let lanes = self.read_jobs(&jobs);
+        let tenants = self.read_lanes(&lanes);
+        self.read_tenants(&tenants);
+    }
+
+    /// For the next starts of a class: those of tenants that come first, each with its first job.
+    pub(crate) fn prefetch_starts(&self, class: u32) {
+        let number = class;
+        let class = &self.dispatch.classes()[class];
+        let free = class.ready.iter().take(GROUP).map(|(Reverse(free), ..)| *free);
+        let starts = free.fold(0, u64::saturating_add).min(GROUP as u64) as usize;
+        let Some(shelf) = class.shelf(1).filter(|shelf| shelf.runnable.len().min(starts) >= WORTH) else {
+            return;
+        };
+        let tenants: Vec<u32> = shelf.runnable.iter().take(starts).map(|(.., tenant)| *tenant).collect();
+        self.read_tenants(&tenants);
+        let first = |tenant: &u32| self.tenants[*tenant as usize].first_lane((number, 1, COMMON));
+        let lanes: Vec<u32> = tenants.iter().filter_map(first).map(|(_, lane)| lane).collect();
+        self.read_lanes(&lanes);
+        let jobs = lanes.iter().filter_map(|lane| self.dispatch.lanes()[*lane].first(0));
+        self.read_jobs(&jobs.map(|(_, job)| job).collect::<Vec<_>>());
+    }
+
+    /// Reads jobs; returns their lanes.
+    fn read_jobs(&self, jobs: &[u32]) -> Vec<u32> {
+        let found: Vec<_> = jobs.iter().filter_map(|number| self.jobs.get(*number)).collect();
+        let mut read = 0;
+        for job in &found {
+            read ^= job.sequence ^ job.started_at ^ job.fingerprint;
+        }
+        for job in &found {
+            let spec = &job.spec;
+            read ^= spec.id.0 as u64 ^ spec.seed ^ spec.available_at ^ spec.payload.data.len() as u64;
+            read ^= job.run.as_ref().map_or(0, |run| run.deadline);
+        }
+        black_box(read);
+        found.iter().map(|job| job.lane).collect()
+    }
+
+    /// Reads lanes and their queues; returns their tenants.
+    fn read_lanes(&self, lanes: &[u32]) -> Vec<u32> {
+        let found: Vec<_> = lanes
+            .iter()
+            .filter_map(|number| self.dispatch.lanes().get(*number))
+            .collect();
+        let mut read = 0;
+        for lane in &found {
+            read ^= (lane.classes.len() ^ lane.available() ^ lane.key_gates.len()) as u64;
+            read ^= u64::from(lane.queue ^ lane.held ^ lane.limits.cost);
+        }
+        for lane in &found {
+            let queue = &self.queues[lane.queue];
+            read ^= queue.live.available ^ (queue.lanes.len() ^ queue.held_orders.len()) as u64;
+        }
+        black_box(read);
+        found.iter().map(|lane| lane.tenant).collect()
+    }
+
+    fn read_tenants(&self, tenants: &[u32]) {
+        let found = || tenants.iter().filter_map(|number| self.tenants.get(*number as usize));
+        let mut read = 0;
+        for tenant in found() {
+            let row = &tenant.row;
+            read ^= row.totals.started ^ row.settings.aging ^ row.id.0 ^ row.enqueue_arrival as u64;
+            read ^= tenant.live.running ^ tenant.bytes ^ tenant.running_slots;
+            read ^= (tenant.places.len() ^ tenant.shares.len() ^ tenant.jobs.len() ^ tenant.queues.len()) as u64;
+        }
+        for tenant in found() {
+            let share = tenant.shares.first();
+            read ^= share.map_or(0, |share| share.row.tag ^ share.running.slots);
+            read ^= tenant.kinds.iter().next().map_or(0, |kind| kind.mean ^ kind.available);
+            read ^= u64::from(tenant.row.name.as_bytes().first().copied().unwrap_or(0));
+        }
+        black_box(read);
+    }
+}

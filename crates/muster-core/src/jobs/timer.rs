@@ -1,0 +1,113 @@
+//! Timers, stored as sets ordered by due time.
+//!
+//! A timer exists only while it has work to do. Its order depends on persisted fields, so a restored core fires the
+//! same timers in the same order. A job has at most one timer, determined by its state. Gates have separate timers,
+//! ordered by name.
+//!
+//! Timers use replicated time. Jobs that wait for a time of day are in a separate set, so a clock reset does not modify
+//! them.
+
+use std::collections::BTreeSet;
+
+use crate::dispatch::FleetId;
+use crate::protocol::ids::Timestamp;
+
+/// What a timer does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum What {
+    /// A scheduled or retrying job becomes available.
+    Due,
+    /// A job becomes available that waits for a time of day.
+    TimeOfDay,
+    /// A job that never started expires.
+    Expiry,
+    /// An attempt runs out of time.
+    Timeout,
+    /// A fleet without sessions is forgotten.
+    Fleet,
+    /// A job has waited long enough for its event.
+    Event,
+}
+
+/// A timer. `order` is the job's sequence or the fleet's id and unique among timers of its kind; `target` the job's
+/// number. `at` is a time of day for [`What::TimeOfDay`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Timer {
+    pub(crate) at: Timestamp,
+    pub(crate) what: What,
+    pub(crate) order: u64,
+    pub(crate) target: u32,
+}
+
+impl Timer {
+    pub(crate) fn fleet(at: Timestamp, fleet: FleetId) -> Self {
+        Self {
+            at,
+            what: What::Fleet,
+            order: fleet,
+            target: 0,
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Timers {
+    set: BTreeSet<Timer>,
+    of_day: BTreeSet<Timer>,
+    /// What is added to replicated time for the time of day.
+    offset: i64,
+}
+
+impl Timers {
+    pub(crate) fn set_offset(&mut self, offset: i64) {
+        self.offset = offset;
+    }
+
+    pub(crate) fn insert(&mut self, timer: Timer) {
+        self.set_of(timer.what).insert(timer);
+    }
+
+    pub(crate) fn remove(&mut self, timer: &Timer) {
+        self.set_of(timer.what).remove(timer);
+    }
+
+    /// When the next one fires.
+    pub(crate) fn first(&self) -> Option<Timestamp> {
+        Some(self.next()?.at)
+    }
+
+    /// Takes the oldest timer if it is due at `now`.
+    pub(crate) fn pop_due(&mut self, now: Timestamp) -> Option<Timer> {
+        let next = self.next().filter(|next| next.at <= now)?;
+        self.set_of(next.what).pop_first()
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.set.len() + self.of_day.len()
+    }
+
+    pub(crate) fn contains(&self, timer: &Timer) -> bool {
+        self.set.contains(timer) || self.of_day.contains(timer)
+    }
+
+    /// The oldest one, its time as replicated time.
+    fn next(&self) -> Option<Timer> {
+        let of_day = self.of_day.first().map(|timer| Timer {
+            at: replicated(timer.at, self.offset),
+            ..*timer
+        });
+        self.set.first().copied().into_iter().chain(of_day).min()
+    }
+
+    fn set_of(&mut self, what: What) -> &mut BTreeSet<Timer> {
+        match what {
+            What::TimeOfDay => &mut self.of_day,
+            _ => &mut self.set,
+        }
+    }
+}
+
+/// Replicated time at a time of day.
+pub(crate) fn replicated(time_of_day: Timestamp, offset: i64) -> Timestamp {
+    time_of_day.saturating_add_signed(offset.saturating_neg())
+}

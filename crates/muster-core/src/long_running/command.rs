@@ -1,0 +1,56 @@
+//! Commands about leases that no worker stream holds.
+
+use serde::{Deserialize, Serialize};
+
+use crate::protocol::command::{Command, SessionSpec};
+use crate::protocol::ids::{JobId, LeaseId, LogIndex, Millis, Name, SessionId};
+
+/// Commands about leases, from `THIRD_RELEASE` on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LeaseCommand {
+    /// Leases jobs to a polling worker: opens the session, fills its slots and detaches it. Proposed by the node that serves
+    /// `FetchJobs`. A duplicate changes nothing.
+    Fetch {
+        /// A new session. The slots of its class are the worker's free slots.
+        session: SessionSpec,
+        /// How long the leases last without a heartbeat; 0: until the attempts time out.
+        lease_for: Millis,
+    },
+    /// Returns the jobs of a fetch whose caller never received them, without counting the attempts.
+    AbandonFetch {
+        /// The session of that fetch.
+        session: SessionId,
+    },
+    /// Gives workers time to reach the cluster again. Proposed by the leader after an election or an outage, before any timer fires.
+    ExtendAfterOutage,
+    /// Ends a session because its node failed. Proposed by that node after a restart, or by the leader.
+    LoseWithNode {
+        /// The session.
+        session: SessionId,
+        /// The last log entry that the node had received. It never delivered later leases, so they do not count as crashes.
+        received: LogIndex,
+    },
+    /// Ends a session because its worker disconnected or stopped responding. Proposed by the session's node.
+    LoseWorker {
+        /// The session.
+        session: SessionId,
+        /// The last log entry whose leases were sent to the worker. Later leases do not count as crashes.
+        delivered: LogIndex,
+    },
+    /// Records that a worker is about to run a suspect. Proposed by the API. A duplicate changes nothing. Rejected if the
+    /// lease is no longer valid. Requires [`crate::Feature::Suspects`].
+    ConfirmStart {
+        /// The caller's tenant.
+        tenant: Name,
+        /// The job.
+        job: JobId,
+        /// The lease of the attempt.
+        lease: LeaseId,
+    },
+}
+
+impl From<LeaseCommand> for Command {
+    fn from(command: LeaseCommand) -> Self {
+        Self::Lease(Box::new(command))
+    }
+}

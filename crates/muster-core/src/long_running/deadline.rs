@@ -1,0 +1,117 @@
+//! Deadlines that cover all attempts of a job.
+
+use bytes::Bytes;
+
+use super::row::LeaseRow;
+use crate::apply::out_of_range;
+use crate::core::Core;
+use crate::jobs::job::{JobError, JobSpec, JobState};
+use crate::jobs::live::Job;
+use crate::protocol::hash::Effect;
+use crate::protocol::ids::{JobId, Millis, Timestamp};
+use crate::protocol::reply::Refusal;
+use crate::storage::stored_text::worded;
+
+/// How long a running job has after its deadline, and one that was cancelled before, unless its kind or queue gives another grace.
+const GRACE: Millis = 10_000;
+
+impl Job {
+    /// When it ends whatever becomes of it, unless it is to stop already.
+    pub(super) fn ends_by(&self) -> Option<Timestamp> {
+        let extras = self.spec.extras.as_ref()?;
+        let from = self.enqueued_at.max(extras.deadline_from);
+        (extras.deadline != 0 && !self.cancel_asked).then(|| from.saturating_add(extras.deadline))
+    }
+}
+
+impl Core {
+    /// Rejects a job whose deadline passes before it may start. The API checks only an explicit deadline with a delay.
+    pub(crate) fn check_deadline(&self, spec: &JobSpec) -> Result<(), Refusal> {
+        let (deadline, wait) = (spec.deadline(), self.start_of(spec) - self.meta.now);
+        if deadline == 0 || deadline > wait {
+            return Ok(());
+        }
+        let allowed = worded!(
+            self,
+            "more than the {wait} ms for which the job waits first",
+            "more than the job's initial delay of {wait} ms"
+        );
+        Err(out_of_range("deadline", format!("{deadline} ms"), &allowed))
+    }
+
+    /// A job came that may have a deadline.
+    pub(crate) fn add_deadline(&mut self, number: u32) {
+        let job = &self.jobs[number];
+        if let Some(at) = job.ends_by() {
+            self.long.deadlines.insert((at, job.sequence, number));
+        }
+    }
+
+    /// It goes, or is to stop. Returns until when it may run at the latest, if its deadline has not passed.
+    pub(crate) fn take_deadline(&mut self, number: u32) -> Option<Timestamp> {
+        let job = &self.jobs[number];
+        let at = job.ends_by()?;
+        let was_there = self.long.deadlines.remove(&(at, job.sequence, number));
+        was_there.then(|| at.saturating_add(GRACE))
+    }
+
+    /// Ends a job whose deadline has passed, if there is one. One that runs is told, and loses its lease after a grace.
+    pub(crate) fn end_overdue(&mut self) -> bool {
+        let first = self.long.deadlines.first().copied();
+        let Some((_, _, number)) = first.filter(|(at, ..)| *at <= self.meta.now) else {
+            return false;
+        };
+        self.take_deadline(number);
+        let job = &self.jobs[number];
+        let (id, tenant) = (job.spec.id, self.dispatch.lanes()[job.lane].tenant);
+        if job.state != JobState::Running {
+            let error = too_late(self, job.spec.deadline());
+            self.set_error(number, error);
+            self.end_job(number, JobState::Expired, Bytes::new(), None);
+            return true;
+        }
+        let before = self.long.leases.get(&id).cloned();
+        self.long.leases.insert(LeaseRow {
+            overdue: true,
+            ..before.unwrap_or(LeaseRow {
+                job: id,
+                silence: 0,
+                until: 0,
+                overdue: true,
+            })
+        });
+        self.effects
+            .note(Effect::Overdue, (id.0 >> 64) as u64 ^ id.0 as u64, self.meta.now);
+        let grace = self.grace_of(tenant, number).unwrap_or(GRACE);
+        self.cancel_live(tenant, number, Some(grace));
+        true
+    }
+
+    pub(super) fn is_overdue(&self, job: JobId) -> bool {
+        self.long.leases.get(&job).is_some_and(|row| row.overdue)
+    }
+
+    /// How a job ends that was told to stop and did not succeed: as expired if its deadline told it, else as cancelled.
+    pub(crate) fn stopped_state(&mut self, number: u32) -> JobState {
+        let spec = &self.jobs[number].spec;
+        if !self.is_overdue(spec.id) {
+            return JobState::Cancelled;
+        }
+        let error = too_late(self, spec.deadline());
+        self.set_error(number, error);
+        JobState::Expired
+    }
+}
+
+fn too_late(core: &Core, deadline: Millis) -> JobError {
+    JobError {
+        class: "deadline".into(),
+        message: worded!(
+            core,
+            "not done within {deadline} ms of its acceptance",
+            "the job did not finish within {deadline} ms of being enqueued"
+        )
+        .into(),
+        details: "".into(),
+    }
+}

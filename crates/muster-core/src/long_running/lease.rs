@@ -1,0 +1,218 @@
+//! Leases with a heartbeat timeout, and leases without a session.
+
+use serde::{Deserialize, Serialize};
+
+use super::row::LeaseRow;
+use crate::apply::out_of_range;
+use crate::core::Core;
+use crate::jobs::job::{JobError, JobState};
+use crate::level::SECOND_RELEASE;
+use crate::protocol::hash::Effect;
+use crate::protocol::ids::{JobId, LeaseId, Millis, Name, SessionId, Timestamp};
+use crate::protocol::reply::{Event, Refusal, Reply};
+use crate::ranges::{DETACHED_MAX, LEASE_FOR};
+use crate::storage::stored_text::worded;
+
+/// How long a lease holds that would hold for ever otherwise, with nobody to end it.
+const HOLDS: Millis = 600_000;
+
+/// A worker without a stream took jobs through a session that ends now: they keep their leases.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Detachment {
+    /// The session.
+    pub session: SessionId,
+    /// Leases that the worker is told of. What else the session got waits again, as if it had not started.
+    pub leases: Vec<LeaseId>,
+    /// After so long without a sign of life they end; 0: when their attempts time out.
+    pub lease_for: Millis,
+}
+
+impl Core {
+    /// The number of the tenant's job that runs under `lease`. Another tenant's job is reported as a lost lease.
+    pub(crate) fn leased_job(&self, tenant: &Name, job: JobId, lease: LeaseId) -> Result<u32, Refusal> {
+        let owner = self.tenant_number(tenant)?;
+        let is_held = |number: &u32| {
+            let job = &self.jobs[*number];
+            job.run.as_ref().is_some_and(|run| run.lease == lease) && self.dispatch.lanes()[job.lane].tenant == owner
+        };
+        let number = self.live_number(job).filter(is_held);
+        number.ok_or(Refusal::LeaseLost { job, lease })
+    }
+
+    /// The lease of an attempt that begins.
+    pub(crate) fn begin_lease(&mut self, number: u32) {
+        let silence = self.jobs[number].spec.heartbeat_timeout();
+        if silence != 0 {
+            self.hold_for(number, silence);
+        }
+    }
+
+    /// The lease of a running job ends after so long without a sign of life.
+    fn hold_for(&mut self, number: u32, silence: Millis) {
+        let until = self.meta.now.saturating_add(silence);
+        let job = self.jobs[number].spec.id;
+        let overdue = self.is_overdue(job);
+        self.set_lease_end(number, until);
+        self.effects.note(Effect::LeaseHeld, id(job), until);
+        self.long.leases.insert(LeaseRow {
+            job,
+            silence,
+            until,
+            overdue,
+        });
+    }
+
+    /// Sets when the lease of a running job ends without a sign of life.
+    pub(crate) fn set_lease_end(&mut self, number: u32, until: Timestamp) {
+        if let Some(timer) = self.jobs[number].timer(number) {
+            self.timers.remove(&timer);
+        }
+        if let Some(run) = &mut self.jobs[number].run {
+            run.until = until;
+        }
+        if let Some(timer) = self.jobs[number].timer(number) {
+            self.timers.insert(timer);
+        }
+    }
+
+    /// A running job gave a sign of life.
+    pub(crate) fn extend_lease(&mut self, number: u32) {
+        let job = &self.jobs[number];
+        if job.run.as_ref().is_none_or(|run| run.until == 0) {
+            return;
+        }
+        let silence = self.long.leases.get(&job.spec.id).map(|row| row.silence);
+        if let Some(silence) = silence {
+            self.hold_for(number, silence);
+        }
+    }
+
+    /// The attempt is over, or the job.
+    pub(crate) fn forget_lease(&mut self, job: JobId) {
+        if self.long.leases.len() > 0 {
+            self.long.leases.remove(&job);
+        }
+    }
+
+    /// When the lease of a running job ends, unless something is heard of it; 0: never.
+    pub fn lease_ends(&self, job: JobId) -> Timestamp {
+        let number = self.live_number(job);
+        number.map_or(0, |number| self.jobs[number].lease_ends())
+    }
+
+    /// The session has gone and left its leases: who would end it otherwise has nothing to end.
+    pub(crate) fn is_detached(&self, session: SessionId) -> bool {
+        let number = self.session_of.get(&session);
+        number.is_some_and(|number| self.sessions[*number].row.detached)
+    }
+
+    pub(crate) fn detach(&mut self, detachment: &Detachment) -> Result<Reply, Refusal> {
+        self.needs_level(SECOND_RELEASE)?;
+        let Detachment {
+            session,
+            leases,
+            lease_for,
+        } = detachment;
+        check_lease_for(*lease_for)?;
+        if leases.len() > DETACHED_MAX {
+            return Err(out_of_range("leases", leases.len(), "at most 1,000"));
+        }
+        let number = self.session_of.get(session).copied().ok_or(Refusal::SessionClosed)?;
+        if self.sessions[number].row.detached {
+            return Ok(Reply::Done);
+        }
+        self.make_quiet(number);
+        for (lease, job) in self.leases_of(number) {
+            if leases.contains(&lease) {
+                self.keep_without_session(job, *lease_for);
+            } else {
+                self.revoke_undelivered(*session, lease, job);
+            }
+        }
+        let node = self.sessions[number].row.spec.node;
+        self.change_session(number, |session| {
+            session.row.detached = true;
+            session.row.spec.node = 0;
+        });
+        self.count_as_polling(number);
+        self.effects.note(
+            Effect::SessionDetached,
+            (session.0 >> 64) as u64 ^ session.0 as u64,
+            node,
+        );
+        self.entry.events.push(Event::SessionClosed {
+            session: *session,
+            node,
+        });
+        self.entry.detached.push(number);
+        Ok(Reply::Done)
+    }
+
+    fn keep_without_session(&mut self, number: u32, lease_for: Millis) {
+        let job = &self.jobs[number];
+        let deadline = job.run.as_ref().map_or(0, |run| run.deadline);
+        let bounds = [lease_for, job.spec.heartbeat_timeout()];
+        let silence = bounds.into_iter().filter(|bound| *bound != 0).min();
+        match silence {
+            Some(silence) => self.hold_for(number, silence),
+            None if deadline == 0 => self.hold_for(number, HOLDS),
+            None => {}
+        }
+    }
+
+    pub(super) fn revoke_undelivered(&mut self, session: SessionId, lease: LeaseId, number: u32) {
+        let job = self.jobs[number].spec.id;
+        self.entry.events.push(Event::LeaseRevoked { session, job, lease });
+        self.take_back(number);
+    }
+
+    /// No worker ever heard of this attempt: the job waits again in its old place.
+    fn take_back(&mut self, number: u32) {
+        let id = self.jobs[number].spec.id;
+        self.stop_attempt(number, false);
+        if self.jobs[number].cancel_asked {
+            let state = self.stopped_state(number);
+            self.end_job(number, state, bytes::Bytes::new(), None);
+            return;
+        }
+        // It keeps its start, so it expires like one that a worker handed back.
+        if self.jobs[number].spec.unique().is_some() {
+            let why = JobError {
+                class: "preempted".into(),
+                message: worded!(self, "no worker received it", "the job was not delivered to a worker").into(),
+                details: "".into(),
+            };
+            self.came_back(number, why);
+        }
+        self.move_job(number, JobState::Available, |job| {
+            job.attempts = job.attempts.saturating_sub(1);
+            // A start frees some unique keys, whatever came of it.
+            if job.attempts == 0 && job.spec.unique().is_none() {
+                job.started_at = 0;
+            }
+        });
+        self.forget_lease(id);
+        self.unless_expired(number, JobState::Available);
+    }
+
+    /// Detached sessions whose last lease has ended are gone.
+    pub(crate) fn drop_detached(&mut self) {
+        for number in std::mem::take(&mut self.entry.detached) {
+            let session = self.sessions.get(number);
+            if session.is_some_and(|session| session.row.detached && session.leases.is_empty()) {
+                self.drop_session(number);
+            }
+        }
+    }
+}
+
+pub(super) fn check_lease_for(lease_for: Millis) -> Result<(), Refusal> {
+    if lease_for != 0 && !LEASE_FOR.contains(&lease_for) {
+        return Err(out_of_range("lease_for", lease_for, "1 s to 31 days, or 0"));
+    }
+    Ok(())
+}
+
+fn id(job: JobId) -> u64 {
+    (job.0 >> 64) as u64 ^ job.0 as u64
+}

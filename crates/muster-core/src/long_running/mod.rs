@@ -1,0 +1,132 @@
+//! Support for long-running jobs: heartbeat timeouts, leases without a session, job deadlines and detection of stuck
+//! attempts.
+//!
+//! An ordinary lease lasts until its session ends or its attempt times out. Additional lease state has its own rows, so
+//! a heartbeat does not rewrite the job and its payload.
+
+mod command;
+mod deadline;
+mod fetch;
+#[cfg(test)]
+mod fetch_tests;
+mod lease;
+mod outage;
+#[cfg(test)]
+mod outage_tests;
+mod row;
+mod stuck;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+pub use command::LeaseCommand;
+use fetch::Pollers;
+pub use fetch::poller_id;
+pub use lease::Detachment;
+pub use outage::OUTAGE_GRACE;
+pub use row::LeaseRow;
+
+use crate::apply::End;
+use crate::check::same;
+use crate::core::Core;
+use crate::jobs::job::JobSpec;
+use crate::jobs::live::Job;
+use crate::level::THIRD_RELEASE;
+use crate::protocol::ids::{Millis, Timestamp};
+use crate::protocol::reply::{Refusal, Reply};
+use crate::storage::restore::{RestoreError, wrong};
+use crate::storage::rows::Rows;
+
+/// What there is of long jobs besides the jobs.
+#[derive(Debug, Default)]
+pub(crate) struct Long {
+    /// Of running jobs with more to their leases than a session and a timeout.
+    pub(crate) leases: Rows<LeaseRow>,
+    /// When jobs end whatever becomes of them; with their place and their number. Without those that are to stop already.
+    deadlines: BTreeSet<(Timestamp, u64, u32)>,
+    pub(crate) pollers: Pollers,
+}
+
+impl Long {
+    /// When the first deadline passes or the first poller expires.
+    pub(crate) fn first_timer(&self) -> Option<Timestamp> {
+        let deadline = self.deadlines.first().map(|(at, ..)| *at);
+        deadline.into_iter().chain(self.pollers.first_expiry()).min()
+    }
+}
+
+impl JobSpec {
+    /// After so long without a sign of life an attempt loses its lease; 0: its session alone counts.
+    pub fn heartbeat_timeout(&self) -> Millis {
+        self.extras.as_ref().map_or(0, |extras| extras.heartbeat_timeout)
+    }
+
+    /// So long after its acceptance the job ends, whatever becomes of it; 0: never for that.
+    pub fn deadline(&self) -> Millis {
+        self.extras.as_ref().map_or(0, |extras| extras.deadline)
+    }
+}
+
+impl Core {
+    pub(crate) fn lease_command(&mut self, command: LeaseCommand) -> Result<Reply, Refusal> {
+        self.needs_level(THIRD_RELEASE)?;
+        match command {
+            LeaseCommand::Fetch { session, lease_for } => {
+                self.fetch(session, lease_for)?;
+                return Ok(Reply::Fetched {
+                    index: self.entry.index,
+                });
+            }
+            LeaseCommand::AbandonFetch { session } => self.abandon_fetch(session),
+            LeaseCommand::ExtendAfterOutage => self.extend_after_outage(),
+            LeaseCommand::LoseWithNode { session, .. } if self.is_detached(session) => {}
+            LeaseCommand::LoseWithNode { session, received } => {
+                return Ok(self.end_session(session, End::NodeLost { received }));
+            }
+            LeaseCommand::LoseWorker { session, delivered } => {
+                return Ok(self.end_session(session, End::WorkerLost { delivered }));
+            }
+            LeaseCommand::ConfirmStart { tenant, job, lease } => return self.confirm_start(&tenant, job, lease),
+        }
+        Ok(Reply::Done)
+    }
+
+    /// Lets restored jobs know how they hold their leases.
+    pub(crate) fn restore_leases(&mut self) -> Result<(), RestoreError> {
+        let rows: Vec<LeaseRow> = self.long.leases.iter().cloned().collect();
+        for row in rows {
+            let number = self.live_number(row.job);
+            match number.filter(|number| self.jobs[*number].run.is_some()) {
+                Some(number) => self.set_lease_end(number, row.until),
+                None => return wrong(format!("job {} has a lease but is not running", row.job)),
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn check_long(&self) -> Result<(), String> {
+        let ends = |(number, job): (u32, &Job)| Some((job.ends_by()?, job.sequence, number));
+        let deadlines: BTreeSet<_> = self.jobs.iter().filter_map(ends).collect();
+        same("deadlines", &self.long.deadlines, &deadlines)?;
+        let running = self.jobs.iter().filter_map(|(_, job)| Some((job, job.run.as_ref()?)));
+        let mut rows = 0;
+        for (job, run) in running {
+            let row = self.long.leases.get(&job.spec.id);
+            rows += usize::from(row.is_some());
+            let until = row.map_or(0, |row| row.until);
+            same(&format!("lease expiry of job {}", job.spec.id), run.until, until)?;
+        }
+        same("leases with their own expiry", self.long.leases.len(), rows)?;
+        let mut pollers = Pollers::default();
+        for (_, session) in self.sessions.iter().filter(|(_, session)| session.row.detached) {
+            pollers.add(&session.row);
+            same(
+                "a detached session must have leases and accept no more",
+                session.row.quiet && session.leases.is_empty() == session.row.poller,
+                true,
+            )?;
+        }
+        same("pollers", &self.long.pollers, &pollers)
+    }
+}

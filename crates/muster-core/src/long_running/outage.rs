@@ -1,0 +1,47 @@
+//! After an outage, workers get time to send the heartbeats and reports that the cluster could not receive.
+
+use crate::core::Core;
+use crate::protocol::hash::Effect;
+use crate::protocol::ids::Millis;
+
+/// After an outage, an attempt times out no sooner than this, or than its own timeout if that is shorter.
+pub const OUTAGE_GRACE: Millis = 10_000;
+
+impl Core {
+    /// Restarts every heartbeat timeout, and postpones the attempt timeouts and cancellation graces that the outage used up.
+    pub(super) fn extend_after_outage(&mut self) {
+        let mut running: Vec<u32> = self.running_jobs().collect();
+        // Job numbers differ between replicas, and effects are hashed in order.
+        running.sort_by_cached_key(|number| self.jobs[*number].spec.id);
+        for number in running {
+            self.extend_lease(number);
+            let timeout = self.jobs[number].spec.options.attempt_timeout;
+            self.postpone_timeout(number, timeout.min(OUTAGE_GRACE));
+            self.postpone_cancel(number, self.meta.now + OUTAGE_GRACE);
+        }
+    }
+
+    /// Gives a running attempt at least `time_left` before it times out.
+    pub(crate) fn postpone_timeout(&mut self, number: u32, time_left: Millis) {
+        let job = &mut self.jobs[number];
+        let earliest = self.meta.now.saturating_add(time_left);
+        let timer = job.timer(number);
+        let Some(run) = job.run.as_mut().filter(|run| (1..earliest).contains(&run.deadline)) else {
+            return;
+        };
+        run.deadline = earliest;
+        self.effects.note(Effect::LeaseHeld, run.lease.fence(), earliest);
+        if let (Some(before), Some(after)) = (timer, job.timer(number)) {
+            self.timers.remove(&before);
+            self.timers.insert(after);
+        }
+        self.mark_job(number);
+    }
+
+    /// The numbers of all running jobs, in an order that differs between replicas.
+    pub(crate) fn running_jobs(&self) -> impl Iterator<Item = u32> {
+        self.sessions
+            .iter()
+            .flat_map(|(_, session)| session.leases.iter().copied())
+    }
+}

@@ -1,0 +1,85 @@
+//! Manual operations: running a job early and draining a worker.
+
+mod command;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+pub use command::OperateCommand;
+
+use crate::apply::out_of_range;
+use crate::core::Core;
+use crate::jobs::job::JobState;
+use crate::level::SECOND_RELEASE;
+use crate::protocol::hash::Effect;
+use crate::protocol::ids::{JobId, Name, SessionId};
+use crate::protocol::reply::{Event, Refusal, Reply};
+
+/// Most jobs of one command.
+const JOBS_MAX: usize = 1_000;
+
+impl Core {
+    pub(crate) fn operate_command(&mut self, command: OperateCommand) -> Result<Reply, Refusal> {
+        self.needs_level(SECOND_RELEASE)?;
+        match command {
+            OperateCommand::RunNow { tenant, jobs } => {
+                let tenant = self.tenant_number(&tenant)?;
+                if jobs.len() > JOBS_MAX {
+                    return Err(out_of_range("jobs", jobs.len(), "at most 1,000 jobs"));
+                }
+                let met = jobs.into_iter().map(|job| self.run_now(tenant, job));
+                Ok(Reply::RunNow(met.collect()))
+            }
+            OperateCommand::DrainWorker { session } => self.drain_worker(session),
+        }
+    }
+
+    /// Returns the state in which the job was met. `None`: the tenant has no such job, or it ended long ago.
+    fn run_now(&mut self, tenant: u32, id: JobId) -> Option<JobState> {
+        let (owner, met, _) = self.known(id)?;
+        if owner != tenant || self.merged_into(id).is_some() {
+            return None;
+        }
+        if let Some(number) = self.live_number(id)
+            && matches!(met, JobState::Scheduled | JobState::Retrying)
+        {
+            self.end_wait(number);
+        }
+        Some(met)
+    }
+
+    /// The time of a job has come, whatever it waited for.
+    fn end_wait(&mut self, number: u32) {
+        let (now, state) = (self.meta.now, self.due_state(number));
+        self.move_job(number, state, |job| {
+            job.available_at = now;
+            // The time in which it must start counts from here.
+            if job.started_at == 0 {
+                Arc::make_mut(&mut job.spec).available_at = now;
+            }
+        });
+        self.unless_expired(number, state);
+    }
+
+    /// Drains the workers that name a tenant: their right to its jobs was not one to those of the next tenant of that name.
+    pub(crate) fn drain_workers_of(&mut self, tenant: &Name) {
+        let names = |number: &u32| self.sessions[*number].row.spec.class.tenants.contains(tenant);
+        let named = self.session_of.iter().filter(|(_, number)| names(number));
+        for id in named.map(|(id, _)| *id).collect::<Vec<_>>() {
+            // It is open, so this cannot be refused.
+            let _ = self.drain_worker(id);
+        }
+    }
+
+    fn drain_worker(&mut self, id: SessionId) -> Result<Reply, Refusal> {
+        let number = self.session_of.get(&id).copied().ok_or(Refusal::SessionClosed)?;
+        if !self.sessions[number].row.drained {
+            self.make_quiet(number);
+            self.change_session(number, |session| session.row.drained = true);
+            self.effects.note(Effect::Quiet, (id.0 >> 64) as u64 ^ id.0 as u64, 1);
+            self.entry.events.push(Event::WorkerDrained { session: id });
+        }
+        Ok(Reply::Done)
+    }
+}

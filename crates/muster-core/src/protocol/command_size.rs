@@ -1,0 +1,195 @@
+//! The new jobs in a command, and its approximate size. The match is exhaustive, so a new command that creates jobs
+//! cannot bypass the disk, memory and lag checks unnoticed.
+
+use crate::audit::AuditCommand;
+use crate::cancel::CancelCommand;
+use crate::history::HistoryCommand;
+use crate::jobs::job::JobSpec;
+use crate::long_running::LeaseCommand;
+use crate::manual_actions::OperateCommand;
+use crate::notes::Note;
+use crate::protocol::command::{AttemptOutcome, Command, SessionSpec};
+use crate::protocol::ids::Name;
+use crate::step::Step;
+
+/// Of a command, and of each outcome in a report.
+const BASE: usize = 48;
+/// Of an identity in a list.
+const ID: usize = 17;
+
+impl Command {
+    /// The jobs that it adds, all of one tenant. Other commands end what is there, or are few. A report is never
+    /// refused, since it frees room: the API asks whether there is some for its children.
+    pub fn new_jobs(&self) -> &[JobSpec] {
+        match self {
+            Self::Enqueue(spec) | Self::Redrive { spec, .. } => std::slice::from_ref(&**spec),
+            Self::EnqueueMany { jobs, .. } => jobs,
+            // What it describes will come.
+            Self::Schedule(command) => command.template(),
+            Self::Workflow(command) => command.jobs(),
+            Self::Batch(command) => command.jobs(),
+            Self::Event(command) => command.jobs(),
+            Self::Once { command, .. } | Self::Audited { command, .. } => command.new_jobs(),
+            Self::Bootstrap { .. }
+            | Self::Cancel { .. }
+            | Self::OpenSession(_)
+            | Self::Report { .. }
+            | Self::QuietSession { .. }
+            | Self::CloseSession { .. }
+            | Self::LoseSession { .. }
+            | Self::Vouch { .. }
+            | Self::SetTenant { .. }
+            | Self::PauseQueue { .. }
+            | Self::Tick
+            | Self::SetLimit(_)
+            | Self::DeleteLimit(_)
+            | Self::OpenKey { .. }
+            | Self::ReleaseOrder { .. }
+            | Self::Cluster(_)
+            | Self::SetLevel { .. }
+            | Self::PauseKind { .. }
+            | Self::SetPriority { .. }
+            | Self::SetQueueWeight { .. }
+            | Self::ChangeTenant { .. }
+            | Self::Identity(_)
+            | Self::History(_)
+            | Self::Notes { .. }
+            | Self::Cancelling(_)
+            | Self::KeepStep(_)
+            | Self::Dead(_)
+            | Self::Audit(_)
+            | Self::Tenancy(_)
+            | Self::SetDefaults(_)
+            | Self::Detach(_)
+            | Self::Lease(_)
+            | Self::Alert(_)
+            | Self::Rollout(_)
+            | Self::Debug(_)
+            | Self::Settings(_)
+            | Self::Operate(_) => &[],
+        }
+    }
+
+    /// Estimated encoded size in bytes, before packing.
+    pub fn encoded_bytes(&self) -> usize {
+        BASE + match self {
+            Self::Enqueue(_) | Self::Redrive { .. } | Self::EnqueueMany { .. } | Self::Batch(_) | Self::Event(_) => {
+                self.new_jobs().iter().map(spec_bytes).sum()
+            }
+            Self::Report { results, .. } => results.iter().map(|report| report.outcome.encoded_bytes()).sum(),
+            Self::Vouch { sessions } => sessions.len() * ID,
+            Self::SetPriority { jobs, .. } => jobs.len() * ID,
+            Self::Notes { notes, .. } => notes.iter().map(Note::bytes).sum(),
+            Self::Cancelling(command) => match &**command {
+                CancelCommand::Jobs { jobs, .. } => jobs.len() * ID,
+                CancelCommand::SetGrace { .. } => BASE,
+            },
+            Self::KeepStep(report) => report.step.bytes(),
+            Self::Workflow(command) => command.jobs().iter().map(spec_bytes).sum::<usize>() + command.result_bytes(),
+            Self::Once { command, .. } => command.encoded_bytes(),
+            Self::Schedule(command) => command.template().iter().map(spec_bytes).sum::<usize>() + command.list_bytes(),
+            Self::Audited { call, command } => call.detail.len() + BASE + command.encoded_bytes(),
+            Self::Audit(command) => match &**command {
+                AuditCommand::Note { notes, .. } => notes.iter().map(|note| note.call.detail.len() + 3 * BASE).sum(),
+                AuditCommand::Set(_) => BASE,
+            },
+            Self::OpenSession(spec) => session_bytes(spec),
+            Self::Dead(command) => BASE + command.payload_bytes(),
+            Self::SetDefaults(command) => {
+                2 * BASE + pairs_bytes(&command.set.required_labels) + pairs_bytes(&command.set.preferred_labels)
+            }
+            Self::Detach(detachment) => ID + detachment.leases.len() * ID,
+            Self::Lease(command) => match &**command {
+                LeaseCommand::Fetch { session, .. } => session_bytes(session),
+                _ => BASE,
+            },
+            Self::Operate(command) => match &**command {
+                OperateCommand::RunNow { jobs, .. } => jobs.len() * ID,
+                OperateCommand::DrainWorker { .. } => BASE,
+            },
+            Self::History(command) => match &**command {
+                HistoryCommand::Delete { jobs, .. } => jobs.len() * ID,
+                _ => BASE,
+            },
+            Self::Alert(command) => 4 * BASE + command.specs().into_iter().map(spec_bytes).sum::<usize>(),
+            Self::Rollout(command) => 2 * BASE + command.bytes(),
+            // Names and numbers.
+            Self::Bootstrap { .. }
+            | Self::Cancel { .. }
+            | Self::QuietSession { .. }
+            | Self::CloseSession { .. }
+            | Self::LoseSession { .. }
+            | Self::SetTenant { .. }
+            | Self::PauseQueue { .. }
+            | Self::Tick
+            | Self::SetLimit(_)
+            | Self::DeleteLimit(_)
+            | Self::OpenKey { .. }
+            | Self::ReleaseOrder { .. }
+            | Self::Cluster(_)
+            | Self::SetLevel { .. }
+            | Self::PauseKind { .. }
+            | Self::SetQueueWeight { .. }
+            | Self::ChangeTenant { .. }
+            | Self::Identity(_)
+            | Self::Debug(_)
+            | Self::Settings(_)
+            | Self::Tenancy(_) => BASE,
+        }
+    }
+}
+
+impl AttemptOutcome {
+    /// Estimated encoded size in bytes, before packing.
+    pub fn encoded_bytes(&self) -> usize {
+        BASE + match self {
+            Self::SucceededWith { result, children } => result.len() + children.iter().map(spec_bytes).sum::<usize>(),
+            Self::Succeeded { result } => result.len(),
+            Self::Failed { error, .. } | Self::Crashed { error } => error.bytes(),
+            Self::Snoozed { why, .. } | Self::Throttled { why, .. } => why.details.len(),
+            Self::Preempted | Self::Cancelled => 0,
+        }
+    }
+
+    /// Removes the stack trace of the error, which release 0.2 cannot decode.
+    pub fn remove_details(&mut self) {
+        if let Self::Failed { error, .. } | Self::Snoozed { why: error, .. } | Self::Throttled { why: error, .. } = self
+        {
+            *error = std::mem::take(error).without_details();
+        }
+    }
+}
+
+pub(crate) fn session_bytes(spec: &SessionSpec) -> usize {
+    let class = &spec.class;
+    let names = class.tenants.iter().chain(&class.queues).map(|name| name.len() + 4);
+    let kinds = class.kinds.iter().map(|kind| kind.kind.len() + 12);
+    names.chain(kinds).sum::<usize>() + pairs_bytes(&class.labels)
+}
+
+fn spec_bytes(spec: &JobSpec) -> usize {
+    let options = &spec.options;
+    let extras = spec.extras.as_ref().map_or(0, |extras| {
+        let steps: usize = extras.steps.iter().map(Step::bytes).sum();
+        let member = extras.member.as_ref();
+        let member = member.map_or(0, |member| ID + 8 + member.name.len() + 4 * member.parents.len());
+        let batch = extras.batch.as_ref().map_or(0, |place| ID * (2 + place.within.len()));
+        let wait = extras
+            .wait
+            .as_ref()
+            .map_or(0, |wait| ID + wait.name.len() + wait.bytes());
+        steps + member + batch + wait + extras.on_cancel.as_ref().map_or(0, |spec| spec_bytes(spec))
+    });
+    150 + extras
+        + spec.payload.data.len()
+        + spec.tenant.len()
+        + spec.queue.len()
+        + spec.kind.len()
+        + pairs_bytes(&spec.metadata)
+        + pairs_bytes(&options.required_labels)
+        + pairs_bytes(&options.preferred_labels)
+}
+
+fn pairs_bytes(pairs: &[(Name, Name)]) -> usize {
+    pairs.iter().map(|(key, value)| key.len() + value.len() + 8).sum()
+}

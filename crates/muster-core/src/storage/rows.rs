@@ -1,0 +1,188 @@
+//! A collection of rows that are held in their stored form, with dirty flags. It suits rows that are few or change
+//! rarely.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+use crate::storage::row::{Changes, Row, RowKey};
+
+/// A kind of row; `row_kinds!` makes each one.
+pub(crate) trait Stored: Clone {
+    /// What tells one from another.
+    type Key: Ord + Clone;
+    fn key(&self) -> Self::Key;
+    fn into_row(self) -> Row;
+    fn row_key(key: Self::Key) -> RowKey;
+}
+
+#[derive(Debug)]
+struct Held<R> {
+    row: R,
+    /// It was taken for writing.
+    written: bool,
+}
+
+/// All rows of one kind.
+#[derive(Debug)]
+pub(crate) struct Rows<R: Stored> {
+    rows: BTreeMap<R::Key, Held<R>>,
+    /// Rows to write, and written ones that are gone.
+    changed: BTreeSet<R::Key>,
+}
+
+impl<R: Stored> Default for Rows<R> {
+    fn default() -> Self {
+        Self {
+            rows: BTreeMap::new(),
+            changed: BTreeSet::new(),
+        }
+    }
+}
+
+impl<R: Stored> Rows<R> {
+    pub(crate) fn get(&self, key: &R::Key) -> Option<&R> {
+        self.rows.get(key).map(|held| &held.row)
+    }
+
+    pub(crate) fn contains(&self, key: &R::Key) -> bool {
+        self.rows.contains_key(key)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.rows.len()
+    }
+
+    /// In the order of their keys.
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &R> {
+        self.rows.values().map(|held| &held.row)
+    }
+
+    /// Those behind this key.
+    pub(crate) fn after(&self, key: Option<R::Key>) -> impl Iterator<Item = &R> {
+        let from = key.map_or(Bound::Unbounded, Bound::Excluded);
+        self.rows.range((from, Bound::Unbounded)).map(|(_, held)| &held.row)
+    }
+
+    /// Those from one key on, up to another one, which is left out.
+    pub(crate) fn between(&self, from: R::Key, to: R::Key) -> impl DoubleEndedIterator<Item = &R> {
+        self.rows.range(from..to).map(|(_, held)| &held.row)
+    }
+
+    /// Adds a row, or replaces the one with its key.
+    pub(crate) fn insert(&mut self, row: R) {
+        let key = row.key();
+        // One that is gone and marked was written.
+        let before = self.rows.get(&key).map(|held| held.written);
+        let written = before.unwrap_or_else(|| self.changed.contains(&key));
+        self.changed.insert(key.clone());
+        self.rows.insert(key, Held { row, written });
+    }
+
+    /// Changes a row, but not its key. `None`: there is none.
+    pub(crate) fn change<T>(&mut self, key: &R::Key, change: impl FnOnce(&mut R) -> T) -> Option<T> {
+        let held = self.rows.get_mut(key)?;
+        self.changed.insert(key.clone());
+        Some(change(&mut held.row))
+    }
+
+    pub(crate) fn remove(&mut self, key: &R::Key) -> Option<R> {
+        let held = self.rows.remove(key)?;
+        if held.written {
+            self.changed.insert(key.clone());
+        } else {
+            // It came and went since rows were taken.
+            self.changed.remove(key);
+        }
+        Some(held.row)
+    }
+
+    pub(crate) fn remove_first(&mut self) -> Option<R> {
+        let first = self.rows.first_key_value()?.0.clone();
+        self.remove(&first)
+    }
+
+    /// Takes a row that was read from the disk.
+    pub(crate) fn restore(&mut self, row: R) -> Result<(), String> {
+        let key = row.key();
+        match self.rows.insert(key.clone(), Held { row, written: true }) {
+            None => Ok(()),
+            Some(_) => Err(format!("{:?} is stored twice", R::row_key(key))),
+        }
+    }
+
+    /// How many rows [`Rows::take_changes`] would give.
+    pub(crate) fn changes_len(&self) -> usize {
+        self.changed.len()
+    }
+
+    pub(crate) fn take_changes(&mut self, changes: &mut Changes) {
+        for key in std::mem::take(&mut self.changed) {
+            if let Some(held) = self.rows.get_mut(&key) {
+                held.written = true;
+                changes.put.push(held.row.clone().into_row());
+            } else {
+                changes.delete.push(R::row_key(key));
+            }
+        }
+    }
+
+    /// All of them, as they are stored.
+    pub(crate) fn rows(&self) -> impl Iterator<Item = Row> + '_ {
+        self.iter().cloned().map(R::into_row)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::{Member, NodeRow};
+
+    fn node(node: u64) -> NodeRow {
+        let member = Member {
+            node,
+            peer: "p".into(),
+            api: "a".into(),
+            voter: true,
+        };
+        NodeRow::of(&member, 0, 0)
+    }
+
+    fn taken(rows: &mut Rows<NodeRow>) -> (usize, Vec<RowKey>) {
+        let mut changes = Changes::default();
+        assert_eq!(rows.changes_len(), {
+            rows.take_changes(&mut changes);
+            changes.put.len() + changes.delete.len()
+        });
+        (changes.put.len(), changes.delete)
+    }
+
+    #[test]
+    fn only_rows_that_were_written_are_deleted() {
+        let mut rows = Rows::default();
+        rows.insert(node(1));
+        rows.insert(node(2));
+        assert!(rows.remove(&2).is_some() && rows.remove(&2).is_none());
+        assert_eq!(taken(&mut rows), (1, vec![]), "the second came and went");
+        rows.remove(&1);
+        rows.insert(node(1));
+        assert_eq!(taken(&mut rows), (1, vec![]));
+        rows.remove(&1);
+        rows.insert(node(1));
+        rows.remove(&1);
+        assert_eq!(taken(&mut rows), (0, vec![RowKey::Node(1)]), "it is still on the disk");
+        assert_eq!(taken(&mut rows), (0, vec![]));
+    }
+
+    #[test]
+    fn a_restored_row_is_written_again_when_it_changes() {
+        let mut rows = Rows::default();
+        rows.restore(node(1)).unwrap();
+        assert!(rows.restore(node(1)).is_err());
+        assert_eq!(taken(&mut rows), (0, vec![]));
+        rows.change(&1, |row| row.drained = true).unwrap();
+        assert_eq!(rows.change(&2, |_| ()), None);
+        assert_eq!(taken(&mut rows), (1, vec![]));
+        rows.remove(&1);
+        assert_eq!(taken(&mut rows), (0, vec![RowKey::Node(1)]));
+    }
+}

@@ -1,0 +1,61 @@
+//! Records who paused a queue, kind or schedule, or suspended a tenant, and when.
+
+use serde::{Deserialize, Serialize};
+
+use crate::core::Core;
+use crate::level::THIRD_RELEASE;
+use crate::protocol::ids::{Name, TenantId, Timestamp};
+
+/// The kind of object that was paused. The numbers are stored in row keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[repr(u8)]
+pub enum PauseTarget {
+    /// The tenant itself.
+    Tenant = 0,
+    /// A queue.
+    Queue = 1,
+    /// A kind.
+    Kind = 2,
+    /// A schedule.
+    Schedule = 3,
+}
+
+/// The origin of a pause that is in effect.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PauseRow {
+    /// The tenant.
+    pub tenant: TenantId,
+    /// The kind of object that was paused.
+    pub target: PauseTarget,
+    /// The name of the queue, kind or schedule; empty for the tenant.
+    pub name: Name,
+    /// The caller, as named in the audit log.
+    pub by: Name,
+    /// The replicated time of the pause.
+    pub at: Timestamp,
+}
+
+impl Core {
+    /// The pauses of a tenant.
+    pub fn pauses(&self, tenant: TenantId) -> impl Iterator<Item = &PauseRow> {
+        self.pauses
+            .between((tenant, 0, Name::default()), (tenant, u8::MAX, Name::default()))
+    }
+
+    /// Records a pause, or its end.
+    pub(crate) fn note_pause(&mut self, tenant: TenantId, target: PauseTarget, name: &Name, paused: bool) {
+        let name = name.clone();
+        if paused && self.level() >= THIRD_RELEASE {
+            let (by, at) = (self.entry.caller.clone().unwrap_or_default(), self.meta.now);
+            self.pauses.insert(PauseRow {
+                tenant,
+                target,
+                name,
+                by,
+                at,
+            });
+        } else {
+            self.pauses.remove(&(tenant, target as u8, name));
+        }
+    }
+}
