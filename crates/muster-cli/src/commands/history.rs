@@ -3,11 +3,12 @@
 use std::time::SystemTime;
 
 use clap::{Args, Subcommand};
-use muster_client::{HistoryChange, JobSearch, JobState, Retention};
+use muster_client::{HistoryChange, JobSearch, Retention};
 use serde_json::json;
 
 use crate::commands::Run;
 use crate::failure::Failure;
+use crate::input::job_filter::JobFilter;
 use crate::input::parse;
 use crate::input::retention;
 use crate::output::human;
@@ -31,35 +32,24 @@ pub enum Verb {
 
 /// A filter for the tenant's finished jobs.
 #[derive(Args, Debug)]
-#[group(required = true, multiple = true)]
+#[group(required = true, multiple = true, args = JobFilter::ARGS, args = ["ended_before", "all"])]
+#[command(mut_arg("state", |arg| {
+    arg.help("Select jobs in any of these states, e.g. succeeded,dead")
+}))]
 pub struct Which {
-    /// Select jobs in this queue
-    #[arg(long)]
-    queue: Option<String>,
-    /// Select jobs of this kind
-    #[arg(long)]
-    kind: Option<String>,
-    /// Select jobs in any of these states, e.g. succeeded,dead
-    #[arg(long, value_delimiter = ',')]
-    state: Vec<JobState>,
-    /// Select jobs with this tag
-    #[arg(long)]
-    tag: Option<String>,
-    /// Select jobs with this correlation id
-    #[arg(long, value_name = "ID")]
-    correlation_id: Option<String>,
+    #[command(flatten)]
+    filter: JobFilter,
     /// Select jobs that finished before this time: a timestamp such as 2026-01-31T08:00:00Z, or an age such as 7d
     #[arg(long, value_parser = parse::past)]
     ended_before: Option<SystemTime>,
     /// Select all finished jobs
-    #[arg(long, conflicts_with_all = ["queue", "kind", "state", "tag", "correlation_id", "ended_before"])]
+    #[arg(long, conflicts_with_all = JobFilter::ARGS, conflicts_with = "ended_before")]
     all: bool,
 }
 
 fn search(which: Which) -> JobSearch {
-    let mut jobs = JobSearch::default();
-    (jobs.queue, jobs.kind, jobs.states) = (which.queue, which.kind, which.state);
-    (jobs.tag, jobs.correlation_id, jobs.ended_before) = (which.tag, which.correlation_id, which.ended_before);
+    let mut jobs = which.filter.search();
+    jobs.ended_before = which.ended_before;
     jobs
 }
 

@@ -4,6 +4,7 @@ pub(crate) mod backoff;
 pub(crate) mod context;
 pub(crate) mod defaults;
 pub(crate) mod global;
+pub(crate) mod job_filter;
 pub(crate) mod options_file;
 pub(crate) mod parse;
 pub(crate) mod payload;

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use clap::Args;
 use futures::future::join_all;
-use muster_client::{CancelOutcome, Cancelled, JobId, JobInfo, JobSearch, JobState, LimitLevel, ListJobs};
+use muster_client::{CancelOutcome, Cancelled, JobId, JobInfo, JobState, LimitLevel, ListJobs};
 use serde_json::{Value, json};
 
 use crate::commands::jobs::live;
 use crate::commands::jobs::wait;
 use crate::commands::{Run, names};
 use crate::failure::Failure;
+use crate::input::job_filter::JobFilter;
 use crate::input::parse;
 use crate::output::human;
 
@@ -19,24 +20,11 @@ use crate::output::human;
 #[derive(Args, Debug)]
 pub struct CancelArgs {
     /// Job ids
-    #[arg(required_unless_present_any = ["queue", "kind", "state", "tag", "correlation_id"])]
-    #[arg(conflicts_with_all = ["queue", "kind", "state", "tag", "correlation_id"])]
+    #[arg(required_unless_present_any = JobFilter::ARGS)]
+    #[arg(conflicts_with_all = JobFilter::ARGS)]
     ids: Vec<JobId>,
-    /// Select jobs in this queue
-    #[arg(long)]
-    queue: Option<String>,
-    /// Select jobs of this kind
-    #[arg(long)]
-    kind: Option<String>,
-    /// Select jobs in any of these states, e.g. available,scheduled
-    #[arg(long, value_delimiter = ',')]
-    state: Vec<JobState>,
-    /// Select jobs with this tag
-    #[arg(long)]
-    tag: Option<String>,
-    /// Select jobs with this correlation id
-    #[arg(long, value_name = "ID")]
-    correlation_id: Option<String>,
+    #[command(flatten)]
+    filter: JobFilter,
     /// Revoke the leases of running jobs after this grace period, e.g. 10s [default: the setting of their kind or queue, otherwise never]
     #[arg(long, value_parser = parse::duration)]
     grace: Option<Duration>,
@@ -77,9 +65,8 @@ pub(crate) async fn run(run: &Run, args: CancelArgs) -> Result<(), Failure> {
     if !args.ids.is_empty() {
         return by_id(run, &args).await;
     }
-    let mut filter = JobSearch::default();
-    (filter.queue, filter.kind, filter.states) = (args.queue, args.kind, live(args.state));
-    (filter.tag, filter.correlation_id) = (args.tag, args.correlation_id);
+    let mut filter = args.filter.search();
+    filter.states = live(filter.states);
     let mut done = Cancelled::default();
     let result = match filter.states.is_empty() {
         true => Ok(()),

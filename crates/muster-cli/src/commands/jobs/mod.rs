@@ -23,6 +23,7 @@ use crate::exit;
 use crate::failure::Failure;
 use crate::input::backoff;
 use crate::input::global::Format;
+use crate::input::job_filter::JobFilter;
 use crate::input::parse;
 use crate::input::payload;
 use crate::input::unique::UniqueArgs;
@@ -68,46 +69,33 @@ pub enum Verb {
     Unroutable,
     /// List the tenant's jobs, newest first, with live jobs before finished ones
     List {
-        /// Only jobs in any of these states, e.g. dead,retrying
-        #[arg(long, value_delimiter = ',')]
-        state: Vec<JobState>,
-        /// Only jobs in this queue
-        #[arg(long)]
-        queue: Option<String>,
-        /// Only jobs of this kind
-        #[arg(long)]
-        kind: Option<String>,
-        /// Only jobs with this tag
-        #[arg(long)]
-        tag: Option<String>,
-        /// Only jobs with this correlation id
-        #[arg(long, value_name = "ID")]
-        correlation_id: Option<String>,
-        /// Only jobs in this batch or its nested batches
+        #[command(flatten)]
+        filter: JobFilter,
+        /// Select jobs in this batch or its nested batches
         #[arg(long, value_name = "ID")]
         batch: Option<JobId>,
-        /// Only jobs created by this job
+        /// Select jobs created by this job
         #[arg(long, value_name = "ID")]
         parent: Option<JobId>,
-        /// Only jobs with this origin: api, schedule, event, parent, callback, cancel, redrive, replay or alert
+        /// Select jobs with this origin: api, schedule, event, parent, callback, cancel, redrive, replay or alert
         #[arg(long)]
         origin: Option<Origin>,
-        /// Only jobs that were enqueued with this idempotency key
+        /// Select jobs that were enqueued with this idempotency key
         #[arg(long, value_name = "KEY", conflicts_with = "stale")]
         idempotency_key: Option<String>,
-        /// Only jobs with this unique key
+        /// Select jobs with this unique key
         #[arg(long, value_name = "KEY", conflicts_with = "stale")]
         unique_key: Option<String>,
-        /// Only jobs whose id ends with these 6 to 12 hexadecimal digits
+        /// Select jobs whose id ends with these 6 to 12 hexadecimal digits
         #[arg(long, value_name = "DIGITS", conflicts_with = "stale")]
         id_suffix: Option<String>,
-        /// Only jobs that have been running more than ten times as long as is typical for their kind
+        /// Select jobs that have been running more than ten times as long as is typical for their kind
         #[arg(long, conflicts_with_all = ["state", "ended_after", "ended_before"])]
         stuck: bool,
-        /// Only jobs that finished at or after this time: a timestamp such as 2026-01-31T08:00:00Z, or an age such as 2h
+        /// Select jobs that finished at or after this time: a timestamp such as 2026-01-31T08:00:00Z, or an age such as 2h
         #[arg(long, value_parser = parse::past)]
         ended_after: Option<SystemTime>,
-        /// Only jobs that finished before this time: a timestamp or an age
+        /// Select jobs that finished before this time: a timestamp or an age
         #[arg(long, value_parser = parse::past)]
         ended_before: Option<SystemTime>,
         /// Maximum number of jobs to list
@@ -155,10 +143,10 @@ pub enum Verb {
     /// Print each change to a job until it finishes; without an id, print changes to all jobs that match the filter
     Watch {
         /// Job id
-        #[arg(conflicts_with_all = ["queue", "kind", "state", "tag", "correlation_id"])]
+        #[arg(conflicts_with_all = JobFilter::ARGS)]
         id: Option<JobId>,
         #[command(flatten)]
-        filter: operate::Filter,
+        filter: JobFilter,
     },
     /// Print the log of a job's handler; the last 16 KiB of each attempt are retained
     Logs {
@@ -208,29 +196,20 @@ impl Which {
 
 /// Jobs that finished unsuccessfully, selected by id or filter.
 #[derive(Args, Debug)]
-#[group(required = true, multiple = true)]
+#[group(required = true, multiple = true, args = ["id", "new_id"], args = JobFilter::ARGS, arg = "limit")]
+#[command(mut_arg("state", |arg| {
+    arg.help("Select jobs in any of these states: dead, cancelled, expired [default: dead]")
+        .value_parser(parse::revivable)
+}))]
 pub struct Dead {
     /// Job id
-    #[arg(conflicts_with_all = ["queue", "kind", "state", "tag", "correlation_id", "limit"])]
+    #[arg(conflicts_with_all = JobFilter::ARGS, conflicts_with = "limit")]
     pub(super) id: Option<JobId>,
     /// Id for the new job; required only to redrive the same job a second time
     #[arg(long, requires = "id")]
     pub(super) new_id: Option<JobId>,
-    /// Select jobs in this queue
-    #[arg(long)]
-    pub(super) queue: Option<String>,
-    /// Select jobs of this kind
-    #[arg(long)]
-    pub(super) kind: Option<String>,
-    /// Select jobs in any of these states: dead, cancelled, expired [default: dead]
-    #[arg(long, value_delimiter = ',', value_parser = parse::revivable)]
-    pub(super) state: Vec<JobState>,
-    /// Select jobs with this tag
-    #[arg(long)]
-    pub(super) tag: Option<String>,
-    /// Select jobs with this correlation id
-    #[arg(long, value_name = "ID")]
-    pub(super) correlation_id: Option<String>,
+    #[command(flatten)]
+    pub(super) filter: JobFilter,
     /// Redrive at most this many: the newest jobs without an ordering key, then the earliest with one
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     pub(super) limit: Option<u64>,
@@ -396,11 +375,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             Ok(())
         }
         Verb::List {
-            state,
-            queue,
-            kind,
-            tag,
-            correlation_id,
+            filter,
             batch,
             parent,
             origin,
@@ -413,10 +388,8 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             limit,
             stale,
         } => {
-            let mut filter = JobSearch::default();
-            (filter.queue, filter.kind, filter.states) = (queue, kind, state);
+            let mut filter = filter.search();
             (filter.ended_from, filter.ended_before) = (ended_after, ended_before);
-            (filter.tag, filter.correlation_id) = (tag, correlation_id);
             filter.suspected_stuck = stuck;
             (filter.batch, filter.parent, filter.origin) = (batch, parent, origin);
             let mut keys = JobKeys::default();

@@ -4,53 +4,25 @@ use std::time::SystemTime;
 
 use clap::Args;
 use futures::StreamExt;
-use muster_client::{ChangedJobs, Error, JobEvent, JobId, JobSearch, JobState, ListJobs, WorkerInfo};
+use muster_client::{ChangedJobs, Error, JobEvent, JobId, ListJobs, WorkerInfo};
 use serde_json::{Value, json};
 
 use crate::commands::{Run, names};
 use crate::exit;
 use crate::failure::Failure;
+use crate::input::job_filter::JobFilter;
 use crate::output::human;
 use crate::views::jobs;
-
-/// A job filter. A job must match every given option.
-#[derive(Args, Debug)]
-pub struct Filter {
-    /// Select jobs in this queue
-    #[arg(long)]
-    queue: Option<String>,
-    /// Select jobs of this kind
-    #[arg(long)]
-    kind: Option<String>,
-    /// Select jobs in any of these states, e.g. scheduled,retrying
-    #[arg(long, value_delimiter = ',')]
-    state: Vec<JobState>,
-    /// Select jobs with this tag
-    #[arg(long)]
-    tag: Option<String>,
-    /// Select jobs with this correlation id
-    #[arg(long, value_name = "ID")]
-    correlation_id: Option<String>,
-}
-
-impl Filter {
-    pub(crate) fn search(self) -> JobSearch {
-        let mut jobs = JobSearch::default();
-        (jobs.queue, jobs.kind, jobs.states) = (self.queue, self.kind, self.state);
-        (jobs.tag, jobs.correlation_id) = (self.tag, self.correlation_id);
-        jobs
-    }
-}
 
 /// Which waiting jobs to run now.
 #[derive(Args, Debug)]
 pub struct RunNowArgs {
     /// Job ids
-    #[arg(required_unless_present_any = ["queue", "kind", "state", "tag", "correlation_id"])]
-    #[arg(conflicts_with_all = ["queue", "kind", "state", "tag", "correlation_id"])]
+    #[arg(required_unless_present_any = JobFilter::ARGS)]
+    #[arg(conflicts_with_all = JobFilter::ARGS)]
     ids: Vec<JobId>,
     #[command(flatten)]
-    filter: Filter,
+    filter: JobFilter,
     /// Only count the matching jobs
     #[arg(long, conflicts_with = "ids")]
     dry_run: bool,
@@ -122,7 +94,7 @@ fn told(run: &Run, verb: &str, said: &str, done: ChangedJobs) -> Result<(), Fail
 }
 
 /// Prints each change of the matching jobs until the command is interrupted.
-pub(crate) async fn watch(run: &Run, filter: Filter) -> Result<(), Failure> {
+pub(crate) async fn watch(run: &Run, filter: JobFilter) -> Result<(), Failure> {
     let failed = |error| Failure::new("watch jobs", error);
     let mut events = Box::pin(run.client.watch_jobs(&filter.search()).await.map_err(failed)?);
     while let Some(event) = events.next().await {

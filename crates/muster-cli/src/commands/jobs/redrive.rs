@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use muster_client::{JobId, JobSearch, JobState, ListJobs, NewRedrive};
+use muster_client::{JobId, JobState, ListJobs, NewRedrive};
 use serde_json::json;
 
 use crate::commands::jobs::Dead;
@@ -40,9 +40,7 @@ async fn one(run: &Run, id: JobId, new_id: Option<JobId>) -> Result<(), Failure>
 async fn many(run: &Run, which: Dead) -> Result<(), Failure> {
     const ACTION: &str = "redrive jobs by filter";
     let failed = |error| Failure::new(ACTION, error).if_unknown("it is safe to retry the command");
-    let mut jobs = JobSearch::default();
-    (jobs.queue, jobs.kind, jobs.states) = (which.queue, which.kind, which.state);
-    (jobs.tag, jobs.correlation_id) = (which.tag, which.correlation_id);
+    let mut jobs = which.filter.search();
     if jobs.states.is_empty() {
         jobs.states = vec![JobState::Dead];
     }

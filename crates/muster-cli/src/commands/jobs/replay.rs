@@ -12,6 +12,7 @@ use crate::commands::{Run, dead};
 use crate::exit;
 use crate::failure::Failure;
 use crate::input::global::Format;
+use crate::input::job_filter::JobFilter;
 use crate::input::parse;
 use crate::output::human;
 use crate::output::message::optional;
@@ -40,27 +41,20 @@ pub struct ReplayArgs {
     no_wait: bool,
 }
 
+/// The ids of the filter arguments that `Selection` adds to those of `JobFilter`.
+const HISTORY_ARGS: [&str; 5] = ["group", "batch", "origin", "ended_after", "ended_before"];
+
 #[derive(Args, Debug)]
-#[group(required = true, multiple = true)]
+#[group(required = true, multiple = true, arg = "ids", args = JobFilter::ARGS, args = HISTORY_ARGS)]
+#[command(mut_arg("state", |arg| {
+    arg.help("Select jobs in any of these states: succeeded, dead, cancelled, expired [default: succeeded, or dead with --group]")
+}))]
 struct Selection {
     /// Ids of up to 100 finished jobs
-    #[arg(conflicts_with_all = ["queue", "kind", "state", "tag", "correlation_id", "group", "batch", "origin", "ended_after", "ended_before"])]
+    #[arg(conflicts_with_all = JobFilter::ARGS, conflicts_with_all = HISTORY_ARGS)]
     ids: Vec<JobId>,
-    /// Select jobs in this queue
-    #[arg(long)]
-    queue: Option<String>,
-    /// Select jobs of this kind
-    #[arg(long)]
-    kind: Option<String>,
-    /// Select jobs in any of these states: succeeded, dead, cancelled, expired [default: succeeded, or dead with --group]
-    #[arg(long, value_delimiter = ',')]
-    state: Vec<JobState>,
-    /// Select jobs with this tag
-    #[arg(long)]
-    tag: Option<String>,
-    /// Select jobs with this correlation id
-    #[arg(long, value_name = "ID")]
-    correlation_id: Option<String>,
+    #[command(flatten)]
+    filter: JobFilter,
     /// Select the jobs of this group, as shown by `muster dead groups`
     #[arg(long)]
     group: Option<String>,
@@ -80,9 +74,7 @@ struct Selection {
 
 impl Selection {
     fn into_search(self) -> JobSearch {
-        let mut search = JobSearch::default();
-        (search.queue, search.kind, search.states) = (self.queue, self.kind, self.state);
-        (search.tag, search.correlation_id) = (self.tag, self.correlation_id);
+        let mut search = self.filter.search();
         (search.group, search.batch, search.origin) = (self.group, self.batch, self.origin);
         (search.ended_from, search.ended_before) = (self.ended_after, self.ended_before);
         if search.group.is_some() && search.states.is_empty() {
