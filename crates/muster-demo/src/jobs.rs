@@ -34,7 +34,7 @@ impl FileIndex {
             words: text.split_whitespace().count() as u64,
             lines: text.lines().count() as u64,
             longest_line: text.lines().map(|line| line.chars().count() as u64).max().unwrap_or(0),
-            sha256: hex(&Sha256::digest(text)),
+            sha256: hex::encode(Sha256::digest(text)),
         }
     }
 }
@@ -74,7 +74,7 @@ impl FolderIndex {
             words: files.iter().map(|file| file.words).sum(),
             lines: files.iter().map(|file| file.lines).sum(),
             longest_line: files.iter().map(|file| file.longest_line).max().unwrap_or(0),
-            sha256: hex(&hash.finalize()),
+            sha256: hex::encode(hash.finalize()),
         }
     }
 }
@@ -94,14 +94,6 @@ impl Pulse {
     pub fn answer(&self) -> u64 {
         self.number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    use std::fmt::Write;
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }
 
 #[cfg(test)]

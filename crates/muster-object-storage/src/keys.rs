@@ -11,7 +11,6 @@ use ring::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::error::{Error, Result};
-use crate::hex;
 
 /// First line of a file with a signing key.
 const HEADING: &str = "muster backup signing key 1; keep it secret";
@@ -59,7 +58,7 @@ impl SigningKey {
         if heading.trim_end() != HEADING {
             return Err(wrong("the file was not created by `muster backup keygen`"));
         }
-        let document = hex::decode(key.trim()).ok_or_else(|| wrong("it is corrupt"))?;
+        let document = hex::decode(key.trim()).map_err(|_| wrong("it is corrupt"))?;
         let pair = Ed25519KeyPair::from_pkcs8(&document).map_err(|error| wrong(&error.to_string()))?;
         Ok(Self(Arc::new(pair)))
     }
@@ -111,7 +110,7 @@ impl VerifyKey {
 
 impl fmt::Display for VerifyKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&hex::encode(&self.0))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
@@ -125,7 +124,8 @@ impl FromStr for VerifyKey {
     type Err = String;
 
     fn from_str(text: &str) -> std::result::Result<Self, String> {
-        hex::decode_array(text)
+        hex::FromHex::from_hex(text)
+            .ok()
             .map(Self)
             .ok_or_else(|| format!("{text:?} is not a valid key; expected 64 hexadecimal digits"))
     }

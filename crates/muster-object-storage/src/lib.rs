@@ -27,7 +27,6 @@ mod error;
 #[doc(hidden)]
 pub mod fuzz;
 mod hash;
-mod hex;
 mod keys;
 mod large_payloads;
 mod location;
@@ -43,6 +42,7 @@ mod restore;
 mod roots;
 mod sealed;
 mod segment;
+mod serde_hex;
 mod service;
 mod throttle;
 mod upload;

@@ -7,8 +7,8 @@ use muster_store::LogPosition;
 use serde::{Deserialize, Serialize};
 
 use crate::age::EncryptKey;
-use crate::hex;
 use crate::sealed::format;
+use crate::serde_hex;
 
 /// A position in the replicated log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,7 +89,7 @@ pub struct ManifestFile {
     /// Its length.
     pub bytes: u64,
     /// BLAKE3 of its content, by which the location has it.
-    #[serde(with = "hex::digest")]
+    #[serde(with = "serde_hex::digest")]
     pub blake3: [u8; 32],
 }
 
@@ -101,7 +101,7 @@ pub struct Manifest {
     /// Name of the backup.
     pub id: String,
     /// The cluster.
-    #[serde(with = "hex::id")]
+    #[serde(with = "serde_hex::id")]
     pub cluster: u128,
     /// The node whose files these are.
     pub node: u64,
@@ -119,7 +119,7 @@ pub struct Manifest {
     #[serde(default)]
     pub clock_offset: i64,
     /// Rolling hash of the state.
-    #[serde(with = "hex::word")]
+    #[serde(with = "serde_hex::word")]
     pub state_hash: u64,
     /// Members at the time.
     pub members: Vec<Member>,

@@ -16,7 +16,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::age::{EncryptKey, Sealer, Secrecy};
 use crate::error::{Error, Result};
-use crate::hex;
 use crate::throttle::Throttle;
 use crate::upload::Upload;
 

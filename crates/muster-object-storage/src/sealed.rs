@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::age::EncryptKey;
 use crate::error::{Error, Result};
-use crate::hex;
 use crate::keys::{SigningKey, Trust, VerifyKey};
 
 /// Format of documents and their content written by this program.
@@ -45,7 +44,7 @@ pub(crate) fn seal(document: &impl Serialize, key: Option<&SigningKey>, rest: &[
     let mut out = serde_json::to_vec(document).map_err(invalid)?;
     let seal = key.map_or_else(Seal::default, |key| Seal {
         signed_by: Some(key.verify_key()),
-        signature: Some(hex::encode(&key.sign(&message(&out)))),
+        signature: Some(hex::encode(key.sign(&message(&out)))),
     });
     out.push(b'\n');
     out.extend(serde_json::to_vec(&seal).map_err(invalid)?);
@@ -75,7 +74,7 @@ pub(crate) fn open<T: DeserializeOwned>(object: &str, bytes: &Bytes, trust: &Tru
     let signature = match (seal.signed_by, seal.signature) {
         (None, None) => None,
         (Some(key), Some(signature)) => {
-            let signature = hex::decode(&signature);
+            let signature = hex::decode(&signature).ok();
             Some((
                 key,
                 signature.ok_or_else(|| Error::tampered(object, "its signature is not hexadecimal"))?,

@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 use crate::age::{self, EncryptKey, Secrecy};
 use crate::chain::Chain;
 use crate::error::{Error, Result};
-use crate::hex;
 use crate::keys::{SigningKey, Trust};
 use crate::manifest::Position;
 use crate::sealed::{self, format};
+use crate::serde_hex;
 
 /// Bytes of a stretch before packing; bounds what a hostile one makes a reader allocate. A single entry may be 32 MiB.
 const RAW_BYTES_MAX: usize = 96 << 20;
@@ -28,7 +28,7 @@ const ENTRY_HEAD: usize = 4 + 8 + 8 + 1;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SegmentHead {
     pub format: u32,
-    #[serde(with = "hex::id")]
+    #[serde(with = "serde_hex::id")]
     pub cluster: u128,
     /// First and last entry.
     pub first: Position,
@@ -40,9 +40,9 @@ pub(crate) struct SegmentHead {
     #[serde(default)]
     pub clock_offset: i64,
     /// Values of the chain before the first entry and after the last.
-    #[serde(with = "hex::digest")]
+    #[serde(with = "serde_hex::digest")]
     pub chain_before: [u8; 32],
-    #[serde(with = "hex::digest")]
+    #[serde(with = "serde_hex::digest")]
     pub chain_after: [u8; 32],
     /// The archive begins here, or begins anew after a gap.
     pub begins: bool,
@@ -56,7 +56,7 @@ pub(crate) struct SegmentHead {
     pub raw_bytes: u64,
     pub packed_bytes: u64,
     /// Of the packed form.
-    #[serde(with = "hex::digest")]
+    #[serde(with = "serde_hex::digest")]
     pub blake3: [u8; 32],
 }
 

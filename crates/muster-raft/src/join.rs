@@ -65,10 +65,9 @@ pub(crate) fn hash(secret: &[u8]) -> [u8; 32] {
 impl fmt::Display for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{PREFIX}.{:032x}.{}.", self.cluster, self.node)?;
-        self.secret.iter().try_for_each(|byte| write!(f, "{byte:02x}"))?;
+        f.write_str(&hex::encode(self.secret))?;
         if let Some(authority) = &self.authority {
-            f.write_str(".")?;
-            authority.iter().try_for_each(|byte| write!(f, "{byte:02x}"))?;
+            write!(f, ".{}", hex::encode(authority))?;
         }
         Ok(())
     }

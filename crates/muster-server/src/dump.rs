@@ -147,11 +147,7 @@ impl Formatter for Hex {
     }
 
     fn write_byte_array<W: ?Sized + Write>(&mut self, writer: &mut W, value: &[u8]) -> std::io::Result<()> {
-        writer.write_all(b"\"")?;
-        for byte in value {
-            write!(writer, "{byte:02x}")?;
-        }
-        writer.write_all(b"\"")
+        write!(writer, "\"{}\"", hex::encode(value))
     }
 }
 

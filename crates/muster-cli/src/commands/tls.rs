@@ -185,7 +185,7 @@ fn value(file: &Path, certificate: &Certificate) -> Value {
         "authority": certificate.is_authority,
         "valid_from": show::rfc3339(certificate.from),
         "expires_at": show::rfc3339(certificate.until),
-        "sha256": show::hex(&certificate.digest),
+        "sha256": hex::encode(certificate.digest),
     })
 }
 

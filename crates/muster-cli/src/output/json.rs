@@ -1,7 +1,6 @@
 //! JSON output. It uses the field names of `proto/muster/v1`, RFC 3339 timestamps, and durations in milliseconds (`…_ms`).
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::time::{Duration, SystemTime};
 
 use muster_client::Stale;
@@ -81,7 +80,7 @@ pub(crate) fn bytes(data: &[u8]) -> Json {
         return Value::Null.into();
     }
     let Ok(text) = std::str::from_utf8(data) else {
-        return json!({ "hex": hex(data) }).into();
+        return json!({ "hex": hex::encode(data) }).into();
     };
     // Line breaks of JSON stand between its parts. Scripts read a result as one line.
     match RawValue::from_string(text.replace(['\r', '\n'], " ")) {
@@ -93,13 +92,6 @@ pub(crate) fn bytes(data: &[u8]) -> Json {
 /// JSON that common readers take: not nested without end, no number beyond all bounds.
 fn is_readable(text: &str) -> bool {
     serde_json::from_str::<Value>(text).is_ok()
-}
-
-pub(crate) fn hex(data: &[u8]) -> String {
-    data.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }
 
 #[cfg(test)]

@@ -1,7 +1,5 @@
 //! Signs the requests of `http` workers, in Muster's format and the Standard Webhooks format.
 
-use std::fmt::Write;
-
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, Mac};
@@ -16,12 +14,8 @@ const ENCODED: &str = "whsec_";
 ///
 /// The receiver computes the same over the bytes it got, compares in constant time, and refuses old times.
 pub fn signature(secret: &str, unix_seconds: u64, body: &[u8]) -> String {
-    let mut text = format!("t={unix_seconds},v1=");
     let digest = hmac(secret.as_bytes(), &[unix_seconds.to_string().as_bytes(), b".", body]);
-    for byte in digest {
-        let _ = write!(text, "{byte:02x}");
-    }
-    text
+    format!("t={unix_seconds},v1={}", hex::encode(digest))
 }
 
 /// Value of the header `webhook-signature`: `v1,<base64 HMAC-SHA256 of "id.timestamp.body">`.

@@ -16,7 +16,6 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 
 use crate::error::{Error, Result};
-use crate::hex;
 use crate::location::Location;
 use crate::repository::{DEADLINE, Repository, within};
 
@@ -169,12 +168,7 @@ impl Payloads {
 
     fn place(&self, blob: &Blob) -> (Repository, Path) {
         let repository = self.location.payloads(blob.cluster);
-        let name = format!(
-            "{}-{:016x}-{:032x}",
-            hex::encode(&blob.hash),
-            blob.stored_at,
-            blob.job.0
-        );
+        let name = format!("{}-{:016x}-{:032x}", hex::encode(blob.hash), blob.stored_at, blob.job.0);
         let path = repository.payload(blob.tenant, &name);
         (repository, path)
     }

@@ -7,7 +7,6 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use crate::failure::Failure;
-use crate::output::json::hex;
 use crate::output::{Output, human};
 
 /// What an export must satisfy.
@@ -69,7 +68,7 @@ impl Record {
         for field in fields {
             hash.update(format!("{}:{field},", field.len()));
         }
-        Some(hex(&hash.finalize()))
+        Some(hex::encode(hash.finalize()))
     }
 }
 

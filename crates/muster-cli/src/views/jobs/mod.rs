@@ -13,7 +13,7 @@ pub(crate) use self::scripts::{details_json, enqueued, json};
 use crate::input::backoff;
 use crate::input::unique;
 use crate::output::human;
-use crate::output::json::{hex, rfc3339};
+use crate::output::json::rfc3339;
 use crate::output::table::{ERROR_CHARS, fact, pairs};
 use crate::views::events;
 
@@ -79,7 +79,7 @@ fn checkpoint(details: &JobDetails) -> Option<String> {
         return Some(encrypted(key));
     }
     let data = &details.checkpoint;
-    let text = std::str::from_utf8(data).map_or_else(|_| hex(data), str::to_owned);
+    let text = std::str::from_utf8(data).map_or_else(|_| hex::encode(data), str::to_owned);
     (!data.is_empty()).then(|| format!("{}: {}", human::size(data.len() as u64), human::shorten(&text, 200)))
 }
 
@@ -312,7 +312,7 @@ fn blob(data: &[u8], option: &str) -> String {
     let Some(text) = text.filter(harmless) else {
         let shown = match text {
             Some(text) => format!("{text:?}"),
-            None => hex(&data[..data.len().min(BLOB_BYTES)]),
+            None => hex::encode(&data[..data.len().min(BLOB_BYTES)]),
         };
         return format!(
             " {} (muster job get {option} writes the bytes)",
