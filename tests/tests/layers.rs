@@ -87,7 +87,13 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("muster-client", &["muster-link", "muster-proto"]),
     (
         "muster-outbox",
-        &["muster-net", "muster-proto", "muster-text", "muster-tls"],
+        &[
+            "muster-client",
+            "muster-net",
+            "muster-proto",
+            "muster-text",
+            "muster-tls",
+        ],
     ),
     (
         "muster-cli",

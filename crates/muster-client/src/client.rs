@@ -160,7 +160,7 @@ pub struct ClientBuilder {
     connect: Duration,
     /// A custom connector supplied by the application.
     connector: Option<Connector>,
-    tls: Tls,
+    pub(crate) tls: Tls,
     key: Option<std::result::Result<Key, String>>,
     keyring: Option<Keyring>,
     discovery: bool,

@@ -67,6 +67,9 @@ mod cluster;
 mod compression;
 mod connection;
 mod dead;
+#[cfg(feature = "tls")]
+#[doc(hidden)]
+pub mod direct;
 mod duration;
 mod encryption;
 mod error;

@@ -27,7 +27,6 @@ mod table;
 mod tls;
 mod verifier;
 
-pub use cluster::ClusterOptions;
 pub use database::Connection;
 pub use error::Error;
 pub use failed::{FailedRow, Selection};

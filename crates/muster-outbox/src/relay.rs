@@ -4,15 +4,16 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use futures::future::join_all;
+use muster_client::direct::Cluster;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use crate::batch::{Batch, Entry, Outcome};
-use crate::cluster::{Cluster, Node};
+use crate::cluster::Node;
 use crate::pauses::Pauses;
 use crate::send::send;
 use crate::session::Session;
-use crate::{ClusterOptions, Database, Error, Table, metrics};
+use crate::{Database, Error, Table, metrics};
 
 /// The interval between attempts to connect or to become the active relay.
 const RETRY: Duration = Duration::from_millis(500);
@@ -31,12 +32,12 @@ pub async fn run_relay(
     database: Database,
     table: Table,
     retention: Option<Duration>,
-    cluster: ClusterOptions,
+    cluster: Cluster,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), Error> {
     let stop = CancellationToken::new();
     let mut relay = Relay {
-        cluster: Cluster::new(cluster),
+        cluster,
         pauses: Pauses::default(),
         stop: stop.clone(),
         has_started: false,
@@ -109,7 +110,7 @@ impl Relay {
         while !self.stop.is_cancelled() {
             // Rows are not claimed during an outage of the cluster, so their outcome remains known however long it lasts.
             match self.cluster.connect().await {
-                Ok(node) => self.relay_to(session, &node).await?,
+                Ok(connection) => self.relay_to(session, &Node::new(connection)).await?,
                 Err(error) => {
                     self.warn("the cluster is unavailable; retrying", error);
                     sleep(RETRY).await;

@@ -1,26 +1,17 @@
-//! TLS settings for connections to PostgreSQL and to the cluster.
+//! TLS settings for connections to PostgreSQL.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
-use rustls::client::WantsClientCert;
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ClientConfig, ConfigBuilder, InconsistentKeys, RootCertStore, WantsVerifier};
+use rustls::{ClientConfig, InconsistentKeys, RootCertStore};
 use tokio_postgres::config::SslMode;
 
 use crate::Database;
 use crate::verifier::Verifier;
-
-/// Builds a configuration that trusts `roots` and presents the certificate and private key in the `identity` files.
-pub(crate) fn cluster_config(
-    roots: Vec<CertificateDer<'static>>,
-    identity: Option<&(PathBuf, PathBuf)>,
-) -> Result<ClientConfig, String> {
-    finish(builder()?.with_root_certificates(store(roots)), identity, b"h2")
-}
 
 /// Builds the configuration that a database URL describes.
 pub(crate) fn database_config(database: &Database) -> Result<ClientConfig, String> {
@@ -35,34 +26,24 @@ pub(crate) fn database_config(database: &Database) -> Result<ClientConfig, Strin
         private_roots,
         algorithms: default_provider().signature_verification_algorithms,
     });
-    let builder = builder()?.dangerous().with_custom_certificate_verifier(verifier);
-    // With `sslnegotiation=direct`, PostgreSQL requires this protocol name.
-    finish(builder, database.identity.as_ref(), b"postgresql")
-}
-
-fn builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, String> {
-    ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
         .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())
+        .map_err(|error| error.to_string())?
+        .dangerous()
+        .with_custom_certificate_verifier(verifier);
+    let mut config = match &database.identity {
+        Some((certificate, key)) => builder.with_client_cert_resolver(Arc::new(read_identity(certificate, key)?)),
+        None => builder.with_no_client_auth(),
+    };
+    // With `sslnegotiation=direct`, PostgreSQL requires this protocol name.
+    config.alpn_protocols = vec![b"postgresql".to_vec()];
+    Ok(config)
 }
 
 fn store(roots: Vec<CertificateDer<'static>>) -> RootCertStore {
     let mut store = RootCertStore::empty();
     store.add_parsable_certificates(roots);
     store
-}
-
-fn finish(
-    builder: ConfigBuilder<ClientConfig, WantsClientCert>,
-    identity: Option<&(PathBuf, PathBuf)>,
-    protocol: &[u8],
-) -> Result<ClientConfig, String> {
-    let mut config = match identity {
-        Some((certificate, key)) => builder.with_client_cert_resolver(Arc::new(read_identity(certificate, key)?)),
-        None => builder.with_no_client_auth(),
-    };
-    config.alpn_protocols = vec![protocol.to_vec()];
-    Ok(config)
 }
 
 /// Reads a client certificate and its key. Unlike rustls's own function, it accepts a version 1 certificate.
@@ -79,11 +60,11 @@ fn read_identity(certificate: &Path, key: &Path) -> Result<SingleCertAndKey, Str
 }
 
 /// Reads the certificates in a PEM file.
-pub(crate) fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     muster_tls::web_authorities(file).map_err(|error| format!("{} {error}", file.display()))
 }
 
 /// Reads a file that must not be world-readable.
-pub(crate) fn read_secret(file: &Path) -> Result<String, String> {
+fn read_secret(file: &Path) -> Result<String, String> {
     muster_text::file::read_secret(file).map_err(|error| format!("{}: {error}", file.display()))
 }

@@ -28,7 +28,7 @@ pub use hosts::covers_host;
 pub use name::NodeName;
 pub use options::TlsOptions;
 pub use tls::Tls;
-pub use web::{root_cause, web_authorities, web_client, web_roots};
+pub use web::{BUNDLED_ROOTS, root_cause, web_authorities, web_client, web_roots};
 
 /// What is pinned of an authority: the SHA-256 of its certificate.
 pub type Digest = [u8; 32];

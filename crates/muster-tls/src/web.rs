@@ -25,6 +25,9 @@ pub fn web_client(ca: Option<&Path>) -> Result<ClientConfig, String> {
     Ok(config)
 }
 
+/// Mozilla's root certificates, which are compiled into the binary.
+pub const BUNDLED_ROOTS: &[CertificateDer<'static>] = webpki_root_certs::TLS_SERVER_ROOT_CERTS;
+
 /// All roots that [`web_client`] trusts, for libraries that build their own client.
 pub fn web_roots(ca: Option<&Path>) -> Result<Vec<CertificateDer<'static>>, String> {
     let system = rustls_native_certs::load_native_certs();
@@ -34,7 +37,7 @@ pub fn web_roots(ca: Option<&Path>) -> Result<Vec<CertificateDer<'static>>, Stri
     let mut roots = system.certs;
     // Most machines have a few that are too old to be parsed.
     roots.retain(|root| anchor_from_trusted_cert(root).is_ok());
-    roots.extend_from_slice(webpki_root_certs::TLS_SERVER_ROOT_CERTS);
+    roots.extend_from_slice(BUNDLED_ROOTS);
     roots.extend(ca.map(web_authorities).transpose()?.into_iter().flatten());
     Ok(roots)
 }

@@ -4,14 +4,15 @@ use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
 use clap::{ArgGroup, Args, Subcommand};
+use muster_client::direct::Cluster;
 use muster_client::{JobId, shutdown_signal};
-use muster_outbox::{ClusterOptions, Connection, Database, Error, FailedRow, Selection, SslModes, Table};
+use muster_outbox::{Connection, Database, Error, FailedRow, Selection, SslModes, Table};
 use muster_server::LogFormat;
 use serde_json::{Value, json};
 
 use crate::exit;
 use crate::failure::Failure;
-use crate::input::global::{Global, KEY};
+use crate::input::global::Global;
 use crate::input::parse;
 use crate::output::{Output, human};
 
@@ -152,7 +153,7 @@ pub(crate) async fn run(global: Global, verb: Verb) -> Result<(), Failure> {
             let failed = |error| failure("run the relay", &error);
             let database = outbox.database().map_err(failed)?;
             muster_server::start_logs(log_format, "info");
-            let cluster = cluster_options(&global).await?;
+            let cluster = cluster(&global).await?;
             if let Some(address) = metrics {
                 muster_outbox::serve_metrics(address).await.map_err(failed)?;
             }
@@ -210,10 +211,9 @@ impl Rows {
     }
 }
 
-async fn cluster_options(global: &Global) -> Result<ClusterOptions, Failure> {
+async fn cluster(global: &Global) -> Result<Cluster, Failure> {
     let access = global.access()?.renewed().await?;
-    // Creating a client validates the settings and normalises the addresses.
-    let addresses = access.client(global.deadline())?.addresses();
+    let cluster = access.direct(global.deadline())?;
     let context = access.0;
     if context.keyring.is_some() {
         tracing::warn!(
@@ -223,16 +223,7 @@ async fn cluster_options(global: &Global) -> Result<ClusterOptions, Failure> {
     if context.token.is_some() {
         tracing::warn!("the relay does not renew a login token and stalls when it expires; use an API key");
     }
-    Ok(ClusterOptions {
-        addresses,
-        discovery: !context.no_discovery,
-        ca: context.ca,
-        identity: context.certificate.zip(context.certificate_key),
-        key_file: context.key_file,
-        key: context
-            .token
-            .or_else(|| std::env::var(KEY).ok().filter(|key| !key.is_empty())),
-    })
+    Ok(cluster)
 }
 
 fn failure(action: &str, error: &Error) -> Failure {

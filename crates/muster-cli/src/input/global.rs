@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::builder::{FalseyValueParser, NonEmptyStringValueParser, ValueParser};
 use clap::{Arg, Args, ValueEnum};
-use muster_client::{Client, ClientBuilder, Keyring};
+use muster_client::{Client, ClientBuilder, Keyring, direct};
 
 use crate::failure::Failure;
 use crate::input::context::{self, Context, Contexts};
@@ -207,6 +207,12 @@ impl Access {
     pub(crate) fn client_among(&self, nodes: &[String], deadline: Duration) -> Result<Client, Failure> {
         let nodes = nodes.iter().map(|node| self.reach(node));
         connect(self.builder(self.addresses().into_iter().chain(nodes).collect(), deadline)?)
+    }
+
+    /// Returns the outbox relay's access to the cluster. It also trusts the bundled root certificates, for images without a trust store.
+    pub(crate) fn direct(&self, deadline: Duration) -> Result<direct::Cluster, Failure> {
+        let settings = self.builder(self.addresses(), deadline)?;
+        direct::Cluster::new(settings, muster_tls::BUNDLED_ROOTS).map_err(|error| Failure::new(READ, error))
     }
 
     fn builder(&self, addresses: Vec<String>, deadline: Duration) -> Result<ClientBuilder, Failure> {

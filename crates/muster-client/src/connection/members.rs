@@ -518,13 +518,8 @@ impl Members {
 
     /// The same over this connection.
     pub(crate) async fn ask(&self, address: &str, channel: Channel) -> Result<v1::GetStatusResponse, Status> {
-        let mut request = tonic::Request::new(v1::GetStatusRequest {});
-        request.set_timeout(self.timing.attempt);
-        if let Some(key) = &self.key {
-            key.add_to(request.metadata_mut());
-        }
-        let status = match ClusterServiceClient::new(channel).get_status(request).await {
-            Ok(answer) => answer.into_inner(),
+        let status = match self.get_status(channel).await {
+            Ok(status) => status,
             // One that does not tell this caller is there all the same.
             Err(status) if status.code() == Code::PermissionDenied && is_of_cluster(&status) => {
                 v1::GetStatusResponse::default()
@@ -534,6 +529,41 @@ impl Members {
         self.answered(address);
         self.learn(address, &status);
         Ok(status)
+    }
+
+    async fn get_status(&self, channel: Channel) -> Result<v1::GetStatusResponse, Status> {
+        let mut request = tonic::Request::new(v1::GetStatusRequest {});
+        request.set_timeout(self.timing.attempt);
+        if let Some(key) = &self.key {
+            key.add_to(request.metadata_mut());
+        }
+        let response = ClusterServiceClient::new(channel).get_status(request).await?;
+        Ok(response.into_inner())
+    }
+
+    /// Opens a connection that calls do not share, and learns the members from the node's status.
+    #[cfg(feature = "tls")]
+    pub(crate) async fn connect_unpooled(&self, address: &str) -> Result<(Channel, v1::GetStatusResponse), Reason> {
+        let (channel, refusal) = self.dial(address).await?;
+        let status = tokio::time::timeout(self.timing.attempt, self.get_status(channel.clone()))
+            .await
+            .map_err(|_| crate::error::silent(self.timing.attempt, address))?
+            .map_err(|status| self.no_word(address, &status, Some(&refusal)))?;
+        self.learn(address, &status);
+        Ok((channel, status))
+    }
+
+    /// Returns the leader's address if discovery is enabled and the node at `from` reports another node as the leader.
+    #[cfg(feature = "tls")]
+    pub(crate) fn other_leader(&self, from: &str, status: &v1::GetStatusResponse) -> Option<String> {
+        if !self.discovery || status.leader_id == status.node_id {
+            return None;
+        }
+        let leader = status
+            .members
+            .iter()
+            .find(|member| member.node_id == status.leader_id)?;
+        address::named_by(from, &leader.api_address).ok()
     }
 
     /// Another node than this one is known to lead, and is not left alone.

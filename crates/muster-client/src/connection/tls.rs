@@ -22,6 +22,8 @@ const CA_VARIABLE: &str = "MUSTER_CA";
 pub(crate) struct Tls {
     /// File with the certificates of authorities that are trusted besides those of the machine.
     pub ca: Option<PathBuf>,
+    /// Root certificates that are trusted in addition to those of the system and of `ca`.
+    pub extra_roots: &'static [CertificateDer<'static>],
     /// Files with the client's own certificate and its key.
     pub certificate: Option<(PathBuf, PathBuf)>,
 }
@@ -64,6 +66,7 @@ impl Tls {
         let mut roots = RootCertStore::empty();
         // Without those of the machine an authority of one's own may do; what is missing is told at the first connection.
         let (_taken, _unusable) = roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        roots.add_parsable_certificates(self.extra_roots.iter().cloned());
         if let Some(path) = &self.ca {
             for certificate in certificates(path)? {
                 roots
