@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use muster_api::ApiOptions;
 use muster_raft::{BadToken, JoinToken};
+use muster_service::ApiOptions;
 
 use crate::Error;
 

@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use muster_api::{ALERTS_QUEUE, ApiOptions, IdentityOptions, WEBHOOK_LABEL, Webhook, WebhookFormat};
 use muster_node::{NodeOptions, TracingOptions, WebhookBody};
 use muster_object_storage::{BackupOptions, PayloadOptions};
 use muster_raft::{MemberConfig, RaftOptions, TestHooks};
+use muster_service::{ALERTS_QUEUE, ApiOptions, IdentityOptions, WEBHOOK_LABEL, Webhook, WebhookFormat};
 use muster_store::StoreOptions;
 use muster_text::address::Address;
 use muster_text::{duration, size};

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use metrics_exporter_prometheus::PrometheusHandle;
-use muster_api::Exporter;
 use muster_net::{Port, ServerTls, files, incoming};
+use muster_service::Exporter;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 

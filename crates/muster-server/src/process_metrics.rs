@@ -1,7 +1,7 @@
 //! The metrics of the build, the process and RocksDB, which are read at scrape time.
 
-use muster_api::{Exporter, Exposition};
 use muster_net::files;
+use muster_service::{Exporter, Exposition};
 use muster_store::DatabaseProperties;
 
 /// The unit of times in `/proc`, which is fixed on all supported architectures.

@@ -8,11 +8,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_api::{ApiOptions, Exporter};
 use muster_net::ServerTls;
 use muster_node::{HandlerRegistry, Node, NodeHub};
 use muster_object_storage::{Backups, Payloads};
 use muster_raft::{ApplySink, JoinToken, Raft, RaftOptions};
+use muster_service::{ApiOptions, Exporter};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};

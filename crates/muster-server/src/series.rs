@@ -1,8 +1,8 @@
 //! The metric series that are registered at startup.
 
 use ::metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
-use muster_api::{CALLS, Reason};
 use muster_core::{LimitLevel, QuotaBound};
+use muster_service::{CALLS, Reason};
 
 /// The name and help text of each metric without labels.
 const COUNTERS: &[(&str, &str)] = &[

@@ -15,6 +15,7 @@ fn targets() -> impl Iterator<Item = Target> {
         muster_store::fuzz::TARGETS,
         muster_raft::fuzz::TARGETS,
         muster_object_storage::fuzz::TARGETS,
+        muster_service::fuzz::TARGETS,
         muster_api::fuzz::TARGETS,
         muster_server::fuzz::TARGETS,
         muster_cli::fuzz::TARGETS,

@@ -11,13 +11,12 @@ use std::task::{Context, Poll, ready};
 use axum::body::Body;
 use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame, SizeHint};
+use muster_service::{Error, Reason, Violation};
 use prost_reflect::{DescriptorPool, FieldDescriptor, Kind};
-use tonic::Status;
 use tonic::codegen::http::Request;
 use tower::util::MapRequestLayer;
 
-use crate::errors::Reason;
-use crate::errors::{Error, Violation};
+use crate::server::status::to_status;
 
 /// Maximum estimated size of a decoded request, not counting the contents of strings and payloads.
 const DECODED_BYTES_MAX: u64 = 64 << 20;
@@ -105,7 +104,7 @@ impl HttpBody for Scanned {
         Poll::Ready(frame.map(|frame| {
             let frame = frame.map_err(axum::Error::into_inner)?;
             if let Some(data) = frame.data_ref() {
-                this.scanner.scan(data).map_err(Status::from)?;
+                this.scanner.scan(data).map_err(to_status)?;
             }
             Ok(frame)
         }))

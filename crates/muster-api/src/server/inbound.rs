@@ -9,16 +9,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use muster_core::{DEFAULT_TENANT, Name};
+use muster_service::{Access, Error, Permit, Permits, refused_for_load};
 use tokio::time::Sleep;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
-use tonic::server::NamedService;
 
-use crate::admission::quota::refused_for_load;
-use crate::caller::access::Access;
-use crate::errors::Error;
-use crate::permits::{Permit, Permits};
+use crate::server::status::to_status;
 
 /// A service whose messages pass a gate that counts bytes.
 #[derive(Clone)]
@@ -39,10 +36,6 @@ impl<S> Metered<S> {
     }
 }
 
-impl<S: NamedService> NamedService for Metered<S> {
-    const NAME: &'static str = S::NAME;
-}
-
 impl<S: Service<http::Request<Body>>> Service<http::Request<Body>> for Metered<S> {
     type Response = S::Response;
     type Error = S::Error;
@@ -55,7 +48,7 @@ impl<S: Service<http::Request<Body>>> Service<http::Request<Body>> for Metered<S
     fn call(&mut self, request: http::Request<Body>) -> S::Future {
         let (gate, patience) = (self.gate.clone(), self.patience);
         let access = request.extensions().get::<Access>();
-        let tenant = access.map_or_else(|| DEFAULT_TENANT.into(), |access| access.tenant.clone());
+        let tenant = access.map_or_else(|| DEFAULT_TENANT.into(), |access| access.tenant().clone());
         self.service.call(request.map(|body| {
             Body::new(Arriving {
                 body,
@@ -100,7 +93,7 @@ impl HttpBody for Arriving {
                 if end.as_mut().poll(context).is_ready() {
                     this.begun = None;
                     let late = Error::DeadlinePassed("timed out receiving a message");
-                    return Poll::Ready(Some(Err(late.into())));
+                    return Poll::Ready(Some(Err(to_status(late))));
                 }
             }
             return Poll::Pending;
@@ -118,7 +111,7 @@ impl HttpBody for Arriving {
                     Ok(room) => this.begun = Some(PartialMessage { _room: room, end: None }),
                     Err(error) => {
                         refused_for_load("arriving", 1);
-                        return Poll::Ready(Some(Err(error.into())));
+                        return Poll::Ready(Some(Err(to_status(error))));
                     }
                 }
             }

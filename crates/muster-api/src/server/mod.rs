@@ -2,11 +2,12 @@
 
 pub(crate) mod auth;
 mod decoded_size;
+mod grpc;
 pub(crate) mod health;
 pub(crate) mod inbound;
 pub(crate) mod json;
 mod reflection;
-pub(crate) mod rpc_table;
+mod status;
 pub(crate) mod transport_errors;
 mod watch_endpoints;
 
@@ -15,53 +16,20 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::future::OptionFuture;
-use muster_net::{CANCELLED_MAX, NEVER, Port, ServerTls};
+use muster_net::{CANCELLED_MAX, Connection, NEVER, Port, ServerTls};
 use muster_node::Node;
 use muster_object_storage::Backups;
-use muster_proto::v1::alert_service_server::AlertServiceServer;
-use muster_proto::v1::audit_service_server::AuditServiceServer;
-use muster_proto::v1::backup_service_server::BackupServiceServer;
-use muster_proto::v1::batch_service_server::BatchServiceServer;
-use muster_proto::v1::cluster_service_server::ClusterServiceServer;
-use muster_proto::v1::dead_job_service_server::DeadJobServiceServer;
-use muster_proto::v1::event_service_server::EventServiceServer;
-use muster_proto::v1::history_service_server::HistoryServiceServer;
-use muster_proto::v1::job_service_server::JobServiceServer;
-use muster_proto::v1::key_service_server::KeyServiceServer;
-use muster_proto::v1::kind_service_server::KindServiceServer;
-use muster_proto::v1::limit_service_server::LimitServiceServer;
-use muster_proto::v1::monitoring_service_server::MonitoringServiceServer;
-use muster_proto::v1::queue_service_server::QueueServiceServer;
-use muster_proto::v1::replay_service_server::ReplayServiceServer;
-use muster_proto::v1::rollout_service_server::RolloutServiceServer;
-use muster_proto::v1::schedule_service_server::ScheduleServiceServer;
-use muster_proto::v1::stats_service_server::StatsServiceServer;
-use muster_proto::v1::tenant_service_server::TenantServiceServer;
-use muster_proto::v1::usage_service_server::UsageServiceServer;
-use muster_proto::v1::watch_token_service_server::WatchTokenServiceServer;
-use muster_proto::v1::worker_service_server::WorkerServiceServer;
-use muster_proto::v1::workflow_service_server::WorkflowServiceServer;
+use muster_service::{ApiOptions, Exporter, Guard, Peer, Permits, Service, Writer};
+use muster_tls::Certificate;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tonic::service::Routes;
-use tonic::transport::server::Router;
+use tonic::transport::server::{Connected, Router};
 use tonic::transport::{self, Server};
 
-use crate::admission::large_payloads;
-use crate::api::Api;
-use crate::bounds::MESSAGE_BYTES_MAX;
-use crate::caller::audit_notes::{Notes, Writer};
-use crate::caller::guard::Guard;
-use crate::caller::peer::Peer;
-use crate::options::ApiOptions;
-use crate::permits::Permits;
 use crate::server::auth::AuthMiddleware;
-use crate::server::inbound::Metered;
 use crate::server::json::JsonLayer;
-use crate::server::transport_errors::Reasoned;
-use crate::services::dead;
-use crate::services::monitoring::exporter::Exporter;
 
 /// Flow-control window of one stream: a frame of jobs fits in.
 const STREAM_WINDOW: u32 = 4 << 20;
@@ -98,7 +66,7 @@ pub fn serve(
         tls,
     };
     let age_max = port.tls.as_ref().map(|_| AGE_MAX);
-    let incoming = muster_net::incoming(listener, port).map(|accepted| accepted.map(Peer::meet));
+    let incoming = muster_net::incoming(listener, port).map(|accepted| accepted.map(meet));
     let socket = options.socket.clone();
     let services = Services::new(node, backups, options)?;
     let until = |mut stopped: watch::Receiver<bool>| async move {
@@ -134,6 +102,16 @@ pub fn serve(
     Ok((task, services.exporter))
 }
 
+fn meet(connection: Connection) -> Connection<Peer> {
+    let certificate = connection.certificate();
+    let read = certificate.and_then(|certificate| Certificate::parse(&certificate).ok());
+    let peer = Peer {
+        address: connection.connect_info().remote_addr().map(|address| address.ip()),
+        certificate: read.map(Arc::new),
+    };
+    connection.with_info(peer)
+}
+
 /// What all doors of a node lead to.
 struct Services {
     routes: axum::Router,
@@ -147,9 +125,8 @@ struct Services {
 
 impl Services {
     fn new(node: Node, backups: Option<Backups>, options: ApiOptions) -> Result<Self, tonic_reflection::server::Error> {
-        let stopping = node.stopping();
         let (reporter, health) = tonic_health::server::health_reporter();
-        tokio::spawn(health::follow(node.clone(), reporter, stopping.clone()));
+        tokio::spawn(health::follow(node.clone(), reporter, node.stopping()));
         let arriving = Permits::new(
             "bytes of calls that arrive",
             options.job_bytes_max,
@@ -158,64 +135,17 @@ impl Services {
         let patience = options.call_timeout_max;
         let json = JsonLayer::new(&options)
             .map_err(|error| tonic_reflection::server::Error::InvalidFileDescriptorSet(error.to_string()))?;
-        let (notes, writer) = Notes::keep(node.raft().clone(), stopping.clone());
-        let (raft, identity) = (node.raft().clone(), options.identity.clone());
-        let guard = Guard::start(
-            raft,
-            options.key_required,
-            identity,
-            |path| json.request_of(path),
-            notes.clone(),
-            stopping.clone(),
-        )
-        .map_err(tonic_reflection::server::Error::InvalidFileDescriptorSet)?;
-        let api = Api::new(node, backups, options, notes, stopping.clone());
-        let redrives = dead::drive(api.downgrade());
-        let sweeps = large_payloads::sweep(api.downgrade());
-        let alerts = crate::services::alerts::evaluate(api.downgrade());
-        let quotas = crate::services::history::quota::enforce(api.downgrade());
-        let all = Box::pin(async { tokio::join!(redrives, sweeps, alerts, quotas) });
-        tokio::spawn(async move { stopping.run_until_cancelled(all).await });
-        // `limit!` since the generated servers share no trait.
-        macro_rules! limit {
-            ($server:ident) => {
-                $server::new(api.clone())
-                    .max_decoding_message_size(MESSAGE_BYTES_MAX)
-                    .max_encoding_message_size(MESSAGE_BYTES_MAX)
-            };
-        }
-        let routes = reflection::add_to(Routes::new(health))
-            .add_service(Reasoned(Metered::new(limit!(JobServiceServer), arriving, patience)))
-            .add_service(Reasoned(limit!(WorkerServiceServer)))
-            .add_service(Reasoned(limit!(QueueServiceServer)))
-            .add_service(Reasoned(limit!(KindServiceServer)))
-            .add_service(Reasoned(limit!(TenantServiceServer)))
-            .add_service(Reasoned(limit!(KeyServiceServer)))
-            .add_service(Reasoned(limit!(ClusterServiceServer)))
-            .add_service(Reasoned(limit!(BackupServiceServer)))
-            .add_service(Reasoned(limit!(HistoryServiceServer)))
-            .add_service(Reasoned(limit!(DeadJobServiceServer)))
-            .add_service(Reasoned(limit!(ScheduleServiceServer)))
-            .add_service(Reasoned(limit!(LimitServiceServer)))
-            .add_service(Reasoned(limit!(AuditServiceServer)))
-            .add_service(Reasoned(limit!(WorkflowServiceServer)))
-            .add_service(Reasoned(limit!(BatchServiceServer)))
-            .add_service(Reasoned(limit!(EventServiceServer)))
-            .add_service(Reasoned(limit!(MonitoringServiceServer)))
-            .add_service(Reasoned(limit!(AlertServiceServer)))
-            .add_service(Reasoned(limit!(UsageServiceServer)))
-            .add_service(Reasoned(limit!(RolloutServiceServer)))
-            .add_service(Reasoned(limit!(ReplayServiceServer)))
-            .add_service(Reasoned(limit!(WatchTokenServiceServer)))
-            .add_service(Reasoned(limit!(StatsServiceServer)));
-        let routes = routes.into_axum_router().layer(decoded_size::layer(json.descriptors()));
+        let (service, writer) = Service::start(node, backups, options, &|path| json.request_of(path))
+            .map_err(tonic_reflection::server::Error::InvalidFileDescriptorSet)?;
+        let routes = reflection::add_to(Routes::new(health)).into_axum_router();
+        let routes = grpc::add_to(routes, &service, &arriving, patience).layer(decoded_size::layer(json.descriptors()));
         Ok(Self {
             routes: routes.layer(json.clone()),
-            watch: watch_endpoints::router(&api, &guard, &json),
+            watch: watch_endpoints::router(&service, &json),
             json,
-            guard,
+            guard: Arc::clone(service.guard()),
             writer,
-            exporter: Exporter::new(api.downgrade()),
+            exporter: service.exporter(),
         })
     }
 

@@ -7,18 +7,13 @@ use futures::TryFutureExt;
 use futures::future::MapOk;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
-use tonic::server::NamedService;
 use tonic::{Code, Status};
 
-use crate::errors::transport::reasoned;
+use crate::server::status::reasoned;
 
 /// A service all of whose errors have a reason.
 #[derive(Clone)]
 pub(crate) struct Reasoned<S>(pub(crate) S);
-
-impl<S: NamedService> NamedService for Reasoned<S> {
-    const NAME: &'static str = S::NAME;
-}
 
 type Answer = http::Response<Body>;
 
@@ -50,12 +45,12 @@ mod tests {
     use http_body::Frame;
     use muster_proto::v1;
     use muster_proto::v1::kind_service_server::{KindService, KindServiceServer};
+    use muster_service::{Error, MESSAGE_BYTES_MAX};
     use tonic::{Request, Response};
     use tonic_types::StatusExt;
 
     use super::*;
-    use crate::bounds::MESSAGE_BYTES_MAX;
-    use crate::errors::Error;
+    use crate::server::status::to_status;
 
     struct Nothing;
 
@@ -71,7 +66,7 @@ mod tests {
             &self,
             _: Request<v1::PauseKindRequest>,
         ) -> Result<Response<v1::PauseKindResponse>, Status> {
-            Err(Error::Stopping.into())
+            Err(to_status(Error::Stopping))
         }
         async fn resume_kind(
             &self,
@@ -80,13 +75,13 @@ mod tests {
             Err(Status::not_found("as it is"))
         }
         async fn get_kind(&self, _: Request<v1::GetKindRequest>) -> Result<Response<v1::GetKindResponse>, Status> {
-            Err(Error::Stopping.into())
+            Err(to_status(Error::Stopping))
         }
         async fn set_kind_defaults(
             &self,
             _: Request<v1::SetKindDefaultsRequest>,
         ) -> Result<Response<v1::SetKindDefaultsResponse>, Status> {
-            Err(Error::Stopping.into())
+            Err(to_status(Error::Stopping))
         }
     }
 

@@ -6,27 +6,21 @@ use axum::Router;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use tonic::Code;
+use muster_service::{Code, Error, Peer, Service, shown};
 use tonic::codegen::http::{HeaderValue, Method, Request, StatusCode, header, request::Parts};
 
-use crate::api::Api;
-use crate::caller::guard::Guard;
-use crate::caller::peer::Peer;
-use crate::errors::Error;
 use crate::server::json::JsonLayer;
-use crate::validate::shown;
+use crate::server::status::to_status;
 
 struct Endpoints {
-    api: Api,
-    guard: Arc<Guard>,
+    service: Arc<Service>,
     json: JsonLayer,
 }
 
 /// Serves `GET /watch` and `POST /watch/cancel`.
-pub(super) fn router(api: &Api, guard: &Arc<Guard>, json: &JsonLayer) -> Router {
+pub(super) fn router(service: &Arc<Service>, json: &JsonLayer) -> Router {
     let endpoints = Arc::new(Endpoints {
-        api: api.clone(),
-        guard: Arc::clone(guard),
+        service: Arc::clone(service),
         json: json.clone(),
     });
     let serve = move |request: Request<Body>| async move { endpoints.serve(request.into_parts().0).await };
@@ -38,13 +32,13 @@ pub(super) fn router(api: &Api, guard: &Arc<Guard>, json: &JsonLayer) -> Router 
 impl Endpoints {
     async fn serve(&self, request: Parts) -> Response {
         let origin = request.headers.get(header::ORIGIN);
-        let is_allowed = |origin: &&HeaderValue| self.api.watch_origins().iter().any(|allowed| allowed == *origin);
+        let is_allowed = |origin: &&HeaderValue| self.service.watch_origins().iter().any(|allowed| allowed == *origin);
         let mut response = match origin {
             Some(origin) if !is_allowed(&origin) => {
                 let origin = shown(&String::from_utf8_lossy(origin.as_bytes()));
-                self.json.refuse(
-                    &Error::WatchForbidden(format!("the origin {origin} is not listed in api.watch_origins")).into(),
-                )
+                self.json.refuse(&to_status(Error::WatchForbidden(format!(
+                    "the origin {origin} is not listed in api.watch_origins"
+                ))))
             }
             _ if request.method == Method::OPTIONS => {
                 let headers = [
@@ -57,7 +51,7 @@ impl Endpoints {
             _ => self
                 .watch(&request)
                 .await
-                .unwrap_or_else(|error| self.json.refuse(&error.into())),
+                .unwrap_or_else(|error| self.json.refuse(&to_status(error))),
         };
         let headers = response.headers_mut();
         headers.insert(header::VARY, HeaderValue::from_static("origin"));
@@ -77,9 +71,10 @@ impl Endpoints {
             .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
             .map_or("", |(_, token)| token.trim());
         let from = self
-            .guard
+            .service
+            .guard()
             .address_of(request.extensions.get::<Peer>(), &request.headers);
-        let progress = match self.api.watch(token, request.method == Method::POST, from).await {
+        let progress = match self.service.watch(token, request.method == Method::POST, from).await {
             Ok(progress) => progress,
             Err(error)
                 if error.reason().code() == Code::Unauthenticated || matches!(error, Error::WatchForbidden(_)) =>

@@ -9,15 +9,14 @@ use axum::body::{Body, to_bytes};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use muster_oidc::{Departure, LoginError, LoginGrant};
+use muster_service::{Error, Guard, Peer};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tonic::codegen::http::{Request, header};
 
-use crate::caller::guard::Guard;
-use crate::caller::peer::Peer;
-use crate::errors::Error;
 use crate::server::json::JsonLayer;
+use crate::server::status::to_status;
 
 /// Longest request. Refresh tokens of large providers take a few KiB.
 const BYTES_MAX: usize = 16 << 10;
@@ -44,8 +43,8 @@ pub(crate) fn logins(guard: &Arc<Guard>, json: &JsonLayer) -> Router {
         match take(guard, steps, request.into_body()).await {
             Ok(answer) => secret(&answer),
             Err(error) => {
-                guard.failures.slow_down(from).await;
-                json.refuse(&error.into())
+                guard.slow_down(from).await;
+                json.refuse(&to_status(error))
             }
         }
     };
@@ -62,7 +61,7 @@ fn secret(answer: &Value) -> Response {
 
 async fn take(guard: &Guard, steps: &Semaphore, body: Body) -> Result<Value, Error> {
     let none = || Error::Unsupported("no identity provider is configured for this cluster".to_owned());
-    let (provider, client) = guard.vouched.provider().ok_or_else(none)?;
+    let (provider, client) = guard.provider().ok_or_else(none)?;
     let bytes = tokio::time::timeout(PATIENCE, to_bytes(body, BYTES_MAX)).await;
     let bytes = bytes.map_err(|_| Error::DeadlinePassed("timed out receiving the request body"))?;
     let bytes =
@@ -81,13 +80,4 @@ async fn take(guard: &Guard, steps: &Semaphore, body: Body) -> Result<Value, Err
             json!({})
         }
     })
-}
-
-impl From<LoginError> for Error {
-    fn from(error: LoginError) -> Self {
-        match error {
-            LoginError::Refused(_) => Self::TokenRefused(error.to_string()),
-            LoginError::Unusable(_) => Self::NotDone(error.to_string()),
-        }
-    }
 }

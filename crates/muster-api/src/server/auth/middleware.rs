@@ -7,15 +7,12 @@ use std::time::Duration;
 
 use axum::body::Body;
 use futures::future::{BoxFuture, Either};
+use muster_service::{Code, Denied, Error, Guard, Peer, described};
 use tonic::codegen::http::{Request, Response, header};
-use tonic::{Code, Status};
 use tower::{Layer, Service, ServiceExt};
 
-use crate::caller::audit_context::described;
-use crate::caller::guard::{Denied, Guard};
-use crate::caller::peer::Peer;
-use crate::errors::Error;
 use crate::server::json::JsonLayer;
+use crate::server::status::to_status;
 
 /// Probes of load balancers have no key.
 const HEALTH: &str = "/grpc.health.v1.Health/";
@@ -55,8 +52,7 @@ impl AuthMiddleware {
         } else {
             self.json.encode_request(&kind, &parts, &body)?
         };
-        let message = prost_reflect::DynamicMessage::decode(kind.clone(), &*encoded).ok()?;
-        Some(described(&kind, &message))
+        Some(described(&kind, &encoded))
     }
 }
 
@@ -134,9 +130,9 @@ where
                         .await;
                     } else if error.reason().code() == Code::Unauthenticated {
                         let from = door.guard.address_of(peer.as_ref(), request.headers());
-                        door.guard.failures.slow_down(from).await;
+                        door.guard.slow_down(from).await;
                     }
-                    let status = Status::from(*error);
+                    let status = to_status(*error);
                     Ok(if is_grpc {
                         status.into_http()
                     } else {

@@ -1,8 +1,6 @@
 //! Authentication and authorisation of incoming calls.
 
 mod browser;
-#[cfg(test)]
-mod manual;
 pub(crate) mod middleware;
 mod socket;
 

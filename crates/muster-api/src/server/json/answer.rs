@@ -8,6 +8,7 @@ use tonic::codegen::http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use super::Answer;
 use super::ask::HEADER;
 use super::calls::{Call, Calls};
+use crate::server::status::to_status;
 
 pub(super) async fn one(calls: &Calls, call: &Call, answer: Answer) -> Result<Answer, Status> {
     let (mut parts, body) = answer.into_parts();
@@ -22,7 +23,7 @@ pub(super) async fn one(calls: &Calls, call: &Call, answer: Answer) -> Result<An
     let message = bytes
         .get(HEADER..)
         .ok_or_else(|| Status::unknown("the call finished without a response"))?;
-    let text = calls.write(&call.output, message)?;
+    let text = calls.write(&call.output, message).map_err(to_status)?;
     forget_grpc(&mut parts.headers);
     parts
         .headers

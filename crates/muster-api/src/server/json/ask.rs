@@ -3,9 +3,9 @@
 use axum::body::Body;
 use bytes::{BufMut, Bytes, BytesMut};
 use muster_core::{DEFAULT_TENANT, Name};
+use muster_service::{Access, Error, MESSAGE_BYTES_MAX, Permit, Reason, Violation};
 use prost_reflect::{Kind, MessageDescriptor};
 use serde_json::{Map, Value};
-use tonic::Status;
 use tonic::codegen::http::header::{self, HeaderMap, HeaderValue};
 use tonic::codegen::http::request::Parts;
 use tonic::codegen::http::{Method, Request, Version};
@@ -13,11 +13,6 @@ use url::form_urlencoded;
 
 use super::JsonGateway;
 use super::calls::Call;
-use crate::bounds::MESSAGE_BYTES_MAX;
-use crate::caller::access::Access;
-use crate::errors::Reason;
-use crate::errors::{Error, Violation};
-use crate::permits::Permit;
 
 /// Longest request that does not say how long it is.
 const UNSAID_MAX: usize = 1 << 20;
@@ -88,7 +83,7 @@ pub(super) fn refuse_browsers(headers: &HeaderMap) -> Result<(), Error> {
 }
 
 fn refused(field: &str, value: &str, allowed: &str) -> Error {
-    let value = crate::validate::shown(value);
+    let value = muster_service::shown(value);
     Violation::new(Reason::RequestUnreadable, field, value, allowed).into()
 }
 
@@ -110,10 +105,10 @@ impl JsonGateway {
         call: &Call,
         form: Form,
         request: Request<Body>,
-    ) -> Result<(Parts, String, Permit), Status> {
+    ) -> Result<(Parts, String, Permit), Error> {
         let (parts, body) = request.into_parts();
         let access = parts.extensions.get::<Access>();
-        let tenant = access.map_or_else(|| Name::from(DEFAULT_TENANT), |access| access.tenant.clone());
+        let tenant = access.map_or_else(|| Name::from(DEFAULT_TENANT), |access| access.tenant().clone());
         if parts.method == Method::GET {
             let text = query(&call.input, parts.uri.query().unwrap_or_default())?;
             let room = self.arriving.enter_with_jobs(&tenant, COPIES * text.len())?;
@@ -125,7 +120,7 @@ impl JsonGateway {
             .and_then(|length| length.to_str().ok()?.parse().ok());
         let longest = said.unwrap_or(UNSAID_MAX);
         if longest > MESSAGE_BYTES_MAX {
-            return Err(too_large(longest, MESSAGE_BYTES_MAX).into());
+            return Err(too_large(longest, MESSAGE_BYTES_MAX));
         }
         let room = self.arriving.enter_with_jobs(&tenant, COPIES * longest)?;
         let bytes = tokio::time::timeout(self.patience, axum::body::to_bytes(body, longest)).await;

@@ -4,14 +4,13 @@ use std::collections::{HashMap, HashSet};
 use std::sync::OnceLock;
 
 use muster_proto::v1::Right;
+use muster_service::Error;
 use prost::Message;
 use prost_reflect::{DescriptorError, DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor};
 use serde_json::value::RawValue;
 
 use super::parse::parse;
 use super::payload::{self, Direction};
-
-use crate::errors::Error;
 
 /// The services that are for the public.
 const PACKAGE: &str = "muster.v1";

@@ -5,10 +5,8 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
+use muster_service::{Error, Reason, Violation};
 use tonic::codegen::http::{Request, Version, header};
-
-use crate::errors::Reason;
-use crate::errors::{Error, Violation};
 
 /// Checks the name by which the node was called. Only HTTP/1.1 needs it: browsers speak nothing else without TLS.
 pub(super) fn check<B>(request: &Request<B>) -> Result<(), Error> {
@@ -23,7 +21,7 @@ pub(super) fn check<B>(request: &Request<B>) -> Result<(), Error> {
     if is_local(&host) {
         return Ok(());
     }
-    let value = crate::validate::shown(&host);
+    let value = muster_service::shown(&host);
     Err(Violation::new(Reason::HostRefused, "host", value, "localhost, 127.0.0.1 or [::1]").into())
 }
 

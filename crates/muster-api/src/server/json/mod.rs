@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use futures::future::{BoxFuture, Either};
+use muster_service::{Access, ApiOptions, Permits};
 use prost_reflect::{DescriptorError, DescriptorPool, MessageDescriptor};
 use tonic::Status;
 use tonic::codegen::http::{Request, Response, header};
@@ -31,10 +32,7 @@ use tower::{Layer, Service, ServiceExt};
 
 use self::ask::Form;
 use self::calls::{Call, Calls};
-use crate::caller::access::Access;
-use crate::errors::Error;
-use crate::options::ApiOptions;
-use crate::permits::Permits;
+use crate::server::status::to_status;
 
 /// Where the description of all calls is, for tools that read OpenAPI.
 const OPENAPI: &str = "/openapi.json";
@@ -129,7 +127,7 @@ where
             && !self.door.any_host
             && let Err(error) = host::check(&request)
         {
-            return answered(refusal::answer(&self.door.calls, &error.into()));
+            return answered(refusal::answer(&self.door.calls, &to_status(error)));
         }
         let kind = request.headers().get(header::CONTENT_TYPE);
         if kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
@@ -158,24 +156,18 @@ impl JsonGateway {
     where
         S: Service<Request<Body>, Response = Answer, Error = Infallible>,
     {
-        let form = Form::of(&call, request.method(), request.headers())?;
+        let form = Form::of(&call, request.method(), request.headers()).map_err(to_status)?;
         if self.read_only && !call.reads {
-            ask::refuse_browsers(request.headers())?;
+            ask::refuse_browsers(request.headers()).map_err(to_status)?;
         }
-        let (parts, text, room) = self.arrive(&call, form, request).await?;
-        let message = self.calls.read(&call.input, &text)?;
+        let (parts, text, room) = self.arrive(&call, form, request).await.map_err(to_status)?;
+        let message = self.calls.read(&call.input, &text).map_err(to_status)?;
         drop((text, room));
-        let request = ask::grpc(parts, &message)?;
+        let request = ask::grpc(parts, &message).map_err(to_status)?;
         let Ok(answer) = inner.oneshot(request).await;
         match form {
             Form::One => answer::one(&self.calls, &call, answer).await,
             _ => Ok(stream::many(Arc::clone(self), call, form, answer)),
         }
-    }
-}
-
-impl From<DescriptorError> for Error {
-    fn from(error: DescriptorError) -> Self {
-        Self::Internal(error.to_string())
     }
 }

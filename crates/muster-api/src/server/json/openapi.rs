@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use axum::body::Body;
+use muster_service::TENANT_KEY;
 use prost_reflect::{EnumDescriptor, FieldDescriptor, FileDescriptor, Kind, MessageDescriptor};
 use serde_json::{Map, Value, json};
 use tonic::codegen::http::Response;
@@ -11,7 +12,6 @@ use tonic::codegen::http::header::{self, HeaderValue};
 
 use super::Answer;
 use super::calls::{Call, Calls, path};
-use crate::caller::tenant::TENANT_KEY;
 
 const ABOUT: &str = "To make a call, POST the request as JSON to the method's path. Read-only calls also accept GET, \
      with the request fields in the query string. The `muster-tenant` header selects the tenant. Streaming calls \

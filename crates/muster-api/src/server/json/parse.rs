@@ -1,12 +1,9 @@
 //! Parses a JSON message, with errors that name the offending field.
 
+use muster_service::{Error, Reason, Violation, shown};
 use prost_reflect::{DynamicMessage, Kind, MessageDescriptor};
 use serde_json::Value;
 use serde_path_to_error::{Path, Segment, Track};
-
-use crate::errors::Reason;
-use crate::errors::{Error, Violation};
-use crate::validate::shown;
 
 pub(super) fn parse(kind: &MessageDescriptor, text: &str) -> Result<DynamicMessage, Error> {
     let (mut reader, mut track) = (serde_json::Deserializer::from_str(text), Track::new());

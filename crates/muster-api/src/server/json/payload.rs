@@ -7,13 +7,11 @@ use std::fmt;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use muster_service::json_fields::{fields_up_to, items_up_to};
+use muster_service::{Error, Reason, Violation};
 use prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
 use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
-
-use crate::errors::Reason;
-use crate::errors::{Error, Violation};
-use crate::json_fields::{fields_up_to, items_up_to};
 
 /// Maximum length of a request without its payloads. Parsing a field takes about 60 times its length in memory.
 const REQUEST_BYTES_MAX: usize = 1 << 20;

@@ -3,6 +3,7 @@
 use axum::body::Body;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD_NO_PAD;
+use muster_service::{Error, shown};
 use prost::Message;
 use prost_reflect::DynamicMessage;
 use serde_json::{Value, json};
@@ -13,8 +14,7 @@ use tonic_types::StatusExt;
 
 use super::Answer;
 use super::calls::Calls;
-use crate::errors::Error;
-use crate::validate::shown;
+use crate::server::status::to_status;
 
 /// The code's name, and the HTTP status that goes with it.
 fn code(code: Code) -> (&'static str, u16) {
@@ -66,7 +66,7 @@ pub(super) fn nowhere(calls: &Calls, path: &str) -> Answer {
         shown(path),
         super::OPENAPI
     );
-    let mut answer = answer(calls, &Error::Unsupported(why).into());
+    let mut answer = answer(calls, &to_status(Error::Unsupported(why)));
     *answer.status_mut() = StatusCode::NOT_FOUND;
     answer
 }

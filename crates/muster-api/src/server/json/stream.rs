@@ -15,6 +15,7 @@ use super::answer::{failure, forget_grpc};
 use super::ask::{Form, HEADER};
 use super::calls::Call;
 use super::{Answer, JsonGateway, refusal};
+use crate::server::status::to_status;
 
 /// Something is sent this often, so that neither this node nor a proxy on the way takes the silence for an end.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
@@ -62,7 +63,7 @@ pub(super) fn many(door: Arc<JsonGateway>, call: Call, form: Form, answer: Answe
                 quiet.reset();
                 match door.calls.write(&call.output, &message) {
                     Ok(text) => yield Ok(written(form, &text)),
-                    Err(error) => end = Some(error.into()),
+                    Err(error) => end = Some(to_status(error)),
                 }
             }
         }

@@ -3,6 +3,7 @@
 use http_body_util::BodyExt;
 use muster_proto::v1;
 use muster_proto::v1::job_service_server::JobServiceServer;
+use muster_service::Error;
 use serde_json::{Value, json};
 use tonic::Status;
 use tonic::codegen::http::{Method, StatusCode};
@@ -55,7 +56,7 @@ service! {{
             };
             Ok(v1::WatchJobResponse { job: Some(job) })
         };
-        let answers = [answer(b""), answer(b"[1,\n2]"), Err(Error::Stopping.into())];
+        let answers = [answer(b""), answer(b"[1,\n2]"), Err(to_status(Error::Stopping))];
         Ok(tonic::Response::new(Box::pin(futures::stream::iter(answers))))
     }
 
@@ -93,7 +94,7 @@ service! {{
         let payload = match id.as_str() {
             "json" => payload(r#"{"b": 12.10, "a": 9007199254740993}"#, "application/json"),
             "text" => payload("12", "text/plain"),
-            _ => return Err(Error::JobNotFound(muster_core::JobId(1)).into()),
+            _ => return Err(to_status(Error::JobNotFound(muster_core::JobId(1)))),
         };
         let job = v1::Job {
             payload: Some(payload),

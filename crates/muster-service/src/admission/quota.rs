@@ -1,0 +1,115 @@
+//! Rejects jobs before they are proposed if this node's state shows that they exceed the tenant's quota or the
+//! available memory. `apply` performs the exact quota check.
+
+use muster_core::{Core, Refusal, Timestamp};
+use muster_raft::MemoryUse;
+
+use crate::admission::duplicates::DuplicateQuery;
+
+use crate::admission::pending::{Outcome, Pending};
+use crate::api::Api;
+use crate::errors::Error;
+
+impl Api {
+    /// Refuses new jobs for which there is no room; the others stay.
+    pub(crate) fn refuse_without_room(&self, pending: Pending, outcomes: &mut [Option<Outcome>]) -> Pending {
+        // Not the time of the state, which stands still while everything is refused here.
+        let now = self.raft().clock();
+        let memory = self.raft().memory();
+        match self.raft().read(|core| without_room(core, &pending, now, memory)) {
+            Some(errors) => pending.refuse(errors, outcomes),
+            None => pending,
+        }
+    }
+}
+
+/// What stands against each job; `None` if nothing stands against any.
+fn without_room(core: &Core, pending: &Pending, now: Timestamp, memory: MemoryUse) -> Option<Vec<Option<Error>>> {
+    let parts = pending.wanted.chunk_by(|a, b| a.tenant == b.tenant);
+    let mut errors = Vec::new();
+    let mut before = 0;
+    for part in parts {
+        if let Some(found) = against(core, part, pending.all_or_nothing, now, memory) {
+            errors.resize(before, None);
+            errors.extend(found);
+        }
+        before += part.len();
+    }
+    if errors.is_empty() {
+        return None;
+    }
+    errors.resize(before, None);
+    Some(errors)
+}
+
+/// The same for jobs of one tenant.
+fn against(
+    core: &Core,
+    jobs: &[DuplicateQuery],
+    all_or_nothing: bool,
+    now: Timestamp,
+    memory: MemoryUse,
+) -> Option<Vec<Option<Error>>> {
+    let tenant = jobs.first()?.tenant;
+    let (quota, mut used) = core.quota(tenant)?;
+    let needed = |wanted: &DuplicateQuery| core.memory_needed(tenant, &wanted.spec);
+    // Set only if the jobs do not all fit.
+    let budget = core.memory_budget(memory.limit);
+    let budget = budget.filter(|budget| {
+        core.admit_memory(*budget, tenant, jobs.iter().map(needed).sum())
+            .is_err()
+    });
+    if quota.is_unbounded() && budget.is_none() {
+        return None;
+    }
+    let mut admitted_memory = 0;
+    let mut together = (0, 0);
+    let mut errors = Vec::with_capacity(jobs.len());
+    let mut any = false;
+    for wanted in jobs {
+        let spec = &wanted.spec;
+        // A repeat brings nothing new.
+        if core.knows(tenant, spec) {
+            errors.push(None);
+            continue;
+        }
+        let bytes = spec.bytes();
+        let earlier = if all_or_nothing { together } else { (0, 0) };
+        together = (together.0 + 1, together.1 + bytes);
+        // Memory first: a job for which there is none takes nothing of the quota.
+        let with_this = admitted_memory + needed(wanted);
+        let fits = budget.map_or(Ok(()), |budget| core.admit_memory(budget, tenant, with_this));
+        let judged = fits.and_then(|()| {
+            quota.admit(&mut used, earlier, bytes, now).map_err(|excess| {
+                let tenant = spec.tenant.clone();
+                Refusal::QuotaExceeded { tenant, excess }
+            })
+        });
+        if judged.is_ok() {
+            admitted_memory = with_this;
+        }
+        any |= judged.is_err();
+        errors.push(judged.err().map(Error::from));
+    }
+    any.then_some(errors)
+}
+
+/// Counts jobs or calls that were refused because of load.
+pub fn refused_for_load(cause: &'static str, count: usize) {
+    metrics::counter!("muster_overload_refused_total", "cause" => cause).increment(count as u64);
+}
+
+/// Counts the jobs of a call that were refused over a quota, before or after the log, or for want of memory.
+pub(crate) fn count_refused(outcomes: &[Option<Outcome>]) {
+    for outcome in outcomes {
+        match outcome {
+            Some(Err(Error::Refused(Refusal::QuotaExceeded { excess, .. }))) => {
+                metrics::counter!("muster_quota_refused_total", "bound" => excess.bound.as_str()).increment(1);
+            }
+            Some(Err(Error::Refused(Refusal::MemoryFull(_)))) => {
+                refused_for_load("share", 1);
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! The state and request handling shared by all services.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use muster_core::{Command, Core, Name, Reply, RequestId, SECOND_RELEASE, TenantId, TenantView};
+use muster_node::Node;
+use muster_object_storage::{Backups, Payloads};
+use muster_raft::Raft;
+use muster_store::StateStore;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use crate::caller::audit_context::AuditContext;
+use crate::caller::audit_notes::Notes;
+use crate::caller::deadline;
+use crate::caller::request_id;
+use crate::caller::{CallContext, Caller};
+use crate::errors::Error;
+use crate::options::ApiOptions;
+use crate::permits::Permits;
+use crate::services::alerts::Webhook;
+
+/// Longest wait for the feature level of a new cluster, and the time between two looks.
+const LEVEL_WAIT: Duration = Duration::from_secs(3);
+const LEVEL_LOOK: Duration = Duration::from_millis(50);
+
+/// Streams that tell of many jobs. Each costs the node something for every change.
+const FOLLOWS_MAX: usize = 100;
+
+/// The services. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Api(Arc<Shared>);
+
+struct Shared {
+    node: Node,
+    backups: Option<Backups>,
+    options: ApiOptions,
+    calls: Permits,
+    waits: Permits,
+    streams: Permits,
+    follows: Permits,
+    job_bytes: Permits,
+    notes: Notes,
+    stopping: CancellationToken,
+}
+
+/// Does not keep the node from ending.
+pub(crate) struct WeakApi(Weak<Shared>);
+
+impl WeakApi {
+    pub(crate) fn upgrade(&self) -> Option<Api> {
+        self.0.upgrade().map(Api)
+    }
+}
+
+impl Api {
+    pub(crate) fn new(
+        node: Node,
+        backups: Option<Backups>,
+        options: ApiOptions,
+        notes: Notes,
+        stopping: CancellationToken,
+    ) -> Self {
+        let soon = Duration::from_millis(100);
+        Self(Arc::new(Shared {
+            calls: Permits::new("calls", options.calls_max, soon),
+            waits: Permits::new("waiting calls", options.waits_max, Duration::from_secs(1)),
+            streams: Permits::new("streams", options.streams_max, Duration::from_secs(1)),
+            follows: Permits::new("streams of many jobs", FOLLOWS_MAX, Duration::from_secs(1)),
+            job_bytes: Permits::new("bytes of new jobs", options.job_bytes_max, soon),
+            node,
+            backups,
+            options,
+            notes,
+            stopping,
+        }))
+    }
+
+    pub(crate) fn downgrade(&self) -> WeakApi {
+        WeakApi(Arc::downgrade(&self.0))
+    }
+
+    pub(crate) fn node(&self) -> &Node {
+        &self.0.node
+    }
+
+    pub(crate) fn backups(&self) -> Option<&Backups> {
+        self.0.backups.as_ref()
+    }
+
+    /// Where payloads lie that are too large for the log.
+    pub(crate) fn payloads(&self) -> Option<&Payloads> {
+        self.0.options.payloads.as_ref()
+    }
+
+    pub(crate) fn webhooks(&self) -> &[Webhook] {
+        &self.0.options.webhooks
+    }
+
+    pub(crate) fn watch_origins(&self) -> &[String] {
+        &self.0.options.watch_origins
+    }
+
+    pub(crate) fn raft(&self) -> &Raft {
+        self.0.node.raft()
+    }
+
+    pub(crate) fn history(&self) -> &StateStore {
+        self.raft().store().state()
+    }
+
+    pub(crate) fn calls(&self) -> &Permits {
+        &self.0.calls
+    }
+
+    pub(crate) fn waits(&self) -> &Permits {
+        &self.0.waits
+    }
+
+    pub(crate) fn streams(&self) -> &Permits {
+        &self.0.streams
+    }
+
+    pub(crate) fn follows(&self) -> &Permits {
+        &self.0.follows
+    }
+
+    /// Bounds what new jobs take while they are on their way into the log.
+    pub(crate) fn job_bytes(&self) -> &Permits {
+        &self.0.job_bytes
+    }
+
+    /// Calls that are to be recorded and changed nothing by a command.
+    pub(crate) fn notes(&self) -> &Notes {
+        &self.0.notes
+    }
+
+    /// Done when the node stops.
+    pub(crate) fn stopping(&self) -> &CancellationToken {
+        &self.0.stopping
+    }
+
+    /// Whom the call is for and until when.
+    pub(crate) fn caller(&self, context: CallContext) -> Result<Caller, Error> {
+        let CallContext { access, headers } = context;
+        Ok(Caller {
+            tenant: access.tenant.clone(),
+            access,
+            deadline: deadline::of_call(&headers, self.call_timeout()),
+            request: request_id::of_call(&headers)?,
+        })
+    }
+
+    /// Longest time of an ordinary call.
+    pub(crate) fn call_timeout(&self) -> Duration {
+        self.0.options.call_timeout_max
+    }
+
+    pub(crate) fn is_dashboard_read_only(&self) -> bool {
+        self.0.options.dashboard_read_only
+    }
+
+    /// Proposes a command; what the core refuses is an error. It tells who asked for it, if the call under way is audited.
+    pub(crate) async fn propose(&self, command: Command, deadline: Instant) -> Result<Reply, Error> {
+        let command = AuditContext::wrap(command, self.raft());
+        match self.raft().propose(command, deadline).await? {
+            Reply::Refused(refusal) => Err(refusal.into()),
+            reply => Ok(reply),
+        }
+    }
+
+    /// Waits for the rules of the second release. A cluster that was made just now gets them when its nodes have heard of each other; an
+    /// upgraded one when its operator says so, and until then refuses what needs them.
+    pub(crate) async fn await_second_release(&self, deadline: Instant) {
+        let end = deadline.min(Instant::now() + LEVEL_WAIT);
+        while self.raft().read(Core::level) < SECOND_RELEASE && Instant::now() < end {
+            tokio::time::sleep(LEVEL_LOOK).await;
+        }
+    }
+
+    /// Proposes an administrative command under the id of its request: done once, however often it arrives.
+    pub(crate) async fn propose_once(
+        &self,
+        request: RequestId,
+        command: Command,
+        deadline: Instant,
+    ) -> Result<Reply, Error> {
+        let once = Command::Once {
+            request,
+            fingerprint: command.fingerprint(),
+            proposed_after: self.raft().read(|core| core.meta().applied),
+            command: Box::new(command),
+        };
+        self.propose(once, deadline).await
+    }
+
+    /// From here on this node shows all that was acknowledged before the call.
+    pub(crate) async fn linearize(&self, deadline: Instant) -> Result<(), Error> {
+        Ok(self.raft().linearize(deadline).await?)
+    }
+
+    /// A tenant as this node knows it. One that it does not know may have been made elsewhere just now, so the leader is
+    /// asked before the name is called unknown.
+    pub(crate) async fn tenant(&self, name: &Name, deadline: Instant) -> Result<TenantView, Error> {
+        if let Some(view) = self.known_tenant(name) {
+            return Ok(view);
+        }
+        self.linearize(deadline).await?;
+        self.known_tenant(name)
+            .ok_or_else(|| Error::TenantNotFound(name.clone()))
+    }
+
+    /// The identity alone.
+    pub(crate) async fn tenant_id(&self, name: &Name, deadline: Instant) -> Result<TenantId, Error> {
+        if let Some(id) = self.raft().read(|core| core.tenant_id(name)) {
+            return Ok(id);
+        }
+        Ok(self.tenant(name, deadline).await?.id)
+    }
+
+    fn known_tenant(&self, name: &Name) -> Option<TenantView> {
+        self.raft()
+            .read(|core| core.tenant_id(name).and_then(|id| core.tenant(id)))
+    }
+}
+
+/// A defect: the core answered a command with another command's reply.
+pub(crate) fn unexpected(reply: &Reply) -> Error {
+    Error::Internal(format!("unexpected reply {reply:?}"))
+}

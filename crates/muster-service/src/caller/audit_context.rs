@@ -1,0 +1,279 @@
+//! The details of a call in progress that the audit log will record.
+
+use std::future::Future;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use muster_core::{AuditedCall, Command, Core, Name, Right, SECOND_RELEASE};
+use muster_raft::Raft;
+use parking_lot::Mutex;
+use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, Value};
+
+use crate::caller::Caller;
+use crate::caller::access::Access;
+
+/// Longest text of a request, and of what it is about, in bytes.
+pub(crate) const TEXT_MAX: usize = 1_024;
+/// Items of a list that are shown.
+const ITEMS_MAX: usize = 16;
+/// Fields that say what a request is about.
+const OBJECTS: [&str; 14] = [
+    "id",
+    "job_id",
+    "ids",
+    "job_ids",
+    "new_id",
+    "name",
+    "names",
+    "queue",
+    "kind",
+    "key",
+    "node_id",
+    "replaces_node_id",
+    "change_id",
+    "session_id",
+];
+/// How API keys begin, and how much of one is no secret.
+const KEY: &str = "mst_";
+const KEY_ID: usize = 12;
+
+/// A call of the public interface, as it is declared.
+pub(crate) struct Declared {
+    /// `PauseQueue`.
+    pub(crate) name: Name,
+    /// `None`: it is open to nobody.
+    pub(crate) right: Option<Right>,
+    /// `None`: its requests are a stream.
+    pub(crate) request: Option<MessageDescriptor>,
+}
+
+tokio::task_local! {
+    /// Whatever the task of a call proposes is proposed for its caller.
+    static UNDER_WAY: AuditContext;
+}
+
+/// A call that is audited, or none. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct AuditContext(Option<Arc<Inner>>);
+
+struct Inner {
+    call: Mutex<AuditedCall>,
+    access: Access,
+    /// The log has it, or will never have it.
+    proposed: AtomicBool,
+}
+
+impl AuditContext {
+    pub(crate) fn of(caller: &Caller, encode_request: &dyn Fn() -> Vec<u8>) -> Self {
+        let call = caller.access.audited_with(encode_request, caller.request);
+        let proposed = AtomicBool::new(false);
+        Self(call.map(|call| {
+            Arc::new(Inner {
+                call: Mutex::new(call),
+                access: caller.access.clone(),
+                proposed,
+            })
+        }))
+    }
+
+    /// Does the work of the call.
+    pub(crate) fn under<F: Future>(self, work: F) -> impl Future<Output = F::Output> {
+        UNDER_WAY.scope(self, work)
+    }
+
+    /// Files the call under way with the tenant that owns its object, which need not be the one of the call. `None`: several, so that it is
+    /// for those who see the records of all. `object`: if the request does not name it.
+    pub(crate) fn concerns(tenant: Option<Name>, object: Option<String>) {
+        let Ok(Some(asked)) = UNDER_WAY.try_with(|asked| asked.0.clone()) else {
+            return;
+        };
+        let mut call = asked.call.lock();
+        call.tenant = tenant.unwrap_or_else(|| "*".into());
+        if let Some(object) = object {
+            call.object = cut(format!("{object} {}", call.object).trim_end().to_owned()).into();
+        }
+    }
+
+    /// The command with who asked for it, if the call under way is audited.
+    pub(crate) fn wrap(command: Command, raft: &Raft) -> Command {
+        let asked = UNDER_WAY.try_with(|asked| asked.0.clone()).ok().flatten();
+        match asked {
+            Some(asked) if raft.read(Core::level) >= SECOND_RELEASE => {
+                asked.proposed.store(true, Ordering::Relaxed);
+                Command::Audited {
+                    call: Box::new(asked.call.lock().clone()),
+                    command: Box::new(command),
+                }
+            }
+            _ => command,
+        }
+    }
+
+    /// The call and its caller, unless it was proposed.
+    pub(crate) fn unproposed(&self) -> Option<(AuditedCall, &Access)> {
+        let asked = self.0.as_ref()?;
+        (!asked.proposed.load(Ordering::Relaxed)).then(|| (asked.call.lock().clone(), &asked.access))
+    }
+}
+
+/// What a request is about, and all of it as JSON, without payloads and secrets.
+pub fn described(kind: &MessageDescriptor, encoded: &[u8]) -> (String, String) {
+    let Ok(mut message) = DynamicMessage::decode(kind.clone(), encoded) else {
+        return Default::default();
+    };
+    strip(&mut message);
+    let mut objects = Vec::new();
+    name_objects(&message, true, &mut objects);
+    let text = serde_json::to_string(&message).unwrap_or_default();
+    (cut(without_secrets(&objects.join(" "))), cut(without_secrets(&text)))
+}
+
+/// Takes out what is no setting: payloads, and the rest of long lists.
+fn strip(message: &mut DynamicMessage) {
+    for (field, value) in message.fields_mut() {
+        match (field.kind(), value) {
+            (Kind::Bytes, value) => *value = Value::default_value_for_field(&field),
+            (Kind::Message(kind), value) if kind.name() == "Payload" => {
+                *value = Value::default_value_for_field(&field);
+            }
+            (_, Value::Message(inner)) => strip(inner),
+            (_, Value::List(items)) => {
+                items.truncate(ITEMS_MAX);
+                for item in items {
+                    if let Value::Message(inner) = item {
+                        strip(inner);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+fn name_objects(message: &DynamicMessage, outermost: bool, found: &mut Vec<String>) {
+    for (field, value) in message.fields() {
+        let is_object = OBJECTS.contains(&field.name());
+        match value {
+            Value::String(text) if is_object && !text.is_empty() => found.push(text.clone()),
+            Value::U64(number) if is_object && *number != 0 => found.push(number.to_string()),
+            Value::List(items) if is_object => found.extend(items.iter().filter_map(Value::as_str).map(str::to_owned)),
+            Value::Message(inner) if outermost => name_objects(inner, false, found),
+            _ => {}
+        }
+    }
+}
+
+/// Who gives a whole key where its id is asked for must not find it here.
+fn without_secrets(text: &str) -> String {
+    let mut parts = text.split(KEY);
+    let mut clean = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let is_key = |char: char| char.is_ascii_alphanumeric() || char == '_';
+        let end = part.find(|char| !is_key(char)).unwrap_or(part.len());
+        let (key, rest) = part.split_at(end);
+        clean += KEY;
+        clean += key.get(..KEY_ID).unwrap_or(key);
+        clean += rest;
+    }
+    clean
+}
+
+pub(crate) fn cut(mut text: String) -> String {
+    if text.len() > TEXT_MAX {
+        text.truncate(text.floor_char_boundary(TEXT_MAX - '…'.len_utf8()));
+        text.push('…');
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use muster_proto::v1;
+    use prost::Message;
+    use prost_reflect::DescriptorPool;
+
+    use super::*;
+
+    fn kind(name: &str) -> MessageDescriptor {
+        let pool = DescriptorPool::decode(muster_proto::DESCRIPTORS).expect("descriptors");
+        pool.get_message_by_name(&format!("muster.v1.{name}")).expect(name)
+    }
+
+    #[test]
+    fn a_request_says_what_it_is_about_and_no_secrets() {
+        let pause = v1::PauseQueueRequest {
+            queue: "mail".into(),
+            note: "provider is down".into(),
+        };
+        let (object, detail) = described(&kind("PauseQueueRequest"), &pause.encode_to_vec());
+        assert_eq!(object, "mail");
+        assert_eq!(detail, r#"{"queue":"mail","note":"provider is down"}"#);
+
+        let limit = v1::SetLimitRequest {
+            limit: Some(v1::Limit {
+                names: "stripe:*".into(),
+                concurrency: 5,
+                ..v1::Limit::default()
+            }),
+        };
+        assert_eq!(
+            described(&kind("SetLimitRequest"), &limit.encode_to_vec()).0,
+            "stripe:*"
+        );
+
+        let revoke = v1::RevokeKeyRequest {
+            id: "mst_0K3vXq81mZa_0123456789abcdefghijklmnopqr".into(),
+        };
+        let (object, detail) = described(&kind("RevokeKeyRequest"), &revoke.encode_to_vec());
+        assert_eq!(object, "mst_0K3vXq81mZa_");
+        assert_eq!(detail, r#"{"id":"mst_0K3vXq81mZa_"}"#);
+
+        let ids = (0..10_000).map(|number| format!("job-{number}")).collect();
+        let many = v1::SetPriorityRequest {
+            ids,
+            ..v1::SetPriorityRequest::default()
+        };
+        let (object, detail) = described(&kind("SetPriorityRequest"), &many.encode_to_vec());
+        assert!(object.starts_with("job-0 job-1 ") && object.len() + detail.len() < 2 * TEXT_MAX);
+    }
+
+    /// Whoever adds a call sees here whether its records say what it was about.
+    #[test]
+    fn every_audited_request_names_its_object() {
+        let of_all = [
+            "SetPrices",
+            "SetHistory",
+            "ResetClock",
+            "Upgrade",
+            "CreateBackup",
+            "PurgeHistory",
+            "SetAudit",
+        ];
+        let pool = DescriptorPool::decode(muster_proto::DESCRIPTORS).expect("descriptors");
+        let calls = pool
+            .services()
+            .flat_map(|service| service.methods().collect::<Vec<_>>());
+        let rights = muster_proto::rights();
+        let mut silent = Vec::new();
+        for call in calls {
+            let path = format!("/{}/{}", call.parent_service().full_name(), call.name());
+            let right = rights.get(&path).and_then(|right| crate::caller::access::right(*right));
+            let names = |kind: &MessageDescriptor| kind.fields().any(|field| OBJECTS.contains(&field.name()));
+            let inner = |kind: MessageDescriptor| {
+                let mut kinds = kind.fields().filter_map(|field| field.kind().as_message().cloned());
+                names(&kind) || kinds.any(|kind| names(&kind))
+            };
+            if right.is_some_and(Right::is_audited) && !of_all.contains(&call.name()) && !inner(call.input()) {
+                silent.push(path);
+            }
+        }
+        assert_eq!(silent, [""; 0], "add the field to `OBJECTS`, or the call to `of_all`");
+    }
+
+    #[test]
+    fn long_texts_are_cut_between_characters() {
+        let text = cut("ä".repeat(TEXT_MAX));
+        assert!(text.len() <= TEXT_MAX && text.ends_with("ä…"));
+        assert_eq!(cut("short".into()), "short");
+    }
+}

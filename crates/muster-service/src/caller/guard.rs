@@ -1,0 +1,339 @@
+//! Authenticates callers by an API key in the replicated state or by an external identity.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::HeaderMap;
+use ipnet::IpNet;
+use muster_core::{AuditedCall, Core, DEFAULT_TENANT, Grant, KeyId, KeyRow, Name, Right, THIRD_RELEASE, TenantId};
+use muster_oidc::{OAuthClient, Provider};
+use muster_raft::Raft;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use crate::caller::access::{Access, Origin, Principal, Proof, permit, right, role_in};
+use crate::caller::audit_context::Declared;
+use crate::caller::audit_notes::Notes;
+use crate::caller::failures::Failures;
+use crate::caller::key::Key;
+use crate::caller::key_uses::{Uses, hour};
+use crate::caller::options::IdentityOptions;
+use crate::caller::peer::Peer;
+use crate::caller::providers::{ExternalIdentities, GrantedRoles};
+use crate::caller::tenant;
+use crate::errors::Reason;
+use crate::errors::{Error, Violation};
+
+/// Where callers show their keys.
+const KEY: &str = "authorization";
+/// Longest wait for a key that may be new.
+const CATCH_UP: Duration = Duration::from_secs(1);
+/// Shortest time between two looks for keys that are gone.
+const LOOK: Duration = Duration::from_millis(200);
+
+/// What decides who is let in on this node.
+pub struct Guard {
+    raft: Raft,
+    required: bool,
+    trusted_proxies: Vec<IpNet>,
+    /// By path.
+    calls: HashMap<String, Arc<Declared>>,
+    notes: Notes,
+    failures: Failures,
+    uses: Uses,
+    pub(crate) vouched: ExternalIdentities,
+    /// [`Core::keys_revision`], as it changes.
+    revision: watch::Sender<u64>,
+}
+
+/// Why a call is not admitted.
+pub struct Denied {
+    /// The error for the caller.
+    pub error: Box<Error>,
+    /// The audit record for a known caller that lacks a right, and the id of the tenant. See [`Guard::record`].
+    pub record: Option<Box<(AuditedCall, Option<TenantId>)>>,
+}
+
+impl<E: Into<Error>> From<E> for Denied {
+    fn from(error: E) -> Self {
+        Self {
+            error: Box::new(error.into()),
+            record: None,
+        }
+    }
+}
+
+impl Guard {
+    /// `required`: who shows no key is not let in. Call within a tokio runtime.
+    ///
+    /// # Errors
+    /// If the identity provider cannot be spoken to by these options.
+    pub(crate) fn start(
+        raft: Raft,
+        required: bool,
+        options: IdentityOptions,
+        request_of: impl Fn(&str) -> Option<prost_reflect::MessageDescriptor>,
+        notes: Notes,
+        stopping: CancellationToken,
+    ) -> Result<Arc<Self>, String> {
+        let declared = muster_proto::rights().into_iter().map(|(path, declared)| {
+            let call = Declared {
+                name: path.rsplit('/').next().unwrap_or_default().into(),
+                right: right(declared),
+                request: request_of(&path),
+            };
+            (path, Arc::new(call))
+        });
+        let guard = Arc::new(Self {
+            required,
+            calls: declared.collect(),
+            notes,
+            failures: Failures::default(),
+            uses: Uses::default(),
+            vouched: ExternalIdentities::new(&options)?,
+            trusted_proxies: options.trusted_proxies,
+            revision: watch::Sender::new(0),
+            raft,
+        });
+        let own = Arc::clone(&guard);
+        let keep = async move { tokio::join!(own.follow(), own.uses.keep(&own.raft), own.vouched.keep()) };
+        tokio::spawn(async move { stopping.run_until_cancelled(keep).await });
+        Ok(guard)
+    }
+
+    pub(crate) fn raft(&self) -> &Raft {
+        &self.raft
+    }
+
+    /// What a caller may do, by the headers of a call, its path and its connection. `local`: it came through the socket in the data
+    /// directory.
+    pub fn admit(
+        self: &Arc<Self>,
+        path: &str,
+        headers: &HeaderMap,
+        peer: Option<&Peer>,
+        local: bool,
+    ) -> Result<Access, Denied> {
+        let call = self.calls.get(path).cloned();
+        // What is no call of ours tells how ours look.
+        let right = call.as_ref().map_or(Some(Right::Find), |call| call.right);
+        let from = self.address_of(peer, headers);
+        let origin = Origin { call, from, local };
+        let right = right.ok_or_else(|| Error::Unsupported("no role is permitted to call this method".to_owned()))?;
+        let wanted = tenant::of_headers(headers)?;
+        let Some(text) = self.credential(headers) else {
+            let certified = peer.and_then(|peer| self.vouched.by_certificate(peer.certificate.as_deref()?));
+            return match certified {
+                Some(standing) => self.admit_as(&standing, wanted, right, origin),
+                None if self.required && !local => Err(Error::KeyRequired {
+                    login: self.vouched.login(),
+                }
+                .into()),
+                None => {
+                    let tenant = wanted.unwrap_or_else(|| DEFAULT_TENANT.into());
+                    Ok(Access::open(tenant, origin))
+                }
+            };
+        };
+        if let Some(standing) = self.vouched.by_token(text) {
+            return self.admit_as(&standing?, wanted, right, origin);
+        }
+        let key = Key::parse(text).ok_or(Error::KeyInvalid)?;
+        let hash = key.hash();
+        let now = self.raft.clock();
+        self.raft.read(|core| {
+            // Compared in constant time.
+            let row = core
+                .key(key.id)
+                .filter(|row| hash == row.hash)
+                .ok_or(Error::KeyInvalid)?;
+            if has_expired(row, now) {
+                return Err(Error::KeyExpired.into());
+            }
+            if row.used_at < hour(now) {
+                self.uses.note(row.id);
+            }
+            let holder = Principal {
+                proof: Proof::Key(row.id),
+                name: row.name.clone(),
+                account: None,
+                grants: Arc::clone(&row.grants),
+                guard: Arc::clone(self),
+            };
+            Self::let_in(core, holder, wanted, right, origin)
+        })
+    }
+
+    /// Somebody for whom others vouch.
+    fn admit_as(
+        self: &Arc<Self>,
+        standing: &GrantedRoles,
+        wanted: Option<Name>,
+        right: Right,
+        origin: Origin,
+    ) -> Result<Access, Denied> {
+        let proof = standing.until.map_or(Proof::Certificate, Proof::Token);
+        self.raft.read(|core| {
+            let holder = Principal {
+                proof,
+                name: standing.caller.clone(),
+                // Release 0.2 cannot read audit records that have this field.
+                account: standing.account.clone().filter(|_| core.level() >= THIRD_RELEASE),
+                grants: standing.grants(core),
+                guard: Arc::clone(self),
+            };
+            Self::let_in(core, holder, wanted, right, origin)
+        })
+    }
+
+    /// Admits an authenticated caller if it has the right that the call needs.
+    fn let_in(
+        core: &Core,
+        holder: Principal,
+        wanted: Option<Name>,
+        right: Right,
+        origin: Origin,
+    ) -> Result<Access, Denied> {
+        let tenant = choose(core, &holder.grants, wanted, right).map_err(|error| {
+            let record = match &error {
+                Error::NotPermitted { tenant, .. } => Some(Box::new((
+                    origin.audited(tenant, Some(&holder)),
+                    core.tenant_id(tenant),
+                ))),
+                _ => None,
+            };
+            Denied {
+                error: Box::new(error),
+                record,
+            }
+        })?;
+        Ok(Access::of_holder(core, tenant, holder, origin))
+    }
+
+    /// Counts a failed authentication, and delays the response if the address has had too many.
+    pub async fn slow_down(&self, from: Option<IpAddr>) {
+        self.failures.slow_down(from).await;
+    }
+
+    /// Returns the identity provider and Muster's registration with it, if one is configured.
+    pub fn provider(&self) -> Option<(&Provider, OAuthClient)> {
+        self.vouched.provider()
+    }
+
+    /// Records a denied call in the audit log.
+    pub fn record(&self, call: AuditedCall, tenant: Option<TenantId>) {
+        self.notes.add(call, tenant, Reason::NotPermitted.as_str());
+    }
+
+    /// The caller's address, taking trusted proxies into account.
+    pub fn address_of(&self, peer: Option<&Peer>, headers: &HeaderMap) -> Option<IpAddr> {
+        peer?.caller_address(headers, &self.trusted_proxies)
+    }
+
+    /// The key or token of a call. Credentials that a proxy forwards and that cannot be meant for Muster are ignored: another scheme
+    /// such as `Basic`, and a token if no provider is configured. A malformed key is not ignored, so that the caller learns of it.
+    fn credential<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
+        let value = headers.get(KEY)?.to_str().unwrap_or_default().trim();
+        match value.split_once(' ') {
+            Some((scheme, text)) if scheme.eq_ignore_ascii_case("bearer") => {
+                Some(text.trim()).filter(|text| !self.vouched.is_foreign(text))
+            }
+            Some((_, text)) if Key::parse(text.trim()).is_none() => None,
+            _ => Some(""),
+        }
+    }
+
+    /// Brings this node's knowledge up to date before a credential is rejected: a key may have just been created on another node, and
+    /// a provider may have a new signing key. Fails if that is impossible, in which case the credential cannot be called invalid.
+    pub async fn catch_up(&self, headers: &HeaderMap) -> Result<(), Error> {
+        let text = self.credential(headers).unwrap_or_default();
+        if Key::parse(text).is_none() {
+            return self.vouched.look_again(text).await;
+        }
+        let current = self.raft.linearize(Instant::now() + CATCH_UP).await;
+        current.map_err(|_| {
+            Error::NotDone("this node does not know the key, and cannot reach a leader to verify it".to_owned())
+        })
+    }
+
+    /// Done when the key is revoked, or has expired.
+    pub(crate) async fn until_gone(&self, key: KeyId) -> Error {
+        let mut revision = self.revision.subscribe();
+        loop {
+            let expires_at = self.raft.read(|core| core.key(key).map(|row| row.expires_at));
+            let now = self.raft.clock();
+            let left = match expires_at {
+                None => return Error::KeyInvalid,
+                Some(0) => Duration::MAX,
+                Some(at) if at <= now => return Error::KeyExpired,
+                Some(at) => Duration::from_millis(at - now),
+            };
+            // Whether it changed or the time is up: the next look tells.
+            if let Ok(Err(_)) = tokio::time::timeout(left, revision.changed()).await {
+                return Error::Stopping;
+            }
+        }
+    }
+
+    async fn follow(&self) {
+        let mut applied = self.raft.applied();
+        loop {
+            let now = self.raft.read(Core::keys_revision);
+            self.revision
+                .send_if_modified(|known| std::mem::replace(known, now) != now);
+            tokio::time::sleep(LOOK).await;
+            if applied.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+fn has_expired(row: &KeyRow, now: u64) -> bool {
+    row.expires_at != 0 && row.expires_at <= now
+}
+
+/// The tenant that a call is for, if somebody with these grants may make it there.
+fn choose(core: &Core, grants: &[Grant], wanted: Option<Name>, right: Right) -> Result<Name, Error> {
+    if right.is_of_cluster() {
+        let role = role_in(grants, None);
+        if role.is_none_or(|role| !role.has(right)) {
+            let tenant = "*".into();
+            return Err(Error::NotPermitted { right, role, tenant });
+        }
+    }
+    if right.is_of_cluster() || right == Right::Find {
+        let own = || only_tenant(core, grants).unwrap_or_else(|_| DEFAULT_TENANT.into());
+        return Ok(wanted.unwrap_or_else(own));
+    }
+    let tenant = match wanted {
+        Some(name) => name,
+        None => only_tenant(core, grants)?,
+    };
+    let role = role_in(grants, core.tenant_id(&tenant)).ok_or_else(|| Error::TenantNotFound(tenant.clone()))?;
+    permit(role, right, &tenant)?;
+    Ok(tenant)
+}
+
+/// The tenant of a call that names none.
+fn only_tenant(core: &Core, grants: &[Grant]) -> Result<Name, Error> {
+    let names: Vec<&Name> = grants
+        .iter()
+        .filter_map(|grant| core.tenant_name(grant.tenant?))
+        .collect();
+    match names[..] {
+        [only] => Ok(only.clone()),
+        _ if role_in(grants, core.tenant_id(DEFAULT_TENANT)).is_some() => Ok(DEFAULT_TENANT.into()),
+        [] => Err(Error::TokenRefused(
+            "none of the tenants in which you have a role exists yet".to_owned(),
+        )),
+        _ => {
+            let names: Vec<&str> = names.into_iter().map(|name| &**name).collect();
+            let allowed = format!("one of {}", names.join(", "));
+            Err(Violation::new(Reason::FieldRequired, tenant::TENANT_KEY, "missing", allowed).into())
+        }
+    }
+}

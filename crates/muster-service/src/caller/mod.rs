@@ -1,0 +1,48 @@
+//! The caller of a request: its identity, rights, tenant and deadline, and what the audit log records about it.
+
+pub(crate) mod access;
+pub(crate) mod audit_context;
+pub(crate) mod audit_notes;
+pub(crate) mod deadline;
+pub(crate) mod failures;
+pub(crate) mod guard;
+pub(crate) mod key;
+pub(crate) mod key_uses;
+#[cfg(test)]
+mod manual;
+pub(crate) mod options;
+pub(crate) mod peer;
+pub(crate) mod providers;
+pub(crate) mod request_id;
+pub(crate) mod tenant;
+
+use futures::Stream;
+use http::HeaderMap;
+use muster_core::{Name, RequestId};
+use tokio::time::Instant;
+
+use crate::caller::access::Access;
+use crate::errors::StreamError;
+
+/// A stream of answers.
+pub type Answers<T> = std::pin::Pin<Box<dyn Stream<Item = Result<T, StreamError>> + Send>>;
+
+/// A stream of requests.
+pub type Frames<T> = Answers<T>;
+
+/// The information that a front end passes with each request.
+pub struct CallContext {
+    /// The result of [`Guard::admit`](guard::Guard::admit) for this RPC.
+    pub access: Access,
+    /// The optional headers `grpc-timeout`, `muster-request-id` and `user-agent`. Other headers are ignored.
+    pub headers: HeaderMap,
+}
+
+/// What a call says beside its message.
+pub(crate) struct Caller {
+    pub(crate) tenant: Name,
+    pub(crate) access: Access,
+    pub(crate) deadline: Instant,
+    /// Names the call if it changes something; a repeat may carry the same.
+    pub(crate) request: RequestId,
+}

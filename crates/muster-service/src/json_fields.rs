@@ -1,0 +1,66 @@
+//! Splits a JSON object or array without parsing its values.
+
+use std::fmt;
+
+use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
+use serde_json::value::RawValue;
+
+/// The keys and values of an object in their order, including duplicates.
+pub type Fields<'a> = Vec<(String, &'a RawValue)>;
+
+/// The first `most` fields of an object; `None` for any other value.
+pub fn fields_up_to(object: &RawValue, most: usize) -> Option<Fields<'_>> {
+    let mut parts = Parts::up_to(most);
+    let read = serde_json::Deserializer::from_str(object.get()).deserialize_map(&mut parts);
+    // Stopping early is an error for the parser.
+    (read.is_ok() || parts.fields.len() == most).then_some(parts.fields)
+}
+
+/// The first `most` items of an array; `None` for any other value.
+pub fn items_up_to(array: &RawValue, most: usize) -> Option<Vec<&RawValue>> {
+    let mut parts = Parts::up_to(most);
+    let read = serde_json::Deserializer::from_str(array.get()).deserialize_seq(&mut parts);
+    (read.is_ok() || parts.items.len() == most).then_some(parts.items)
+}
+
+struct Parts<'a> {
+    most: usize,
+    fields: Fields<'a>,
+    items: Vec<&'a RawValue>,
+}
+
+impl Parts<'_> {
+    fn up_to(most: usize) -> Self {
+        Self {
+            most,
+            fields: Vec::new(),
+            items: Vec::new(),
+        }
+    }
+}
+
+impl<'de> Visitor<'de> for &mut Parts<'de> {
+    type Value = ();
+
+    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("an object or an array")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
+        while self.fields.len() < self.most
+            && let Some(field) = map.next_entry()?
+        {
+            self.fields.push(field);
+        }
+        Ok(())
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
+        while self.items.len() < self.most
+            && let Some(item) = items.next_element()?
+        {
+            self.items.push(item);
+        }
+        Ok(())
+    }
+}

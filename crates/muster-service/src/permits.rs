@@ -1,0 +1,159 @@
+//! Limits the work in flight, so that a flood is rejected before it exhausts memory, and its source is rejected first.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use muster_core::Name;
+use muster_raft::{Shareholder, Shares, beyond_share};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::errors::Error;
+
+/// Permits of one sort of call. Cheap to clone.
+#[derive(Clone)]
+pub struct Permits(Arc<Inner>);
+
+struct Inner {
+    what: &'static str,
+    limit: usize,
+    retry_after: Duration,
+    permits: Arc<Semaphore>,
+    shares: Shares<1>,
+}
+
+/// What a call holds while it is under way.
+pub struct Permit {
+    _permit: OwnedSemaphorePermit,
+    _part: Part,
+}
+
+/// A tenant's part of a gate; given back on drop.
+struct Part {
+    gate: Permits,
+    holder: Shareholder,
+    weight: usize,
+}
+
+impl Drop for Part {
+    fn drop(&mut self) {
+        self.gate.0.shares.take_off(self.holder, [self.weight]);
+    }
+}
+
+impl Permits {
+    /// Creates `limit` permits. `what` names the limited resource in errors.
+    pub fn new(what: &'static str, limit: usize, retry_after: Duration) -> Self {
+        Self(Arc::new(Inner {
+            what,
+            limit,
+            retry_after,
+            permits: Arc::new(Semaphore::new(limit)),
+            shares: Shares::default(),
+        }))
+    }
+
+    /// A permit to hold while a call of the tenant is under way that brings no jobs.
+    pub(crate) fn enter(&self, tenant: &Name) -> Result<Permit, Error> {
+        self.enter_as(("others", tenant), tenant, 1)
+    }
+
+    /// The same for one that brings jobs and weighs so much. It is counted apart, so that a flood of jobs shuts out neither the workers of
+    /// its tenant nor its cancels. One that weighs more than all that is admitted enters alone.
+    pub fn enter_with_jobs(&self, tenant: &Name, weight: usize) -> Result<Permit, Error> {
+        self.enter_as(("jobs", tenant), tenant, weight)
+    }
+
+    /// A holder may have under way at most [`muster_raft::SHARE`] times what is still free, as with the memory of live jobs: one that floods
+    /// the node leaves a fifth to the others.
+    fn enter_as(&self, holder: (&str, &Name), tenant: &Name, weight: usize) -> Result<Permit, Error> {
+        let gate = &*self.0;
+        let weight = weight.min(gate.limit);
+        let holder = gate.shares.holder(holder);
+        let [had] = gate.shares.add(holder, [weight]);
+        let part = Part {
+            gate: self.clone(),
+            holder,
+            weight,
+        };
+        let free = gate.permits.available_permits();
+        if weight <= free
+            && let Some(allowed) = beyond_share(had, weight, free)
+        {
+            return Err(Error::TenantOverloads {
+                tenant: tenant.clone(),
+                what: gate.what,
+                value: had,
+                limit: allowed.min(gate.limit),
+                retry_after: gate.retry_after,
+            });
+        }
+        let permit = gate
+            .permits
+            .clone()
+            .try_acquire_many_owned(u32::try_from(weight).unwrap_or(u32::MAX));
+        let permit = permit.map_err(|_| Error::Overloaded {
+            what: gate.what,
+            value: gate.limit.saturating_sub(free),
+            limit: gate.limit,
+            retry_after: gate.retry_after,
+        })?;
+        Ok(Permit {
+            _permit: permit,
+            _part: part,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::errors::Reason;
+
+    const SOON: Duration = Duration::from_millis(100);
+
+    #[test]
+    fn what_is_over_the_limit_is_told_when_to_come_back() {
+        let gate = Permits::new("calls", 1, SOON);
+        let tenant = Name::from("acme");
+        let first = gate.enter(&tenant).expect("room for one");
+        let error = gate.enter(&tenant).err().expect("full");
+        assert_eq!(error.reason(), Reason::Overloaded);
+        assert_eq!(error.retry_after(), Some(SOON));
+        drop(first);
+        assert!(gate.enter(&tenant).is_ok());
+    }
+
+    #[test]
+    fn weights_add_up() {
+        let gate = Permits::new("bytes of jobs", 100, SOON);
+        let tenant = Name::from("acme");
+        let first = gate.enter_with_jobs(&tenant, 60).expect("room");
+        let error = gate.enter_with_jobs(&tenant, 41).err().expect("101");
+        assert_eq!(
+            error.to_string(),
+            "this node has 60 bytes of jobs in flight, and its limit is 100"
+        );
+        assert!(gate.enter_with_jobs(&tenant, 40).is_ok());
+        drop(first);
+        assert!(gate.enter_with_jobs(&tenant, 1_000).is_ok(), "alone");
+    }
+
+    #[test]
+    fn a_flood_leaves_room_for_the_others() {
+        let gate = Permits::new("calls", 1_000, SOON);
+        let (greedy, quiet) = (Name::from("greedy"), Name::from("quiet"));
+        let enqueue = |tenant| gate.enter_with_jobs(tenant, 1);
+        let mut held: Vec<_> = (0..1_000).map_while(|_| enqueue(&greedy).ok()).collect();
+        assert!((795..=805).contains(&held.len()), "{}", held.len());
+        let error = enqueue(&greedy).err().expect("it has its part");
+        assert_eq!((error.reason(), error.retry_after()), (Reason::Overloaded, Some(SOON)));
+        let said = error.to_string();
+        assert!(said.contains("tenant greedy has 800 calls in flight"), "{said}");
+        let others: Vec<_> = (0..40).map_while(|_| enqueue(&quiet).ok()).collect();
+        assert_eq!(others.len(), 40);
+        let cancels: Vec<_> = (0..40).map_while(|_| gate.enter(&greedy).ok()).collect();
+        assert_eq!(cancels.len(), 40, "they end what floods");
+        held.truncate(100);
+        assert!(enqueue(&greedy).is_ok(), "there is room again");
+    }
+}

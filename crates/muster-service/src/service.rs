@@ -1,0 +1,238 @@
+//! The entry point for front ends. Every call passes through [`Service`], which admits, times and audits it.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use muster_core::Name;
+use muster_node::Node;
+use muster_object_storage::Backups;
+use muster_proto::v1;
+use prost::Message;
+use prost_reflect::MessageDescriptor;
+use tokio::time::Instant;
+
+use crate::admission::large_payloads;
+use crate::api::Api;
+use crate::caller::audit_context::AuditContext;
+use crate::caller::audit_notes::{Notes, Writer};
+use crate::caller::guard::Guard;
+use crate::caller::{Answers, CallContext, Caller, Frames};
+use crate::errors::Error;
+use crate::options::ApiOptions;
+use crate::permits::{Permit, Permits};
+use crate::services::dead;
+use crate::services::monitoring::exporter::Exporter;
+use crate::services::watch::Progress;
+
+/// The pending result of a call.
+///
+/// The compiler generates the code of an unboxed future in each crate that awaits it. Boxing keeps that code in this crate.
+pub type CallFuture<'a, A> = BoxFuture<'a, Result<A, Error>>;
+
+/// A method of [`Service`] with the request type `Q` and the response type `A`.
+pub type Method<Q, A> = for<'a> fn(&'a Service, CallContext, Q) -> CallFuture<'a, A>;
+
+/// The operations of one cluster, with one method for each RPC of `muster.v1`.
+///
+/// A front end obtains an [`Access`](crate::Access) for the RPC from [`Guard::admit`], and passes it to the method in a
+/// [`CallContext`]. It calls [`Error::record`] for each error that it returns to a client.
+pub struct Service {
+    api: Api,
+    guard: Arc<Guard>,
+}
+
+impl Service {
+    /// Starts the service and its background tasks, which run until the node stops. `request_of` returns the request type of the
+    /// RPC with a given path. After the last call, [`Writer::finish`] writes the remaining audit records.
+    ///
+    /// # Errors
+    /// If the options of the identity provider are invalid.
+    pub fn start(
+        node: Node,
+        backups: Option<Backups>,
+        options: ApiOptions,
+        request_of: &dyn Fn(&str) -> Option<MessageDescriptor>,
+    ) -> Result<(Arc<Self>, Writer), String> {
+        let stopping = node.stopping();
+        let (notes, writer) = Notes::keep(node.raft().clone(), stopping.clone());
+        let guard = Guard::start(
+            node.raft().clone(),
+            options.key_required,
+            options.identity.clone(),
+            request_of,
+            notes.clone(),
+            stopping.clone(),
+        )?;
+        let api = Api::new(node, backups, options, notes, stopping.clone());
+        let redrives = dead::drive(api.downgrade());
+        let sweeps = large_payloads::sweep(api.downgrade());
+        let alerts = crate::services::alerts::evaluate(api.downgrade());
+        let quotas = crate::services::history::quota::enforce(api.downgrade());
+        let all = Box::pin(async { tokio::join!(redrives, sweeps, alerts, quotas) });
+        tokio::spawn(async move { stopping.run_until_cancelled(all).await });
+        Ok((Arc::new(Self { api, guard }), writer))
+    }
+
+    /// Returns the guard, which authenticates and authorises callers.
+    pub fn guard(&self) -> &Arc<Guard> {
+        &self.guard
+    }
+
+    /// Returns the source of the node's scrape-time metrics.
+    pub fn exporter(&self) -> Exporter {
+        Exporter::new(self.api.downgrade())
+    }
+
+    /// Returns the origins of the pages that may use watch tokens.
+    pub fn watch_origins(&self) -> &[String] {
+        self.api.watch_origins()
+    }
+
+    /// Returns the progress of a watch token's target, after cancelling it if `cancel` is set. The token authenticates the caller.
+    pub fn watch<'a>(
+        &'a self,
+        token: &'a str,
+        cancel: bool,
+        from: Option<std::net::IpAddr>,
+    ) -> CallFuture<'a, Progress> {
+        Box::pin(self.api.watch(token, cancel, from))
+    }
+
+    /// Admits an ordinary call. This function and `end` are not generic, so all calls share their code.
+    fn begin(
+        &self,
+        rpc: &'static Rpc,
+        context: CallContext,
+        encode_request: &dyn Fn() -> Vec<u8>,
+    ) -> Result<(Caller, Admitted), Error> {
+        let started = Instant::now();
+        context.access.check_admitted_for(rpc.method)?;
+        let caller = self.api.caller(context)?;
+        let permit = (rpc.enter)(self.api.calls(), &caller.tenant)?;
+        let admitted = Admitted {
+            verb: rpc.verb,
+            started,
+            audit: AuditContext::of(&caller, encode_request),
+            _permit: permit,
+        };
+        Ok((caller, admitted))
+    }
+
+    /// Records the outcome and duration of an ordinary call.
+    fn end(&self, call: Admitted, error: Option<&Error>) {
+        self.api.notes().ended(call.audit, error);
+        metrics::histogram!("muster_api_call_seconds", "call" => call.verb)
+            .record(call.started.elapsed().as_secs_f64());
+    }
+}
+
+/// The names and the admission rule of an ordinary call.
+struct Rpc {
+    /// The name in [`CALLS`], such as `pause_queue`.
+    verb: &'static str,
+    /// The name in `proto/`, such as `PauseQueue`.
+    method: &'static str,
+    enter: fn(&Permits, &Name) -> Result<Permit, Error>,
+}
+
+/// An ordinary call in flight.
+struct Admitted {
+    verb: &'static str,
+    started: Instant,
+    audit: AuditContext,
+    _permit: Permit,
+}
+
+/// Returns the name of the RPC that has this request type.
+const fn method_of(request: &str) -> &str {
+    request.split_at(request.len() - "Request".len()).0
+}
+
+/// The admission rule of a call without new jobs.
+fn call(permits: &Permits, tenant: &Name) -> Result<Permit, Error> {
+    permits.enter(tenant)
+}
+
+/// The admission rule of a call with new jobs.
+fn call_with_jobs(permits: &Permits, tenant: &Name) -> Result<Permit, Error> {
+    permits.enter_with_jobs(tenant, 1)
+}
+
+/// Runs an ordinary call between [`Service::begin`] and [`Service::end`].
+macro_rules! run {
+    ($service:ident, $context:ident, $body:ident, $enter:ident $verb:ident($request:ident)) => {{
+        static RPC: Rpc = Rpc {
+            verb: stringify!($verb),
+            method: method_of(stringify!($request)),
+            enter: $enter,
+        };
+        let (caller, admitted) = $service.begin(&RPC, $context, &|| $body.encode_to_vec())?;
+        let result = admitted.audit.clone().under($service.api.$verb(caller, $body)).await;
+        $service.end(admitted, result.as_ref().err());
+        result
+    }};
+}
+
+macro_rules! ordinary_calls {
+    (
+        per_job { $($enter:ident $verb:ident($request:ident) -> $response:ident;)* }
+        administrative { $($admin_enter:ident $admin_verb:ident($admin_request:ident) -> $admin_response:ident;)* }
+    ) => {
+        impl Service {
+            $(
+                #[doc = concat!("Handles [`v1::", stringify!($request), "`].")]
+                pub fn $verb(&self, context: CallContext, body: v1::$request) -> CallFuture<'_, v1::$response> {
+                    Box::pin(async move { run!(self, context, body, $enter $verb($request)) })
+                }
+            )*
+            $(
+                #[doc = concat!("Handles [`v1::", stringify!($admin_request), "`].")]
+                pub async fn $admin_verb(
+                    &self,
+                    context: CallContext,
+                    body: v1::$admin_request,
+                ) -> Result<v1::$admin_response, Error> {
+                    run!(self, context, body, $admin_enter $admin_verb($admin_request))
+                }
+            )*
+        }
+
+        /// The calls whose time is taken, by the names that `muster_api_call_seconds` has for them: the ordinary ones, and the frames
+        /// of `EnqueueStream`.
+        pub const CALLS: &[&str] = &[$(stringify!($verb),)* $(stringify!($admin_verb),)* "enqueue_frame"];
+    };
+}
+
+crate::call_table!(ordinary_calls);
+
+/// Declares long-running calls, whose handlers choose their own permits and deadlines.
+macro_rules! long_running_calls {
+    ($($method:literal $verb:ident($request:ty) -> $response:ty;)*) => {
+        impl Service {
+            $(
+                #[doc = concat!("Handles `", $method, "`.")]
+                pub fn $verb(&self, context: CallContext, body: $request) -> CallFuture<'_, $response> {
+                    Box::pin(async move {
+                        context.access.check_admitted_for($method)?;
+                        let audited = context.access.is_audited().then(|| context.access.clone());
+                        let result = self.api.$verb(context, body).await;
+                        if let Some(access) = audited {
+                            self.api.notes().begun(&access, result.as_ref().err());
+                        }
+                        result
+                    })
+                }
+            )*
+        }
+    };
+}
+
+long_running_calls! {
+    "EnqueueStream" enqueue_stream(Frames<v1::EnqueueStreamRequest>) -> Answers<v1::EnqueueStreamResponse>;
+    "WaitJob" wait_job(v1::WaitJobRequest) -> v1::WaitJobResponse;
+    "WatchJob" watch_job(v1::WatchJobRequest) -> Answers<v1::WatchJobResponse>;
+    "WatchJobs" watch_jobs(v1::WatchJobsRequest) -> Answers<v1::WatchJobsResponse>;
+    "FetchJobs" fetch_jobs(v1::FetchJobsRequest) -> v1::FetchJobsResponse;
+    "Work" work(Frames<v1::WorkRequest>) -> Answers<v1::WorkResponse>;
+    "CreateBackup" create_backup(v1::CreateBackupRequest) -> Answers<v1::CreateBackupResponse>;
+}

@@ -1,0 +1,131 @@
+//! Waits for a job to finish, or streams its changes.
+
+use muster_core::{JobId, JobState, TenantId};
+use muster_node::{JobChange, JobWatch};
+use muster_proto::v1;
+use tokio::time::Instant;
+
+use crate::api::Api;
+use crate::bounds::WAIT_MAX;
+use crate::caller::access::Access;
+use crate::caller::deadline;
+use crate::caller::{Answers, CallContext};
+use crate::errors::{Error, StreamError};
+use crate::validate;
+
+impl Api {
+    pub(crate) async fn wait_job(
+        &self,
+        context: CallContext,
+        request: v1::WaitJobRequest,
+    ) -> Result<v1::WaitJobResponse, Error> {
+        let CallContext { access, headers } = context;
+        let _permit = self.waits().enter(&access.tenant)?;
+        let until = deadline::of_call(&headers, WAIT_MAX);
+        let id = validate::job_id("id", &request.id)?;
+        let soon = until.min(Instant::now() + self.call_timeout());
+        // Watch first, look then: what changes between the two is not missed.
+        let mut watch = self.node().watch_job(id);
+        self.linearize(soon).await?;
+        let tenant = self.tenant_id(&access.tenant, soon).await?;
+        let mut ended = std::pin::pin!(access.clone().ended());
+        let mut job = self.find(tenant, id, soon).await?;
+        while !job.state.is_terminal() {
+            let change = tokio::select! {
+                change = tokio::time::timeout_at(until, watch.next()) => change,
+                error = &mut ended => return Err(error),
+            };
+            match change {
+                Ok(Some(JobChange::Ended(row))) => job = row,
+                Ok(Some(JobChange::State { .. } | JobChange::Progress)) => {}
+                Ok(Some(JobChange::LookAgain)) => job = self.find(tenant, id, until).await?,
+                Ok(None) => return Err(Error::Stopping),
+                // The time is up: the live job is the answer.
+                Err(_) => {
+                    job = self.find(tenant, id, until + self.call_timeout()).await?;
+                    break;
+                }
+            }
+        }
+        Ok(v1::WaitJobResponse {
+            job: Some(self.told(&job, &access)),
+        })
+    }
+
+    pub(crate) async fn watch_job(
+        &self,
+        context: CallContext,
+        request: v1::WatchJobRequest,
+    ) -> Result<Answers<v1::WatchJobResponse>, Error> {
+        let caller = self.caller(context)?;
+        let permit = self.waits().enter(&caller.tenant)?;
+        let id = validate::job_id("id", &request.id)?;
+        let watch = self.node().watch_job(id);
+        self.linearize(caller.deadline).await?;
+        let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
+        let job = self.find(tenant, id, caller.deadline).await?;
+        let next = if job.state.is_terminal() {
+            WatchState::Over
+        } else {
+            WatchState::Watch(watch)
+        };
+        let first = v1::WatchJobResponse {
+            job: Some(self.told(&job, &caller.access)),
+        };
+        let shown = (job.state, job.attempts);
+        let access = caller.access.clone();
+        let changes = futures::stream::unfold((self.clone(), next, shown), move |(api, step, shown)| {
+            // Held until the stream is dropped.
+            let _ = &permit;
+            let access = access.clone();
+            async move {
+                let WatchState::Watch(watch) = step else {
+                    return None;
+                };
+                let (answer, next, shown) = api.next_change(watch, &access, tenant, id, shown).await;
+                Some((answer, (api, next, shown)))
+            }
+        });
+        let answers = futures::StreamExt::chain(futures::stream::iter([Ok(first)]), changes);
+        Ok(caller.access.hold(answers))
+    }
+
+    async fn next_change(
+        &self,
+        mut watch: JobWatch,
+        access: &Access,
+        tenant: TenantId,
+        id: JobId,
+        shown: (JobState, u32),
+    ) -> (Result<v1::WatchJobResponse, StreamError>, WatchState, (JobState, u32)) {
+        loop {
+            let job = match watch.next().await {
+                Some(JobChange::Ended(row)) => Ok(row),
+                Some(JobChange::State { state, attempts }) if (state, attempts) == shown => continue,
+                Some(JobChange::State { .. } | JobChange::Progress | JobChange::LookAgain) => {
+                    self.find(tenant, id, Instant::now() + self.call_timeout()).await
+                }
+                None => Err(Error::Stopping),
+            };
+            return match job {
+                Ok(job) => {
+                    let next = if job.state.is_terminal() {
+                        WatchState::Over
+                    } else {
+                        WatchState::Watch(watch)
+                    };
+                    let answer = v1::WatchJobResponse {
+                        job: Some(self.told(&job, access)),
+                    };
+                    (Ok(answer), next, (job.state, job.attempts))
+                }
+                Err(error) => (Err(error.into()), WatchState::Over, shown),
+            };
+        }
+    }
+}
+
+enum WatchState {
+    Watch(JobWatch),
+    Over,
+}

@@ -1,0 +1,177 @@
+//! Streams the changes of many jobs.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+
+use futures::StreamExt;
+use muster_core::{JobFilter, JobId, JobRow, LogIndex, TenantId, Timestamp};
+use muster_node::{FollowedJob, JobChanges, JobFeed};
+use muster_proto::v1;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+
+use crate::api::Api;
+use crate::caller::{Answers, CallContext};
+use crate::convert;
+use crate::errors::{Error, StreamError};
+use crate::services::jobs::selection::job_filter;
+
+/// Jobs that wait to be told to one reader.
+const UNTOLD_MAX: usize = 1_000;
+
+/// How a job stood when it was told: another look at it may find nothing new.
+type JobRevision = (LogIndex, Timestamp);
+
+/// What is to be told to a reader.
+#[derive(Default)]
+struct PendingUpdates {
+    jobs: HashMap<JobId, v1::Job>,
+    order: VecDeque<JobId>,
+    missed: bool,
+    over: Option<Error>,
+}
+
+/// Between the task that hears of changes and the stream that tells them, which waits for its reader.
+#[derive(Default)]
+struct Outbox {
+    untold: Mutex<PendingUpdates>,
+    ready: Notify,
+}
+
+impl PendingUpdates {
+    /// The latest state of a job counts, at its first place.
+    fn add(&mut self, id: JobId, job: v1::Job) {
+        if self.jobs.insert(id, job).is_some() {
+            return;
+        }
+        self.order.push_back(id);
+        if self.order.len() > UNTOLD_MAX
+            && let Some(oldest) = self.order.pop_front()
+        {
+            self.jobs.remove(&oldest);
+            self.missed = true;
+        }
+    }
+
+    fn take(&mut self) -> Option<v1::WatchJobsResponse> {
+        let missed = std::mem::take(&mut self.missed);
+        let job = self.order.pop_front().and_then(|id| self.jobs.remove(&id));
+        (missed || job.is_some()).then_some(v1::WatchJobsResponse { job, missed })
+    }
+}
+
+impl Outbox {
+    fn tell(&self, change: impl FnOnce(&mut PendingUpdates)) {
+        change(&mut self.untold.lock());
+        self.ready.notify_one();
+    }
+
+    /// `None`: it is over.
+    async fn next(&self) -> Option<Result<v1::WatchJobsResponse, StreamError>> {
+        loop {
+            let ready = self.ready.notified();
+            {
+                let mut untold = self.untold.lock();
+                if let Some(told) = untold.take() {
+                    return Some(Ok(told));
+                }
+                if let Some(error) = untold.over.take() {
+                    return Some(Err(error.into()));
+                }
+            }
+            ready.await;
+        }
+    }
+}
+
+impl Api {
+    pub(crate) async fn watch_jobs(
+        &self,
+        context: CallContext,
+        request: v1::WatchJobsRequest,
+    ) -> Result<Answers<v1::WatchJobsResponse>, Error> {
+        let caller = self.caller(context)?;
+        let permit = self.follows().enter(&caller.tenant)?;
+        let filter = job_filter(&request.filter.unwrap_or_default())?;
+        self.linearize(caller.deadline).await?;
+        let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
+        // From here on nothing is missed.
+        let feed = self.node().follow_jobs(tenant, filter.clone());
+        let outbox = Arc::<Outbox>::default();
+        let stop = CancellationToken::new();
+        let (api, own, stopped) = (self.clone(), Arc::clone(&outbox), stop.clone());
+        tokio::spawn(async move {
+            tokio::select! {
+                () = api.pass_on(feed, tenant, &filter, &own) => {}
+                () = stopped.cancelled() => {}
+            }
+        });
+        // Both are dropped with the stream.
+        let held = (permit, stop.drop_guard());
+        let answers = futures::stream::unfold((outbox, held), |(outbox, held)| async move {
+            let told = outbox.next().await?;
+            Some((told, (outbox, held)))
+        });
+        // The caller hears at once that it misses nothing from now on.
+        let begun = futures::stream::once(async { Ok(v1::WatchJobsResponse::default()) });
+        Ok(caller.access.hold(begun.chain(answers)))
+    }
+
+    /// Reads the jobs that changed, whether anybody takes them or not.
+    async fn pass_on(&self, mut feed: JobFeed, tenant: TenantId, filter: &JobFilter, outbox: &Outbox) {
+        let mut before: HashMap<JobId, JobRevision> = HashMap::new();
+        while let Some(JobChanges { jobs, missed }) = feed.next().await {
+            let rows: Vec<Arc<JobRow>> = self.raft().read(|core| {
+                let row = |job: FollowedJob| match job {
+                    FollowedJob::Changed(id) => core.job(id),
+                    FollowedJob::Ended(row) => Some(row),
+                };
+                jobs.into_iter().filter_map(row).collect()
+            });
+            let fits = |row: &&Arc<JobRow>| row.tenant == tenant && filter.fits(&row.spec, row.state);
+            let mut now = HashMap::new();
+            outbox.tell(|untold| {
+                untold.missed |= missed;
+                for row in rows.iter().filter(fits) {
+                    let (id, stands) = (row.spec.id, (row.changed_index, row.progress_at));
+                    if now.insert(id, stands) != Some(stands) && before.get(&id) != Some(&stands) {
+                        untold.add(id, convert::job_without_data(row));
+                    }
+                }
+            });
+            before = now;
+        }
+        outbox.tell(|untold| untold.over = Some(Error::Stopping));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_reader_gets_the_latest_and_hears_what_it_missed() {
+        let mut untold = PendingUpdates::default();
+        let job = |attempts| v1::Job {
+            attempts,
+            ..v1::Job::default()
+        };
+        let told = |untold: &mut PendingUpdates| {
+            let told = untold.take()?;
+            Some((told.job?.attempts, told.missed))
+        };
+        untold.add(JobId(1), job(1));
+        untold.add(JobId(2), job(2));
+        untold.add(JobId(1), job(3));
+        assert_eq!(told(&mut untold), Some((3, false)));
+        assert_eq!(told(&mut untold), Some((2, false)));
+        assert_eq!(told(&mut untold), None);
+        for id in 0..=UNTOLD_MAX {
+            untold.add(JobId(id as u128), job(id as u32));
+        }
+        assert_eq!((untold.jobs.len(), untold.order.len()), (UNTOLD_MAX, UNTOLD_MAX));
+        assert_eq!(told(&mut untold), Some((1, true)), "the oldest is gone");
+        assert_eq!(told(&mut untold), Some((2, false)));
+    }
+}

@@ -1,0 +1,279 @@
+//! Connects a worker's stream to its session on this node.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use futures::{StreamExt, TryStreamExt};
+use http::HeaderMap;
+use muster_core::{Name, ReportReply, Right, Timestamp, WorkerClass};
+use muster_node::{SessionEnd, SessionInput, SessionOutput, SessionReceiver, SessionSender, StopReason};
+use muster_proto::v1;
+use muster_raft::Raft;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+
+use super::has_error;
+use crate::api::{Api, WeakApi};
+use crate::bounds::MESSAGE_BYTES_MAX;
+use crate::caller::access::Access;
+use crate::caller::{Answers, CallContext, Caller, Frames};
+use crate::errors::{Error, Reason, StreamError, Violation};
+use crate::services::workers::children;
+use crate::{convert, validate};
+
+/// Answers to reports about the jobs of others that wait for their way out.
+const STRAYS_MAX: usize = 1_000;
+/// Time for a new stream's first frame.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Api {
+    #[expect(clippy::unused_async, reason = "like every call")]
+    pub(crate) async fn work(
+        &self,
+        context: CallContext,
+        frames: Frames<v1::WorkRequest>,
+    ) -> Result<Answers<v1::WorkResponse>, Error> {
+        let CallContext { access, headers } = context;
+        let permit = self.streams().enter(&access.tenant)?;
+        let caller = access.clone();
+        let takes_more = is_rust_client(&headers);
+        let api = self.clone();
+        // The answer's headers go out at once: some clients wait for them before they send their first frame.
+        let opening = async move {
+            match api.open(access, takes_more, frames).await {
+                Ok(opened) => opened,
+                Err(error) => futures::stream::iter([Err(error)]).boxed(),
+            }
+        };
+        let answers = futures::stream::once(opening).flatten().inspect(move |_| {
+            // Held until the stream is dropped.
+            let _ = &permit;
+        });
+        Ok(caller.hold(answers))
+    }
+
+    async fn open(
+        &self,
+        access: Access,
+        takes_more: bool,
+        mut frames: Frames<v1::WorkRequest>,
+    ) -> Result<Answers<v1::WorkResponse>, StreamError> {
+        let mut hello = match tokio::time::timeout(HELLO_TIMEOUT, frames.try_next()).await {
+            Ok(Ok(Some(v1::WorkRequest {
+                frame: Some(v1::work_request::Frame::Hello(hello)),
+            }))) => hello,
+            Ok(Ok(_)) => return Err(out_of_turn("a different type of frame", "a hello as the first frame")),
+            Ok(Err(error)) => return Err(error),
+            Err(_) => return Err(out_of_turn("missing", "a hello frame within 10 s")),
+        };
+        if takes_more && hello.message_bytes_max == 0 {
+            hello.message_bytes_max = MESSAGE_BYTES_MAX as u32;
+        }
+        let hello = validate::hello(hello, &access.tenant).map_err(Error::from)?;
+        let deadline = tokio::time::Instant::now() + self.call_timeout();
+        if hello.class.tenants.is_empty() {
+            access.check_all(Right::Work)?;
+        }
+        for name in &hello.class.tenants {
+            access.check(Right::Work, name)?;
+            self.tenant_id(name, deadline).await?;
+        }
+        let session = self.node().open_session(hello).await.map_err(Error::from)?;
+        let welcome = v1::WorkerWelcome {
+            session_id: convert::session_id(session.id.0),
+            node_id: self.raft().node(),
+            session_ttl: Some(convert::duration(session.ttl())),
+        };
+        let (sender, receiver) = session.split();
+        let failure = Arc::new(OnceLock::new());
+        let (stray, strays) = mpsc::channel(STRAYS_MAX);
+        // One task a worker: it ends with the client's frames or with the session, whichever is first.
+        tokio::spawn(read(
+            self.downgrade(),
+            frames,
+            sender,
+            Arc::clone(&failure),
+            access,
+            stray,
+        ));
+        let first = v1::WorkResponse {
+            frame: Some(v1::work_response::Frame::Welcome(welcome)),
+        };
+        Ok(futures::stream::iter([Ok(first)])
+            .chain(futures::stream::select(
+                outputs(self.raft().clone(), receiver, failure),
+                ReceiverStream::new(strays).map(|ack| Ok(lost(ack))),
+            ))
+            .boxed())
+    }
+
+    pub(crate) async fn list_workers(
+        &self,
+        caller: Caller,
+        request: v1::ListWorkersRequest,
+    ) -> Result<v1::ListWorkersResponse, Error> {
+        let read = self.begin_read(request.consistency, caller.deadline).await?;
+        let (mut sessions, time) = (self.raft().read(muster_core::Core::workers), self.time_of_day());
+        if caller.access.check_all(Right::Read).is_err() {
+            sessions.retain_mut(|view| serve(&mut view.row.spec.class, &caller.tenant));
+        }
+        Ok(v1::ListWorkersResponse {
+            workers: sessions.iter().map(|view| convert::worker(view, time)).collect(),
+            freshness: read.freshness(),
+        })
+    }
+}
+
+/// What others see of a worker: whether it serves their tenant, and no other one.
+fn serve(class: &mut WorkerClass, tenant: &Name) -> bool {
+    let serves = class.tenants.is_empty() || class.tenants.contains(tenant);
+    class.tenants = vec![tenant.clone()];
+    serves
+}
+
+/// The first thing that was wrong with the worker's frames.
+type Failure = Arc<OnceLock<StreamError>>;
+
+/// Carries the worker's frames to its session until either ends. Dropping the sender without a bye tells the session
+/// that the worker vanished.
+async fn read(
+    api: WeakApi,
+    mut frames: Frames<v1::WorkRequest>,
+    sender: SessionSender,
+    failure: Failure,
+    access: Access,
+    stray: mpsc::Sender<v1::ReportAck>,
+) {
+    loop {
+        let frame = tokio::select! {
+            frame = frames.try_next() => frame,
+            _ = sender.ended() => return,
+        };
+        let (mut input, children) = match frame {
+            Ok(Some(frame)) => match input(frame) {
+                Ok(input) => input,
+                Err(error) => {
+                    let _ = failure.set(error.into());
+                    return;
+                }
+            },
+            // The worker closed its side without a bye.
+            Ok(None) => return,
+            // The connection is gone, or the frame cannot be read.
+            Err(error) => {
+                let _ = failure.set(error);
+                return;
+            }
+        };
+        if input.reports.iter().any(has_error) {
+            let Some(api) = api.upgrade() else { return };
+            api.adapt_reports_to_level(&mut input.reports);
+        }
+        if !children.is_empty() {
+            let Some(api) = api.upgrade() else { return };
+            api.add_all_children(&access, &mut input.reports, children).await;
+        }
+        for report in access.take_foreign(&mut input.reports) {
+            // A caller that guesses so much need not hear all of it.
+            let _full = stray.try_send(convert::ack(report.job, report.lease.fence(), ReportReply::LeaseLost));
+        }
+        access.drop_foreign_notes(&mut input.notes);
+        let bye = input.bye;
+        if sender.send(input).await.is_err() || bye {
+            // After a bye nothing is heard; the session ends when all that was reported is durable.
+            return;
+        }
+    }
+}
+
+/// The answer to a report that no session hears of.
+fn lost(ack: v1::ReportAck) -> v1::WorkResponse {
+    let frame = v1::NodeFrame {
+        acks: vec![ack],
+        ..v1::NodeFrame::default()
+    };
+    v1::WorkResponse {
+        frame: Some(v1::work_response::Frame::Work(frame)),
+    }
+}
+
+fn input(frame: v1::WorkRequest) -> Result<(SessionInput, children::OfFrame), Error> {
+    match frame.frame {
+        Some(v1::work_request::Frame::Work(mut work)) => {
+            let children = children::take_all(&mut work);
+            Ok((validate::frame(work), children))
+        }
+        Some(v1::work_request::Frame::Hello(_)) => Err(Violation::new(
+            Reason::FrameInvalid,
+            "frame",
+            "a second hello frame",
+            "only work frames after the first frame",
+        )
+        .into()),
+        // A kind of frame that a newer client knows: a sign of life at least.
+        None => Ok(Default::default()),
+    }
+}
+
+/// The frames for the worker, then why the session ended.
+fn outputs(raft: Raft, receiver: SessionReceiver, failure: Failure) -> Answers<v1::WorkResponse> {
+    futures::stream::unfold(Some((raft, receiver, failure)), |open| async move {
+        let (raft, mut receiver, failure) = open?;
+        if let Some(output) = receiver.next().await {
+            let frame = v1::WorkResponse {
+                frame: Some(v1::work_response::Frame::Work(frame(&output, raft.clock()))),
+            };
+            return Some((Ok(frame), Some((raft, receiver, failure))));
+        }
+        if let Some(error) = failure.get() {
+            return Some((Err(error.clone()), None));
+        }
+        let error = match receiver.end() {
+            Some(SessionEnd::Bye) => return None,
+            Some(SessionEnd::Shutdown) => Error::Stopping,
+            Some(SessionEnd::Drained) => Error::Drained,
+            Some(SessionEnd::Failed) => Error::NotDone("the session failed on this node; open a new one".to_owned()),
+            Some(SessionEnd::Lost) | None => Error::Refused(muster_core::Refusal::SessionClosed),
+        };
+        Some((Err(error.into()), None))
+    })
+    .boxed()
+}
+
+/// `now`: replicated time.
+fn frame(output: &SessionOutput, now: Timestamp) -> v1::NodeFrame {
+    use v1::stop_attempt::Reason as Why;
+    v1::NodeFrame {
+        jobs: output.jobs.iter().map(|job| convert::leased(job, now)).collect(),
+        acks: output
+            .acks
+            .iter()
+            .map(|ack| convert::ack(ack.job, ack.lease.fence(), ack.reply))
+            .collect(),
+        stops: output
+            .stops
+            .iter()
+            .map(|stop| v1::StopAttempt {
+                job_id: stop.job.to_string(),
+                fence: stop.lease.fence(),
+                reason: match stop.reason {
+                    StopReason::Cancel => Why::Cancel,
+                    StopReason::LeaseLost => Why::LeaseLost,
+                }
+                .into(),
+            })
+            .collect(),
+        go_elsewhere: output.leave,
+        drained: output.drained,
+    }
+}
+
+/// Workers of the Rust library take large messages, also those that are older than `message_bytes_max` and do not say so.
+fn is_rust_client(metadata: &HeaderMap) -> bool {
+    let agent = metadata.get("user-agent").and_then(|agent| agent.to_str().ok());
+    agent.is_some_and(|agent| agent.contains("tonic/"))
+}
+
+fn out_of_turn(given: &str, allowed: &str) -> StreamError {
+    Error::from(Violation::new(Reason::FrameInvalid, "frame", given, allowed)).into()
+}
