@@ -97,6 +97,7 @@ pub use crate::protocol::ids::*;
 pub use crate::protocol::query::*;
 pub use crate::protocol::reply::*;
 pub use crate::protocol::requests::RequestRow;
+pub use crate::protocol::required_level::RequiredLevel;
 pub use crate::protocol::settings::{Prices, SettingsCommand, SettingsRow, SigningKey};
 pub use crate::rollout::{
     BUILD_LABEL, BuildResults, Departure, RolloutAction, RolloutCommand, RolloutKey, RolloutRow, RolloutSettings,

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use muster_core::{Command, LeaseCommand, LogIndex, SessionId, THIRD_RELEASE};
+use muster_core::{Command, Feature, LeaseCommand, LogIndex, SessionId};
 use tokio::sync::watch;
 
 use crate::consensus::{SharedConsensus, read};
@@ -58,14 +58,14 @@ impl Context {
         self.hub.set_drained(drained.unwrap_or_default());
     }
 
-    /// Whether this feature level is active.
-    pub(crate) fn has_level(&self, level: u32) -> bool {
-        read(self.consensus.as_ref(), |core| core.level() >= level).unwrap_or_default()
+    /// Whether the feature is active.
+    pub(crate) fn has(&self, feature: Feature) -> bool {
+        read(self.consensus.as_ref(), |core| core.has(feature)).unwrap_or_default()
     }
 
     /// The command that ends a session whose node failed after it had received the log up to `received`.
     pub(crate) fn lose_with_node(&self, session: SessionId, received: LogIndex) -> Command {
-        if self.has_level(THIRD_RELEASE) {
+        if self.has(Feature::LeaseCommands) {
             LeaseCommand::LoseWithNode { session, received }.into()
         } else {
             Command::LoseSession { session }

@@ -288,7 +288,7 @@ pub(crate) async fn open_session(
         class: hello.class,
         ttl: hello.ttl,
         proposed_after,
-        confirms_starts: hello.confirms_starts && context.has_level(Feature::Suspects.level()),
+        confirms_starts: hello.confirms_starts && context.has(Feature::Suspects),
     }));
     // Should the outcome stay unknown, nobody vouches for the session and the leader ends it after its TTL.
     failpoint!("session.open.before");

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_core::{Command, LeaseCommand, SessionId, THIRD_RELEASE, Timestamp};
+use muster_core::{Command, Feature, LeaseCommand, SessionId, Timestamp};
 use muster_failpoint::failpoint;
 use muster_raft::Role;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
@@ -188,7 +188,7 @@ impl SchedulerState {
                 since: since.unwrap_or(now),
             },
             is_cut_off: since.is_none(),
-            extend_leases: has_leases && context.has_level(THIRD_RELEASE),
+            extend_leases: has_leases && context.has(Feature::LeaseCommands),
             roster: Roster::begin(&known, now),
             refresh_at: None,
             tick: Tick::Idle,

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use muster_core::{Core, LogIndex, NodeId, SECOND_RELEASE};
+use muster_core::{Core, Feature, LogIndex, NodeId};
 use muster_proto::peer as wire;
 use muster_store::Store;
 use openraft::async_runtime::WatchReceiver;
@@ -68,7 +68,7 @@ impl StateHashes {
 /// The hash of a state, if replicas that agree have the same. Programs of the first release hashed otherwise, so until its level is
 /// passed they may differ.
 pub(crate) fn comparable(core: &Core) -> Option<u64> {
-    (core.level() >= SECOND_RELEASE).then_some(core.meta().hash)
+    (core.has(Feature::ComparableStateHash)).then_some(core.meta().hash)
 }
 
 /// What a comparison came to.

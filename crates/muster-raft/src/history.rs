@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_core::{Command, HistoryCommand, Millis, NodeId, SECOND_RELEASE};
+use muster_core::{Command, Feature, HistoryCommand, Millis, NodeId};
 use muster_store::Store;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
@@ -97,7 +97,7 @@ impl HistoryWatch {
             let state = self.state.lock();
             (state.core.history().clone(), state.core.level())
         };
-        if level < SECOND_RELEASE {
+        if !Feature::HistoryManagement.is_active_at(level) {
             return None;
         }
         let membership = self.raft.server_metrics().borrow_watched().membership_config.clone();

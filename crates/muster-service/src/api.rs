@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use muster_core::{Command, Core, Name, Reply, RequestId, SECOND_RELEASE, TenantId, TenantView};
+use muster_core::{Command, Name, Reply, RequestId, TenantId, TenantView};
 use muster_node::Node;
 use muster_object_storage::{Backups, Payloads};
 use muster_raft::Raft;
@@ -20,10 +20,6 @@ use crate::errors::Error;
 use crate::options::ApiOptions;
 use crate::permits::Permits;
 use crate::services::alerts::Webhook;
-
-/// Longest wait for the feature level of a new cluster, and the time between two looks.
-const LEVEL_WAIT: Duration = Duration::from_secs(3);
-const LEVEL_LOOK: Duration = Duration::from_millis(50);
 
 /// Streams that tell of many jobs. Each costs the node something for every change.
 const FOLLOWS_MAX: usize = 100;
@@ -163,19 +159,11 @@ impl Api {
 
     /// Proposes a command; what the core refuses is an error. It tells who asked for it, if the call under way is audited.
     pub(crate) async fn propose(&self, command: Command, deadline: Instant) -> Result<Reply, Error> {
+        self.check_level(command.required_level(), deadline).await?;
         let command = AuditContext::wrap(command, self.raft());
         match self.raft().propose(command, deadline).await? {
             Reply::Refused(refusal) => Err(refusal.into()),
             reply => Ok(reply),
-        }
-    }
-
-    /// Waits for the rules of the second release. A cluster that was made just now gets them when its nodes have heard of each other; an
-    /// upgraded one when its operator says so, and until then refuses what needs them.
-    pub(crate) async fn await_second_release(&self, deadline: Instant) {
-        let end = deadline.min(Instant::now() + LEVEL_WAIT);
-        while self.raft().read(Core::level) < SECOND_RELEASE && Instant::now() < end {
-            tokio::time::sleep(LEVEL_LOOK).await;
         }
     }
 

@@ -15,7 +15,7 @@ use crate::apply::out_of_range;
 use crate::core::Core;
 use crate::event::{EventCommand, NewEvent};
 use crate::jobs::job::JobSpec;
-use crate::level::THIRD_RELEASE;
+use crate::level::Feature;
 use crate::protocol::command::Command;
 use crate::protocol::hash::{Effect, digest, text};
 use crate::protocol::ids::{LogIndex, Millis, Name, TenantId};
@@ -128,7 +128,7 @@ impl Core {
     }
 
     pub(crate) fn alert_command(&mut self, command: AlertCommand) -> Result<Reply, Refusal> {
-        self.needs_level(THIRD_RELEASE)?;
+        self.needs(Feature::Alerts)?;
         let key = (self.owner(&command.tenant)?, command.rule.clone());
         let row = match (command.action, self.alerts.get(&key).cloned()) {
             (AlertAction::Set(rule), current) => self.with_rule(

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::session::waiting;
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobState};
-use crate::level::SECOND_RELEASE;
+use crate::level::Feature;
 use crate::protocol::ids::{Millis, Name, Timestamp};
 use crate::storage::stored_text::worded;
 
@@ -20,7 +20,7 @@ const DOUBLINGS: u32 = 6;
 impl Core {
     /// Its worker goes, in order. The job keeps its old place.
     pub(super) fn preempted(&mut self, number: u32) -> JobState {
-        if self.level() < SECOND_RELEASE {
+        if !self.has(Feature::HandBackBackoff) {
             return self.handed_back(number, 0);
         }
         let times = self.came_back(
@@ -50,7 +50,7 @@ impl Core {
 
     /// Its handler wants it later.
     pub(super) fn snoozed(&mut self, number: u32, delay: Millis, why: JobError) -> JobState {
-        if self.level() < SECOND_RELEASE {
+        if !self.has(Feature::HandBackBackoff) {
             return self.handed_back(number, delay);
         }
         let wait = self.put_off(number, delay, why, || "snoozed".into());
@@ -59,7 +59,7 @@ impl Core {
 
     /// Closes the limit key for a while and hands the job back. Without that key on it, the job alone waits.
     pub(super) fn throttled(&mut self, number: u32, key: &Name, retry_after: Millis, why: JobError) -> JobState {
-        let first = self.level() < SECOND_RELEASE;
+        let first = !self.has(Feature::HandBackBackoff);
         let wait = if first {
             retry_after.max(1)
         } else {

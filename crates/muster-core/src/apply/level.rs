@@ -1,7 +1,7 @@
 //! Raises the feature level and adjusts the state hash accordingly.
 
 use crate::core::Core;
-use crate::level::{ANSWERS_IN_HASH, Feature, LEVEL_MAX, LEVEL_MIN, SECOND_RELEASE};
+use crate::level::{Feature, LEVEL_MAX, LEVEL_MIN};
 use crate::protocol::command::Command;
 use crate::protocol::hash::Effect;
 use crate::protocol::reply::{Refusal, Reply, ReportReply};
@@ -26,12 +26,13 @@ impl Core {
 
     /// Whether the feature is active at the current level.
     pub fn has(&self, feature: Feature) -> bool {
-        self.level() >= feature.level()
+        feature.is_active_at(self.level())
     }
 
     /// Refuses what older replicas do not know.
-    pub(crate) fn needs_level(&self, level: u32) -> Result<(), Refusal> {
-        if self.level() < level {
+    pub(crate) fn needs(&self, feature: Feature) -> Result<(), Refusal> {
+        if !self.has(feature) {
+            let level = feature.level();
             return Err(super::out_of_range(
                 "level",
                 self.level(),
@@ -58,12 +59,13 @@ impl Core {
                 &format!("{LEVEL_MIN} to {LEVEL_MAX}"),
             ));
         }
-        if current < SECOND_RELEASE && level >= SECOND_RELEASE {
+        let activates = |feature: Feature| !feature.is_active_at(current) && feature.is_active_at(level);
+        if activates(Feature::ComparableStateHash) {
             // Replicas may have come here with hashes of two programs.
             self.meta.hash = 0;
         }
         self.meta.level = level;
-        if current < Feature::SafeRollouts.level() && self.has(Feature::SafeRollouts) {
+        if activates(Feature::SafeRollouts) {
             self.upgrade_rollouts();
         }
         self.effects.note(Effect::LevelSet, u64::from(level), 0);
@@ -72,7 +74,7 @@ impl Core {
 
     /// Adds the answers of an entry to its effects.
     pub(super) fn note_answers(&mut self, replies: &[Reply]) {
-        if self.level() < ANSWERS_IN_HASH {
+        if !self.has(Feature::RepliesInStateHash) {
             return;
         }
         let mut digest = 0_u64;

@@ -4,7 +4,7 @@ use super::out_of_range;
 use crate::core::Core;
 use crate::dead::RedriveId;
 use crate::jobs::job::{JobSpec, JobState, Origin};
-use crate::level::{Feature, SECOND_RELEASE, THIRD_RELEASE};
+use crate::level::Feature;
 use crate::protocol::ids::JobId;
 use crate::protocol::reply::{Enqueued, Refusal};
 
@@ -36,7 +36,7 @@ impl Core {
 
     /// A replay is an independent job, so the original stays as it is.
     fn replay(&mut self, spec: JobSpec, by: RedriveId) -> Result<Enqueued, Refusal> {
-        self.needs_level(THIRD_RELEASE)?;
+        self.needs(Feature::Replays)?;
         let enqueued = self.enqueue(spec)?;
         if !enqueued.existed {
             self.count_redriven(by);
@@ -66,7 +66,7 @@ impl Core {
 
     /// The first release revived dead jobs alone.
     fn may_revive(&self, state: JobState) -> bool {
-        state == JobState::Dead || (state.is_revivable() && self.level() >= SECOND_RELEASE)
+        state == JobState::Dead || (state.is_revivable() && self.has(Feature::RedriveOfCancelledJobs))
     }
 }
 

@@ -10,7 +10,7 @@ use crate::jobs::backoff;
 use crate::jobs::job::{JobError, JobState};
 use crate::jobs::lifecycle::LastReport;
 use crate::jobs::prefetch::GROUP;
-use crate::level::SECOND_RELEASE;
+use crate::level::Feature;
 use crate::protocol::command::{AttemptOutcome, AttemptReport};
 use crate::protocol::hash;
 use crate::protocol::ids::{LeaseId, Millis, Name, NodeId, SessionId};
@@ -145,7 +145,7 @@ impl Core {
     }
 
     fn attempt_reported(&mut self, report: AttemptReport) -> ReportReply {
-        let digest = if self.level() < SECOND_RELEASE {
+        let digest = if !self.has(Feature::ReportDigests) {
             0
         } else {
             hash::report(&report.outcome)
@@ -220,7 +220,7 @@ impl Core {
                 retry_after,
             } => self.failed(number, error, retryable, retry_after),
             // Of a job whose cancel was asked for, every end but success is the end by cancel.
-            Ending::Cancelled if self.level() < SECOND_RELEASE || !self.jobs[number].cancel_asked => {
+            Ending::Cancelled if !self.has(Feature::CancelledOutcome) || !self.jobs[number].cancel_asked => {
                 self.failed(number, unasked(), true, 0)
             }
             Ending::Cancelled | Ending::GraceOver => {
@@ -280,7 +280,7 @@ impl Core {
             Crash::HeartbeatMissed => worker_lost(self, crashes, false),
         };
         self.set_error(number, error.clone());
-        if self.level() < SECOND_RELEASE {
+        if !self.has(Feature::CrashBackoff) {
             return self.after_failure(number, spent, wait);
         }
         self.came_back(number, error);
@@ -291,7 +291,7 @@ impl Core {
     /// The wait of a job after it went wrong so often.
     pub(super) fn backoff(&self, number: u32, times: u32) -> Millis {
         let spec = &self.jobs[number].spec;
-        let within_cap = self.level() >= SECOND_RELEASE;
+        let within_cap = self.has(Feature::JitterWithinCap);
         let seed = self.jitter_seed.map_or(spec.seed, |seed| {
             xxh3_64_with_seed(&spec.payload.data, xxh3_64_with_seed(spec.kind.as_bytes(), seed))
         });

@@ -3,7 +3,7 @@
 use super::row::{Attempt, AttemptEnd};
 use crate::core::Core;
 use crate::jobs::job::JobError;
-use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
+use crate::level::Feature;
 use crate::protocol::ids::{Name, NodeId};
 
 /// The worker of a first attempt that succeeded.
@@ -18,9 +18,13 @@ impl Core {
     /// Of a first one that succeeds it only returns worker and node: the job's row says the rest.
     pub(crate) fn keep_attempt(&mut self, number: u32, end: AttemptEnd, error: JobError) -> Option<SoleWorker> {
         let job = &self.jobs[number];
-        let run = job.run.as_ref().filter(|_| self.level() >= SECOND_RELEASE)?;
+        let run = job.run.as_ref().filter(|_| self.has(Feature::AttemptHistory))?;
         let session = &self.sessions[run.session].row.spec;
-        let build = session.class.build().filter(|_| self.level() >= THIRD_RELEASE).cloned();
+        let build = session
+            .class
+            .build()
+            .filter(|_| self.has(Feature::AttemptBuilds))
+            .cloned();
         if end == AttemptEnd::Succeeded && job.rare.as_ref().is_none_or(|rare| rare.past.is_empty()) {
             return Some(SoleWorker {
                 name: session.worker.clone(),

@@ -6,7 +6,7 @@ use super::command::{AuditCommand, AuditNote, SetAudit};
 use super::row::{AuditOutcome, AuditRecord, AuditedCall};
 use crate::apply::out_of_range;
 use crate::core::Core;
-use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
+use crate::level::Feature;
 use crate::protocol::command::Command;
 use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::TenantId;
@@ -42,7 +42,7 @@ impl Core {
     }
 
     pub(crate) fn audit_command(&mut self, command: AuditCommand) -> Result<Reply, Refusal> {
-        self.needs_level(SECOND_RELEASE)?;
+        self.needs(Feature::AuditLog)?;
         match command {
             AuditCommand::Note { request, notes } => {
                 let print = digest(&request);
@@ -70,7 +70,7 @@ impl Core {
 
     /// Records that this cluster was restored or recovered from the state that the cluster `from` had at log index `index`.
     pub(crate) fn audit_restore(&mut self, from: u128, index: crate::LogIndex) {
-        if self.level() < THIRD_RELEASE {
+        if !self.has(Feature::ExportableAudit) {
             return;
         }
         let call = AuditedCall {
@@ -105,7 +105,7 @@ impl Core {
 
     /// `tenant`: before the command; `print`: tells it from others.
     fn record(&mut self, call: AuditedCall, tenant: Option<TenantId>, outcome: AuditOutcome, count: u32, print: u64) {
-        let is_exportable = self.level() >= THIRD_RELEASE;
+        let is_exportable = self.has(Feature::ExportableAudit);
         let mut record = AuditRecord {
             number: self.audit.row.last + 1,
             index: self.entry.index,

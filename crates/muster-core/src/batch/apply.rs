@@ -6,7 +6,7 @@ use super::{BatchChange, BatchChanged, BatchCommand, BatchCounts, BatchRow, Call
 use crate::apply::out_of_range;
 use crate::core::Core;
 use crate::jobs::job::{JobSpec, Origin, Payload};
-use crate::level::SECOND_RELEASE;
+use crate::level::Feature;
 use crate::memory::Demand;
 use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::{JobId, Millis, Name, TenantId};
@@ -22,7 +22,7 @@ const FORGET_MAX: usize = 100;
 
 impl Core {
     pub(crate) fn batch_command(&mut self, command: BatchCommand) -> Result<Reply, Refusal> {
-        self.needs_level(SECOND_RELEASE)?;
+        self.needs(Feature::Batches)?;
         match command {
             BatchCommand::Open(batch) => self.open_batch(batch).map(|()| Reply::Done),
             BatchCommand::Seal { tenant, id } => self.seal_batch(&tenant, id).map(|()| Reply::Done),

@@ -8,7 +8,7 @@ use crate::apply::out_of_range;
 use crate::core::Core;
 use crate::jobs::job::JobState;
 use crate::jobs::live::Job;
-use crate::level::SECOND_RELEASE;
+use crate::level::Feature;
 use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::{JobId, Millis, Name, Timestamp};
 use crate::protocol::reply::{Event, Refusal, Reply};
@@ -50,7 +50,7 @@ impl Core {
             });
             self.mark_job(number);
         }
-        if self.level() >= SECOND_RELEASE {
+        if self.has(Feature::CancelGrace) {
             let grace = grace.or_else(|| self.grace_of(tenant, number));
             let until = grace.map(|grace| self.meta.now.saturating_add(grace).max(1));
             if let Some(until) = until.into_iter().chain(latest).min() {
@@ -102,7 +102,7 @@ impl Core {
     }
 
     pub(crate) fn cancel_command(&mut self, command: CancelCommand) -> Result<Reply, Refusal> {
-        self.needs_level(SECOND_RELEASE)?;
+        self.needs(Feature::CancelGrace)?;
         match command {
             CancelCommand::Jobs { tenant, jobs, grace } => {
                 self.tenant_number(&tenant)?;

@@ -12,7 +12,7 @@ pub use row::{ChartCounts, ChartRow, ChartTenant};
 pub use view::{Chart, ChartPoint};
 
 use crate::core::Core;
-use crate::level::SECOND_RELEASE;
+use crate::level::Feature;
 use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::{Millis, TenantId, Timestamp};
 use crate::storage::restore::RestoreError;
@@ -178,7 +178,7 @@ impl Core {
     pub(crate) fn turn_charts(&mut self) {
         let now = self.meta.now;
         // Under older rules replicas begin to count at different places: where each one first ran this program.
-        if now < self.charts.over_at || self.level() < SECOND_RELEASE {
+        if now < self.charts.over_at || !self.has(Feature::Charts) {
             return;
         }
         let charts = &mut self.charts;

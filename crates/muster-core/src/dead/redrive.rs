@@ -6,7 +6,7 @@ use crate::apply::out_of_range;
 use crate::batch::BatchJob;
 use crate::core::Core;
 use crate::jobs::job::JobSpec;
-use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
+use crate::level::Feature;
 use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::{JobId, Name, TenantId};
 use crate::protocol::reply::{Refusal, Reply};
@@ -44,7 +44,7 @@ impl Core {
     }
 
     pub(crate) fn dead_command(&mut self, command: DeadCommand) -> Result<Reply, Refusal> {
-        self.needs_level(SECOND_RELEASE)?;
+        self.needs(Feature::DeadGroups)?;
         match command {
             DeadCommand::Redrive(redrive) => self.begin_redrive(redrive)?,
             DeadCommand::StopRedrive { tenant, id } => self.stop_redrive(&tenant, id)?,
@@ -73,7 +73,7 @@ impl Core {
             };
         }
         if what.replay {
-            self.needs_level(THIRD_RELEASE)?;
+            self.needs(Feature::Replays)?;
         }
         if what.id == 0 {
             return Err(out_of_range("id", 0, "at least 1"));

@@ -3,7 +3,7 @@
 use super::{DefaultsRow, JobDefaults, SetDefaults};
 use crate::apply::out_of_range;
 use crate::core::Core;
-use crate::level::SECOND_RELEASE;
+use crate::level::Feature;
 use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::{Name, TenantId};
 use crate::protocol::reply::{Refusal, Reply};
@@ -13,7 +13,7 @@ use crate::tenants::limit::LimitLevel;
 
 impl Core {
     pub(crate) fn set_defaults(&mut self, command: SetDefaults) -> Result<Reply, Refusal> {
-        self.needs_level(SECOND_RELEASE)?;
+        self.needs(Feature::JobDefaults)?;
         let owner = self.tenant_number(&command.tenant)?;
         let tenant = self.tenants[owner as usize].row.id;
         let SetDefaults {

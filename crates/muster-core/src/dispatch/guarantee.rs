@@ -18,7 +18,7 @@ use super::class::TenantRank;
 use super::fair::share_of;
 use super::fleets::FleetId;
 use crate::core::Core;
-use crate::level::SECOND_RELEASE;
+use crate::level::Feature;
 use crate::protocol::ids::Millis;
 use crate::storage::row::ShareRow;
 use crate::tenants::tenant::Share;
@@ -102,7 +102,7 @@ impl Core {
         let tenant = &self.tenants[number as usize];
         let share = &tenant.shares[at];
         // A single attempt often runs twice as long as its kind's mean, and what is cut off here is never paid for.
-        let spare = if self.level() >= SECOND_RELEASE { cost } else { 0 };
+        let spare = if self.has(Feature::GuaranteeMargin) { cost } else { 0 };
         let charged = share.running.charged().saturating_add(spare);
         let ahead = share_of(charged.saturating_mul(2), tenant.row.settings.weight);
         self.dispatch.fleets.virtual_time(share.row.fleet).saturating_add(ahead)

@@ -19,7 +19,7 @@ pub(crate) use waits::Waits;
 
 use crate::apply::{Decision, out_of_range};
 use crate::core::Core;
-use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
+use crate::level::Feature;
 use crate::memory::Demand;
 use crate::protocol::hash::{Effect, text};
 use crate::protocol::reply::{Event, Refusal, Reply};
@@ -27,7 +27,7 @@ use crate::ranges::{EVENT_BYTES_MAX, EVENT_KEPT_MAX};
 
 impl Core {
     pub(crate) fn event_command(&mut self, command: EventCommand) -> Result<Reply, Refusal> {
-        self.needs_level(SECOND_RELEASE)?;
+        self.needs(Feature::Events)?;
         match command {
             EventCommand::Publish(event) => self.publish(event).map(Reply::Published),
             EventCommand::SetRule(rule) => self.set_event_rule(rule),
@@ -38,7 +38,7 @@ impl Core {
     /// `None`: it was published before.
     fn publish(&mut self, event: NewEvent) -> Result<Option<Arc<Published>>, Refusal> {
         let (owner, fingerprint) = match self.decide(&event.call, None) {
-            Ok(Decision::Accept(owner, _)) if self.level() >= THIRD_RELEASE => (owner, event.fingerprint()),
+            Ok(Decision::Accept(owner, _)) if self.has(Feature::EventKeyInFingerprint) => (owner, event.fingerprint()),
             Ok(Decision::Accept(owner, fingerprint)) => (owner, fingerprint),
             Ok(Decision::Existed(_)) => return Ok(None),
             Err(Refusal::Conflict { first, .. })

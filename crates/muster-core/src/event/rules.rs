@@ -10,7 +10,7 @@ use crate::apply::out_of_range;
 use crate::check::same;
 use crate::core::Core;
 use crate::jobs::job::{JobSpec, Origin};
-use crate::level::THIRD_RELEASE;
+use crate::level::Feature;
 use crate::protocol::hash::{Effect, digest, text};
 use crate::protocol::ids::{Name, TenantId, Timestamp};
 use crate::protocol::reply::{Refusal, Reply};
@@ -242,7 +242,7 @@ impl Core {
                 .zip([&rule.event, &event.id, &rule.name].map(Name::clone));
             spec.metadata.extend_from_slice(&call.metadata);
             spec.add_metadata(told);
-            if self.level() >= THIRD_RELEASE {
+            if self.has(Feature::EventKeyInRules) {
                 insert_event_key(&mut spec, &event.key);
             }
             self.fill_in(&mut spec);

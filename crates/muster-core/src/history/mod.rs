@@ -19,7 +19,7 @@ use crate::apply::out_of_range;
 use crate::core::Core;
 use crate::jobs::debug::DEBUG_RETENTION;
 use crate::jobs::job::{JobSpec, JobState};
-use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
+use crate::level::Feature;
 use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::{JobId, Millis, Name, TenantId, Timestamp};
 use crate::protocol::query::JobFilter;
@@ -89,13 +89,13 @@ impl Core {
     /// When a job of this tenant that ends now in this state leaves the history; 0: never.
     pub(crate) fn leaves_at(&self, tenant: u32, job: &JobSpec, state: JobState) -> Timestamp {
         let own = &self.tenants[tenant as usize].row.settings.retention;
-        let is_debug = job.is_debug() && self.level() >= THIRD_RELEASE;
+        let is_debug = job.is_debug() && self.has(Feature::DebugMode);
         let as_if = |state| match leaves_at(own, &self.history.row.retention, job, state, self.meta.now) {
             time if time != 0 && is_debug => time.max(self.meta.now.saturating_add(DEBUG_RETENTION)),
             time => time,
         };
         match as_if(state) {
-            time if time == 0 || job.extras.is_none() || self.level() < THIRD_RELEASE => time,
+            time if time == 0 || job.extras.is_none() || !self.has(Feature::RetentionForRetries) => time,
             time if self.is_step_of_tracked_workflow(tenant, job) => HELD + time,
             // A batch retry needs the expired jobs for as long as the dead ones.
             time if state == JobState::Expired && job.batch().is_some() => match as_if(JobState::Dead) {
@@ -131,7 +131,7 @@ impl Core {
     }
 
     pub(crate) fn history_command(&mut self, command: HistoryCommand) -> Result<Reply, Refusal> {
-        self.needs_level(SECOND_RELEASE)?;
+        self.needs(Feature::HistoryManagement)?;
         match command {
             HistoryCommand::Set(set) => self.set_history(set),
             HistoryCommand::Purge { tenant, filter } => {
@@ -187,7 +187,7 @@ impl Core {
     pub(crate) fn remove_ended(&mut self, jobs: Removed) {
         let index = self.entry.index;
         // The first release revived jobs, and told nobody.
-        if self.level() >= SECOND_RELEASE {
+        if self.has(Feature::HistoryManagement) {
             self.effects.note(Effect::HistoryRemoved, digest(&jobs), 0);
         }
         self.entry

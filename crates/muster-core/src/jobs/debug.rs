@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::apply::out_of_range;
 use crate::core::Core;
 use crate::jobs::job::JobSpec;
-use crate::level::THIRD_RELEASE;
+use crate::level::Feature;
 use crate::protocol::command::Command;
 use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::{JobId, Millis, Name, TenantId, Timestamp};
@@ -74,7 +74,7 @@ impl Core {
     }
 
     pub(crate) fn debug_command(&mut self, command: DebugCommand) -> Result<Reply, Refusal> {
-        self.needs_level(THIRD_RELEASE)?;
+        self.needs(Feature::DebugMode)?;
         let print = digest(&command);
         match command {
             DebugCommand::Job { tenant, job } => {

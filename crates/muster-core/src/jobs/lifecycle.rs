@@ -9,7 +9,7 @@ use crate::core::{Core, ENDED};
 use crate::jobs::job::{JobError, JobState, Origin};
 use crate::jobs::live::{ColdFields, Job, Persistence};
 use crate::jobs::order::{NO_ORDER, place};
-use crate::level::SECOND_RELEASE;
+use crate::level::Feature;
 use crate::protocol::ids::{JobId, LeaseId};
 use crate::protocol::reply::Event;
 use crate::storage::row::EndedJob;
@@ -191,7 +191,7 @@ impl Core {
                 (row.sole_worker, row.sole_build) = (Some((worker.name, worker.node)), worker.build);
             }
         }
-        let group = if self.level() < SECOND_RELEASE { 0 } else { row.group };
+        let group = if !self.has(Feature::DeadGroups) { 0 } else { row.group };
         self.effects
             .job(id, state, job.attempts, xxhash_rust::xxh3::xxh3_64(&result) ^ group);
         row.result = result;

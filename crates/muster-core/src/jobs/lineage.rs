@@ -5,7 +5,7 @@ use crate::attempt::AttemptEnd;
 use crate::batch::Entrance;
 use crate::defaults::OptionSet;
 use crate::jobs::job::{JobExtras, JobRow, JobSpec, JobState, Origin, Start};
-use crate::level::{Feature, THIRD_RELEASE};
+use crate::level::Feature;
 use crate::protocol::ids::{JobId, LogIndex, Timestamp};
 use crate::unique::{OnConflict, Unique};
 use crate::workflow::UNKNOWN;
@@ -128,7 +128,8 @@ impl JobRow {
             extras.get_or_insert_default().steps.clone_from(&self.steps);
         }
         // Only the first redrive inherits the position; further ones under other ids are copies.
-        if level >= THIRD_RELEASE && self.spec.ordering.is_some() && self.redriven_as.is_none() {
+        if Feature::RedriveKeepsOrder.is_active_at(level) && self.spec.ordering.is_some() && self.redriven_as.is_none()
+        {
             extras.get_or_insert_default().first_sequence = self.first_sequence();
         }
         let (start, available_at) = self.remaining_wait();
@@ -164,7 +165,7 @@ impl JobRow {
             blob: original.blob,
             wait: original
                 .wait
-                .filter(|wait| wait.over || level >= Feature::ReplayIsolation.level()),
+                .filter(|wait| wait.over || Feature::ReplayIsolation.is_active_at(level)),
             // The current defaults of the queue and kind do not apply.
             named: OptionSet::ALL
                 .iter()

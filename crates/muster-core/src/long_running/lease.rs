@@ -6,7 +6,7 @@ use super::row::LeaseRow;
 use crate::apply::out_of_range;
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobState};
-use crate::level::SECOND_RELEASE;
+use crate::level::Feature;
 use crate::protocol::hash::Effect;
 use crate::protocol::ids::{JobId, LeaseId, Millis, Name, SessionId, Timestamp};
 use crate::protocol::reply::{Event, Refusal, Reply};
@@ -107,7 +107,7 @@ impl Core {
     }
 
     pub(crate) fn detach(&mut self, detachment: &Detachment) -> Result<Reply, Refusal> {
-        self.needs_level(SECOND_RELEASE)?;
+        self.needs(Feature::DetachedLeases)?;
         let Detachment {
             session,
             leases,

@@ -32,7 +32,7 @@ use crate::check::same;
 use crate::core::Core;
 use crate::jobs::job::JobSpec;
 use crate::jobs::live::Job;
-use crate::level::THIRD_RELEASE;
+use crate::level::Feature;
 use crate::protocol::ids::{Millis, Timestamp};
 use crate::protocol::reply::{Refusal, Reply};
 use crate::storage::restore::{RestoreError, wrong};
@@ -70,7 +70,7 @@ impl JobSpec {
 
 impl Core {
     pub(crate) fn lease_command(&mut self, command: LeaseCommand) -> Result<Reply, Refusal> {
-        self.needs_level(THIRD_RELEASE)?;
+        self.needs(Feature::LeaseCommands)?;
         match command {
             LeaseCommand::Fetch { session, lease_for } => {
                 self.fetch(session, lease_for)?;

@@ -11,7 +11,7 @@ pub use command::OperateCommand;
 use crate::apply::out_of_range;
 use crate::core::Core;
 use crate::jobs::job::JobState;
-use crate::level::SECOND_RELEASE;
+use crate::level::Feature;
 use crate::protocol::hash::Effect;
 use crate::protocol::ids::{JobId, Name, SessionId};
 use crate::protocol::reply::{Event, Refusal, Reply};
@@ -21,7 +21,7 @@ const JOBS_MAX: usize = 1_000;
 
 impl Core {
     pub(crate) fn operate_command(&mut self, command: OperateCommand) -> Result<Reply, Refusal> {
-        self.needs_level(SECOND_RELEASE)?;
+        self.needs(Feature::ManualOperations)?;
         match command {
             OperateCommand::RunNow { tenant, jobs } => {
                 let tenant = self.tenant_number(&tenant)?;

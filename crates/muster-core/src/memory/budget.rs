@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::core::Core;
 use crate::jobs::job::{JobSpec, Origin};
-use crate::level::THIRD_RELEASE;
+use crate::level::Feature;
 use crate::protocol::ids::{Name, TenantId};
 use crate::protocol::reply::Refusal;
 
@@ -96,7 +96,8 @@ impl Core {
 
     /// The budget that a leader records in its next entry. Release 0.2 cannot decode one.
     pub fn memory_budget_for_entry(&self, limit: u64) -> Option<MemoryBudget> {
-        self.memory_budget(limit).filter(|_| self.level() >= THIRD_RELEASE)
+        self.memory_budget(limit)
+            .filter(|_| self.has(Feature::ReplicatedMemoryBudget))
     }
 
     /// Bytes that accepting this job requires, including a stored event that it would receive.

@@ -8,4 +8,5 @@ pub(crate) mod ids;
 pub(crate) mod query;
 pub(crate) mod reply;
 pub(crate) mod requests;
+pub(crate) mod required_level;
 pub(crate) mod settings;

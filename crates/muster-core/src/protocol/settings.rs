@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::core::Core;
-use crate::level::THIRD_RELEASE;
+use crate::level::Feature;
 use crate::protocol::command::Command;
 use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::Name;
@@ -63,6 +63,17 @@ pub enum SettingsCommand {
     },
 }
 
+impl SettingsCommand {
+    /// Returns the feature that the command belongs to.
+    pub(crate) fn feature(&self) -> Feature {
+        match self {
+            Self::SetPrices(_) => Feature::Prices,
+            Self::InitTokenKey(_) => Feature::WatchTokens,
+            Self::SetHistoryQuota { .. } => Feature::HistoryQuotas,
+        }
+    }
+}
+
 impl From<SettingsCommand> for Command {
     fn from(command: SettingsCommand) -> Self {
         Self::Settings(Box::new(command))
@@ -76,7 +87,7 @@ impl Core {
     }
 
     pub(crate) fn settings_command(&mut self, command: SettingsCommand) -> Result<Reply, Refusal> {
-        self.needs_level(THIRD_RELEASE)?;
+        self.needs(command.feature())?;
         let (mut row, print) = (self.settings(), digest(&command));
         match command {
             SettingsCommand::SetPrices(prices) => row.prices = prices,

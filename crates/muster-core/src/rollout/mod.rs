@@ -22,7 +22,7 @@ pub use row::{BUILD_LABEL, BuildResults, RolloutKey, RolloutRow, RolloutState};
 use crate::apply::out_of_range;
 use crate::attempt::AttemptEnd;
 use crate::core::Core;
-use crate::level::{Feature, THIRD_RELEASE};
+use crate::level::Feature;
 use crate::protocol::command::WorkerClass;
 use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::{Name, TenantId, Timestamp};
@@ -151,7 +151,7 @@ impl Core {
     }
 
     pub(crate) fn rollout_command(&mut self, command: RolloutCommand) -> Result<Reply, Refusal> {
-        self.needs_level(THIRD_RELEASE)?;
+        self.needs(Feature::Rollouts)?;
         let print = digest(&command);
         let tenant = command
             .tenant
@@ -192,7 +192,7 @@ impl Core {
         settings: RolloutSettings,
     ) -> Result<RolloutRow, Refusal> {
         if settings.stable_fallback.is_some() {
-            self.needs_level(Feature::SafeRollouts.level())?;
+            self.needs(Feature::SafeRollouts)?;
         }
         for name in settings.tenants.iter().flatten() {
             if key.0 != ALL_TENANTS {

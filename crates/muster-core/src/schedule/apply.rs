@@ -8,7 +8,7 @@ use super::tick::record;
 use super::{NEVER, Overlap, ScheduleCommand, Timing, scheduled_job};
 use crate::apply::out_of_range;
 use crate::core::Core;
-use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
+use crate::level::Feature;
 use crate::memory::Demand;
 use crate::protocol::hash::{Effect, digest, text};
 use crate::protocol::ids::{Millis, Name, TenantId, Timestamp};
@@ -23,7 +23,7 @@ const SET_BACK_MAX: Millis = 3 * 3_600_000;
 
 impl Core {
     pub(crate) fn schedule_command(&mut self, command: ScheduleCommand) -> Result<Reply, Refusal> {
-        self.needs_level(SECOND_RELEASE)?;
+        self.needs(Feature::Schedules)?;
         match command {
             ScheduleCommand::Set { name, spec, create } => self.set_schedule(name, spec, create),
             ScheduleCommand::Delete { tenant, name } => self.delete_schedule(&tenant, &name),
@@ -286,7 +286,7 @@ impl Core {
     }
 
     fn stop_backfill(&mut self, tenant: &Name, name: &Name) -> Result<Reply, Refusal> {
-        self.needs_level(THIRD_RELEASE)?;
+        self.needs(Feature::StopBackfill)?;
         let id = self.schedule_id(tenant, name)?;
         let dropped = self.schedules.step(id, |_, ticks| {
             let before = ticks.waiting.len();
@@ -376,7 +376,11 @@ impl Core {
     /// Has the leader recompute the next tick of the selected schedules. A tick that is already due still runs, but the change creates no
     /// other tick in the past.
     fn plan_anew(&mut self, which: impl Fn(&ScheduleRow) -> bool) {
-        let (index, now, closes_past) = (self.entry.index, self.time_of_day(), self.level() >= THIRD_RELEASE);
+        let (index, now, closes_past) = (
+            self.entry.index,
+            self.time_of_day(),
+            self.has(Feature::ScheduleChangesSkipPastTicks),
+        );
         let ids: Vec<ScheduleId> = self
             .schedules
             .rows

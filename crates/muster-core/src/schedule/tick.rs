@@ -7,7 +7,7 @@ use super::row::{TickOutcome, TickRecord, instant_text};
 use super::{Advance, marks, scheduled_job};
 use crate::core::Core;
 use crate::jobs::job::{JobSpec, JobState, Origin};
-use crate::level::THIRD_RELEASE;
+use crate::level::Feature;
 use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::{Millis, Name, TenantId, Timestamp};
 use crate::protocol::query::Acceptance;
@@ -52,7 +52,7 @@ impl Core {
         self.effects.note(Effect::ScheduleAdvanced, id, digest(&found));
         let (paused, overlaps) = (row.paused.is_some(), row.spec.overlap == Overlap::Allow);
         // Several ticks are due at once after an outage, even if none of them is late enough to count as missed.
-        let backlog = self.level() >= THIRD_RELEASE && found.run.len() > 1;
+        let backlog = self.has(Feature::ScheduleBacklog) && found.run.len() > 1;
         let runs_all = backlog && matches!(row.spec.catch_up, CatchUp::All { .. });
         let superseded = match row.spec.overlap {
             _ if !backlog || runs_all => 0,
@@ -154,7 +154,7 @@ impl Core {
         };
         let is_spared = |run: &ScheduledRun| run.cause == Cause::Backfill || is_shared(run.job);
         let mut earlier = ticks.live.clone();
-        earlier.retain(|run| self.level() < THIRD_RELEASE || !is_spared(run));
+        earlier.retain(|run| !self.has(Feature::SharedJobs) || !is_spared(run));
         for run in earlier {
             // One that has ended is not live, so this cannot be refused.
             let _ = self.cancel(&tenant, run.job, None);
@@ -204,7 +204,7 @@ impl Core {
                 }
                 // Resuming the tenant continues the backfill.
                 Err(Refusal::TenantSuspended { .. })
-                    if run.cause == Cause::Backfill && self.level() >= THIRD_RELEASE =>
+                    if run.cause == Cause::Backfill && self.has(Feature::BackfillSurvivesSuspension) =>
                 {
                     let again = now.saturating_add(SUSPENDED_RETRY);
                     self.schedules.step(id, |_, ticks| ticks.due = ticks.due.min(again));
@@ -309,14 +309,16 @@ impl Core {
         let name = self.jobs[number].spec.run_of().map(|(name, _)| Name::from(name));
         let id = name.and_then(|name| self.schedules.id(self.tenants[tenant as usize].row.id, &name));
         let row = id.and_then(|id| self.schedules.rows.get(&id));
-        if let Some(row) = row.filter(|row| self.level() >= THIRD_RELEASE && row.spec.overlap != Overlap::Allow) {
+        if let Some(row) =
+            row.filter(|row| self.has(Feature::ScheduleTracksAllRuns) && row.spec.overlap != Overlap::Allow)
+        {
             self.track_run(row.id, number);
         }
     }
 
     /// Makes a new overlap policy count the runs that started under `allow`, which does not track them.
     pub(super) fn track_overlapping_runs(&mut self, row: &ScheduleRow) {
-        if self.level() < THIRD_RELEASE {
+        if !self.has(Feature::ScheduleTracksAllRuns) {
             return;
         }
         let since = Acceptance {
@@ -356,7 +358,7 @@ impl Core {
         let Some(id) = name.and_then(|name| self.schedules.id(tenant, &name)) else {
             return;
         };
-        if self.level() >= THIRD_RELEASE {
+        if self.has(Feature::ScheduleLastRun) {
             let run = super::FinishedRun {
                 job: spec.id,
                 state,

@@ -5,7 +5,7 @@ use crate::attempt::AttemptEnd;
 use crate::core::{Core, SYSTEM_TENANT};
 use crate::history::HELD;
 use crate::jobs::job::{JobRow, JobSpec, JobState};
-use crate::level::THIRD_RELEASE;
+use crate::level::Feature;
 use crate::protocol::hash::Effect;
 use crate::protocol::ids::{Millis, Name, Timestamp};
 
@@ -20,7 +20,7 @@ fn payload_bytes(spec: &JobSpec) -> u64 {
 
 impl Core {
     fn count_in_lane(&mut self, number: u32, add: impl FnOnce(&mut Counts)) {
-        if self.level() < THIRD_RELEASE {
+        if !self.has(Feature::Statistics) {
             return;
         }
         let lane = &self.dispatch.lanes()[number];
@@ -114,7 +114,7 @@ impl Core {
 
     /// Starts a new minute if necessary. `before` is the replicated time of the previous entry.
     pub(crate) fn turn_minute(&mut self, before: Timestamp) {
-        if self.level() < THIRD_RELEASE {
+        if !self.has(Feature::Statistics) {
             return;
         }
         let current = Resolution::Minute.floor(self.time_of_day());

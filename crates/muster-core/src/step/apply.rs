@@ -3,14 +3,14 @@
 use super::row::{STEPS_BYTES_MAX, STEPS_MAX, Step, StepReport};
 use crate::apply::out_of_range;
 use crate::core::Core;
-use crate::level::SECOND_RELEASE;
+use crate::level::Feature;
 use crate::memory::Demand;
 use crate::protocol::hash::{Effect, digest};
 use crate::protocol::reply::{Refusal, Reply};
 
 impl Core {
     pub(crate) fn keep_step(&mut self, report: StepReport) -> Result<Reply, Refusal> {
-        self.needs_level(SECOND_RELEASE)?;
+        self.needs(Feature::Steps)?;
         let number = self.leased_job(&report.tenant, report.job, report.lease)?;
         let job = &self.jobs[number];
         let owner = self.dispatch.lanes()[job.lane].tenant;

@@ -1,17 +1,17 @@
 //! The wording of errors that `apply` stores in job rows, replies and audit records.
 //!
-//! Replicas must store identical text, so entries below [`THIRD_RELEASE`] keep the wording of release 0.2. The same applies to
+//! Replicas must store identical text, so entries without [`Feature::RewordedErrors`] keep the wording of release 0.2. The same applies to
 //! any later rewording.
 
 use crate::core::Core;
-use crate::level::THIRD_RELEASE;
+use crate::level::Feature;
 use crate::protocol::reply::Refusal;
 use crate::tenants::quota::{Excess, QuotaBound};
 
 /// Formats the wording of release 0.2 or the current one, depending on the feature level of `$core`.
 macro_rules! worded {
     ($core:expr, $old:literal, $new:literal $(, $argument:expr)* $(,)?) => {
-        if $core.meta.level < $crate::level::THIRD_RELEASE {
+        if !$crate::Feature::RewordedErrors.is_active_at($core.meta.level) {
             std::fmt::format(format_args!($old $(, $argument)*))
         } else {
             std::fmt::format(format_args!($new $(, $argument)*))
@@ -24,7 +24,7 @@ pub(crate) use worded;
 impl Core {
     /// The message to store for a job that could not be enqueued.
     pub(crate) fn refusal_text(&self, refusal: &Refusal) -> String {
-        let old = (self.level() < THIRD_RELEASE).then(|| refusal_in_release_0_2(refusal));
+        let old = (!self.has(Feature::RewordedErrors)).then(|| refusal_in_release_0_2(refusal));
         old.flatten().unwrap_or_else(|| refusal.to_string())
     }
 }

@@ -50,7 +50,7 @@ impl Core {
 
     /// Records the start of a suspect. Its timeouts restart, because it may have waited for the worker's other jobs.
     pub(crate) fn confirm_start(&mut self, tenant: &Name, id: JobId, lease: LeaseId) -> Result<Reply, Refusal> {
-        self.needs_level(Feature::Suspects.level())?;
+        self.needs(Feature::Suspects)?;
         let number = self.leased_job(tenant, id, lease)?;
         if self.jobs[number].is_unconfirmed() {
             let job = &mut self.jobs[number];

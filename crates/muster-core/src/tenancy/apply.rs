@@ -8,7 +8,7 @@ use crate::attempt::AttemptEnd;
 use crate::core::{Core, DEFAULT_TENANT, SYSTEM_TENANT};
 use crate::history::{Purge, Removed};
 use crate::jobs::job::JobState;
-use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
+use crate::level::Feature;
 use crate::protocol::command::TenantSettings;
 use crate::protocol::hash::{Effect, text};
 use crate::protocol::ids::{JobId, Name};
@@ -25,7 +25,7 @@ const GONE: char = '~';
 
 impl Core {
     pub(crate) fn tenancy_command(&mut self, command: TenancyCommand) -> Result<Reply, Refusal> {
-        self.needs_level(SECOND_RELEASE)?;
+        self.needs(Feature::TenantLifecycle)?;
         match command {
             TenancyCommand::Suspend { name, note } => self.set_suspended(&name, Some(note)),
             TenancyCommand::Resume { name } => self.set_suspended(&name, None),
@@ -67,7 +67,7 @@ impl Core {
         }
         let digest = note.as_ref().map_or(0, |note| text(note) | 1);
         self.effects.note(Effect::TenantSuspended, u64::from(tenant), digest);
-        if note.is_none() && self.level() >= THIRD_RELEASE {
+        if note.is_none() && self.has(Feature::BackfillSurvivesSuspension) {
             self.wake_schedules_of(self.tenants[tenant as usize].row.id);
         }
         self.note_pause(

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::core::Core;
-use crate::level::THIRD_RELEASE;
+use crate::level::Feature;
 use crate::protocol::ids::{Name, TenantId, Timestamp};
 
 /// The kind of object that was paused. The numbers are stored in row keys.
@@ -45,7 +45,7 @@ impl Core {
     /// Records a pause, or its end.
     pub(crate) fn note_pause(&mut self, tenant: TenantId, target: PauseTarget, name: &Name, paused: bool) {
         let name = name.clone();
-        if paused && self.level() >= THIRD_RELEASE {
+        if paused && self.has(Feature::PauseOrigins) {
             let (by, at) = (self.entry.caller.clone().unwrap_or_default(), self.meta.now);
             self.pauses.insert(PauseRow {
                 tenant,

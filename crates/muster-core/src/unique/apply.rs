@@ -10,7 +10,7 @@ use crate::attempt::Attempts;
 use crate::core::{Core, ENDED};
 use crate::jobs::job::{JobRow, JobSpec, JobState, Start};
 use crate::jobs::live::Persistence;
-use crate::level::THIRD_RELEASE;
+use crate::level::Feature;
 use crate::protocol::hash::Effect;
 use crate::protocol::ids::{JobId, Timestamp};
 use crate::protocol::reply::{Enqueued, Event, Refusal};
@@ -62,7 +62,7 @@ impl Core {
 
     /// Whether a running job was asked to stop, and therefore cannot stand in for a new enqueue.
     fn is_being_cancelled(&self, job: JobId) -> bool {
-        self.level() >= THIRD_RELEASE
+        self.has(Feature::CancelledJobsYieldUniqueKey)
             && self
                 .live_number(job)
                 .is_some_and(|number| self.jobs[number].cancel_asked)
@@ -72,7 +72,7 @@ impl Core {
     /// the other. Their ordering key keeps the two from running at the same time.
     pub(crate) fn yield_unique_key(&self, tenant: u32, spec: &mut JobSpec, dead: JobId) {
         let taken = key_of(tenant, spec).and_then(|key| self.holder_now(&key));
-        if self.level() >= THIRD_RELEASE
+        if self.has(Feature::RedriveKeepsOrder)
             && let Some(successor) = taken.and_then(|taken| self.live_number(taken.holder))
             && self.held_order_of(tenant, spec) == Some((self.jobs[successor].order, dead))
             && let Some(extras) = &mut spec.extras
@@ -83,7 +83,7 @@ impl Core {
 
     /// Marks a job as shared if `call`, which is merged into it, comes from outside the job's batch or schedule.
     pub(crate) fn share_with(&mut self, job: JobId, call: &JobSpec) {
-        let Some(number) = self.live_number(job).filter(|_| self.level() >= THIRD_RELEASE) else {
+        let Some(number) = self.live_number(job).filter(|_| self.has(Feature::SharedJobs)) else {
             return;
         };
         let own = &mut self.jobs[number].spec;
@@ -148,7 +148,7 @@ impl Core {
 
     /// A waiting job takes the payload of a call, and its time if the call says so. The call's own id stands for that job from now on.
     pub(crate) fn change_waiting(&mut self, tenant: u32, number: u32, spec: JobSpec, fingerprint: u64) -> Enqueued {
-        let renews = self.level() >= THIRD_RELEASE;
+        let renews = self.has(Feature::ReplaceRestartsTimeLimits);
         let restart = self.restart_at(number, &spec);
         let job = &self.jobs[number];
         let previous = job.state;
@@ -233,7 +233,7 @@ impl Core {
             });
         }
         let too_late = call.deadline() != 0 && self.due_at(job) >= self.meta.now.saturating_add(call.deadline());
-        let restarts = self.level() >= THIRD_RELEASE && (job.state == JobState::Retrying || too_late);
+        let restarts = self.has(Feature::ReplaceRestartsTimeLimits) && (job.state == JobState::Retrying || too_late);
         restarts.then_some((call.start, requested))
     }
 

@@ -10,7 +10,7 @@ use crate::apply::out_of_range;
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobRow, JobSpec, JobState, Start};
 use crate::jobs::order::{NO_ORDER, place};
-use crate::level::{SECOND_RELEASE, THIRD_RELEASE};
+use crate::level::Feature;
 use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::{JobId, Millis, Name, TenantId};
 use crate::protocol::reply::{Refusal, Reply};
@@ -19,7 +19,7 @@ use crate::storage::stored_text::worded;
 
 impl Core {
     pub(crate) fn workflow_command(&mut self, command: WorkflowCommand) -> Result<Reply, Refusal> {
-        self.needs_level(SECOND_RELEASE)?;
+        self.needs(Feature::Workflows)?;
         match command {
             WorkflowCommand::Run { tenant, id, name, jobs } => self.run_workflow(&tenant, id, name, jobs),
             WorkflowCommand::Cancel { tenant, id, grace } => self.cancel_workflow(&tenant, id, grace),
@@ -197,7 +197,7 @@ impl Core {
         });
         self.release_parents(member);
         let now = self.meta.now;
-        let needs_retry = self.level() >= THIRD_RELEASE && end.state.is_revivable() && !end.skipped;
+        let needs_retry = self.has(Feature::RetentionForRetries) && end.state.is_revivable() && !end.skipped;
         let window = if needs_retry {
             self.retention_of(of, &spec, end.state)
         } else {
@@ -271,7 +271,7 @@ impl Core {
     fn bypass_held_order(&mut self, tenant: TenantId, number: u32) {
         let job = &self.jobs[number];
         if job.order != NO_ORDER
-            && self.level() >= THIRD_RELEASE
+            && self.has(Feature::WorkflowStepsBypassHeldOrder)
             && let Some((holder, _)) = self.orders[job.order].held
             && let Some(member) = job.spec.member()
             && let Some(row) = self.workflow(tenant, member.workflow)
@@ -357,7 +357,7 @@ impl Core {
         self.workflows.graphs.remove(&id);
         let Some(row) = self.workflow(tenant, id) else { return };
         let list = row.list();
-        if self.level() >= THIRD_RELEASE && row.tracks_runs() {
+        if self.has(Feature::RetentionForRetries) && row.tracks_runs() {
             self.retain_steps(row.steps(), row.retry_window);
         }
         let ended = self.workflows.ended.entry(list).or_default();

@@ -10,7 +10,7 @@ use crate::apply::out_of_range;
 use crate::core::Core;
 use crate::event::{KeptEventRow, NewEvent, ReceivedEvent};
 use crate::jobs::job::{JobSpec, JobState};
-use crate::level::THIRD_RELEASE;
+use crate::level::Feature;
 use crate::memory::Demand;
 use crate::protocol::hash::{Effect, text};
 use crate::protocol::ids::{JobId, Millis, TenantId};
@@ -123,7 +123,7 @@ impl Core {
     }
 
     pub(super) fn stage_event(&mut self, event: NewEvent) -> Result<Reply, Refusal> {
-        self.needs_level(THIRD_RELEASE)?;
+        self.needs(Feature::StagedWorkflowRetries)?;
         let tenant = self.owner(&event.call.tenant)?;
         self.check_not_suspended(self.tenant_number(&event.call.tenant)?)?;
         self.check_memory(tenant, Demand::carried(event.call.memory()))?;

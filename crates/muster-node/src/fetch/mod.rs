@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use muster_core::{
     Assignment, AttemptReport, Command, Feature, LeaseCommand, Millis, Refusal, Reply, ReportReply, SessionId,
-    SessionSpec, THIRD_RELEASE, poller_id,
+    SessionSpec, poller_id,
 };
 use muster_raft::ProposeError;
 use tokio::time::Instant;
@@ -40,7 +40,7 @@ pub(crate) async fn fetch(
     lease_for: Millis,
     until: Instant,
 ) -> Result<Vec<Assignment>, Error> {
-    if !context.has_level(THIRD_RELEASE) {
+    if !context.has(Feature::LeaseCommands) {
         return by_session::fetch(context, worker, lease_for, until).await;
     }
     let poll = Poll::new(context, poller_id(&worker.name, &worker.class), &worker.class);
@@ -91,7 +91,7 @@ async fn lease(context: &Arc<Context>, worker: &SessionHello, lease_for: Millis)
         class: worker.class.clone(),
         ttl: worker.ttl,
         proposed_after: *applied.borrow(),
-        confirms_starts: worker.confirms_starts && context.has_level(Feature::Suspects.level()),
+        confirms_starts: worker.confirms_starts && context.has(Feature::Suspects),
     };
     let too_late = || {
         let reason = "the fetch was not confirmed in time; its jobs become available again".to_owned();

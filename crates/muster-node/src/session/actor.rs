@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use muster_core::{Command, LeaseCommand, Refusal, Reply, ReportReply, THIRD_RELEASE};
+use muster_core::{Command, Feature, LeaseCommand, Refusal, Reply, ReportReply};
 use muster_failpoint::failpoint;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::time::Instant;
@@ -159,7 +159,7 @@ fn closing(context: &Context, outages: &Outages, link: &SharedSession, end: Sess
     let (session, Departure { at, delivered }) = (link.id, link.departure());
     if end != SessionEnd::Lost || outages.explain(at, link.ttl) {
         Command::CloseSession { session }
-    } else if context.has_level(THIRD_RELEASE) {
+    } else if context.has(Feature::LeaseCommands) {
         LeaseCommand::LoseWorker { session, delivered }.into()
     } else {
         Command::LoseSession { session }

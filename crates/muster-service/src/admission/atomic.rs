@@ -36,7 +36,8 @@ impl Api {
         jobs: &mut [JobSpec],
         deadline: Instant,
     ) -> Result<(), Error> {
-        self.require_upgrade_for(jobs, deadline).await?;
+        self.check_level(jobs.iter().find_map(JobSpec::required_level), deadline)
+            .await?;
         for spec in &mut *jobs {
             if spec.payload.data.len() > owner.settings.payload_bytes_max as usize {
                 Payloads::plan(spec, self.raft().status().cluster, owner.id, self.raft().clock());

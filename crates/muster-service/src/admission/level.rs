@@ -1,6 +1,8 @@
 //! Rejects requests that need a higher feature level.
 
-use muster_core::{Backoff, Core, Feature, JobSpec, Name, THIRD_RELEASE, WorkflowJob};
+use std::time::Duration;
+
+use muster_core::{Core, Feature, Name, RequiredLevel, SECOND_RELEASE};
 use muster_proto::v1;
 use tokio::time::Instant;
 
@@ -9,64 +11,75 @@ use crate::caller::access::Access;
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 
+/// Longest wait for the feature level of a new cluster, and the time between two looks.
+const LEVEL_WAIT: Duration = Duration::from_secs(3);
+const LEVEL_LOOK: Duration = Duration::from_millis(50);
+
 impl Api {
-    /// Rejects the use of `field` unless the cluster has been upgraded, because release 0.2 could not read the command.
-    pub(crate) async fn require_upgrade(&self, field: &str, deadline: Instant) -> Result<(), Error> {
-        self.require_level(THIRD_RELEASE, field, deadline).await
-    }
-
     /// Rejects the use of `field` unless the feature is active, because an older node could not read the command.
-    pub(crate) async fn require_feature(&self, feature: Feature, field: &str, deadline: Instant) -> Result<(), Error> {
-        self.require_level(feature.level(), field, deadline).await
+    pub(crate) async fn require_feature(
+        &self,
+        feature: Feature,
+        field: &'static str,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        self.check_level(Some(RequiredLevel::for_field(feature, field)), deadline)
+            .await
     }
 
-    async fn require_level(&self, level: u32, field: &str, deadline: Instant) -> Result<(), Error> {
+    /// Rejects a request whose feature is not active. `propose` calls this for every command, so a handler calls it only if it has an
+    /// effect or a response before it proposes.
+    pub(crate) async fn check_level(&self, required: Option<RequiredLevel>, deadline: Instant) -> Result<(), Error> {
+        match required {
+            // Boxed, because this case is rare and would enlarge the future of every call.
+            Some(required) if !self.has(required.feature) => Box::pin(self.recheck_level(required, deadline)).await,
+            _ => Ok(()),
+        }
+    }
+
+    async fn recheck_level(&self, required: RequiredLevel, deadline: Instant) -> Result<(), Error> {
         // A new cluster goes straight to its highest level.
         self.await_second_release(deadline).await;
-        if self.raft().read(Core::level) < level {
+        let Some(field) = required.field else { return Ok(()) };
+        if !self.has(required.feature) {
             self.linearize(deadline).await?;
         }
-        if self.raft().read(Core::level) < level {
+        if !self.has(required.feature) {
             let allowed = "no value until `muster cluster upgrade` has been run";
             return Err(Violation::new(Reason::OutOfRange, field, "given", allowed).into());
         }
         Ok(())
     }
 
-    /// The name that a caller's jobs record. Release 0.2 could not read it.
-    pub(crate) fn enqueuer(&self, access: &Access) -> Option<Name> {
-        access
-            .name()
-            .filter(|_| self.raft().read(Core::level) >= THIRD_RELEASE)
-            .cloned()
+    /// Whether the feature is active on this node, which may not have applied a recent upgrade yet.
+    pub(crate) fn has(&self, feature: Feature) -> bool {
+        self.raft().read(|core| core.has(feature))
     }
 
-    /// Rejects jobs with options that need the upgrade.
-    pub(crate) async fn require_upgrade_for(&self, jobs: &[JobSpec], deadline: Instant) -> Result<(), Error> {
-        match jobs.iter().find_map(new_option) {
-            Some(field) => self.require_upgrade(field, deadline).await,
-            None => Ok(()),
+    /// Waits for the rules of the second release. A cluster that was made just now gets them when its nodes have heard of each other; an
+    /// upgraded one when its operator says so, and until then refuses what needs them.
+    pub(crate) async fn await_second_release(&self, deadline: Instant) {
+        let end = deadline.min(Instant::now() + LEVEL_WAIT);
+        while self.raft().read(Core::level) < SECOND_RELEASE && Instant::now() < end {
+            tokio::time::sleep(LEVEL_LOOK).await;
         }
     }
-}
 
-fn new_option(spec: &JobSpec) -> Option<&'static str> {
-    let max_wait = spec.unique().filter(|unique| unique.max_wait != 0);
-    let condition = spec.member().and_then(WorkflowJob::condition);
-    let on_cancel = || spec.extras.as_ref()?.on_cancel.as_deref().and_then(new_option);
-    let list = matches!(spec.options.backoff, Backoff::List { .. }).then_some("backoff.list");
-    max_wait
-        .map(|_| "unique.max_wait")
-        .or(condition.map(|_| "when"))
-        .or(list)
-        .or_else(on_cancel)
+    /// The name that a caller's jobs record. Release 0.2 could not read it.
+    pub(crate) fn enqueuer(&self, access: &Access) -> Option<Name> {
+        access.name().filter(|_| self.has(Feature::EnqueuedBy)).cloned()
+    }
 }
 
 /// Returns an option of a job in an enqueue request that needs the upgrade.
-pub(crate) fn new_enqueue_option(job: &v1::JobSpec) -> Option<&'static str> {
+pub(crate) fn new_enqueue_option(job: &v1::JobSpec) -> Option<RequiredLevel> {
     let max_wait = job.unique.as_ref().and_then(|unique| unique.max_wait);
     let policy = job.backoff.as_ref().and_then(|backoff| backoff.policy.as_ref());
-    let list = matches!(policy, Some(v1::backoff::Policy::List(_))).then_some("backoff.list");
+    let list = matches!(policy, Some(v1::backoff::Policy::List(_)))
+        .then_some(RequiredLevel::for_field(Feature::BackoffList, "backoff.list"));
     let on_cancel = || job.on_cancel.as_deref().and_then(new_enqueue_option);
-    max_wait.map(|_| "unique.max_wait").or(list).or_else(on_cancel)
+    max_wait
+        .map(|_| RequiredLevel::for_field(Feature::UniqueMaxWait, "unique.max_wait"))
+        .or(list)
+        .or_else(on_cancel)
 }

@@ -4,7 +4,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use muster_core::{AuditedCall, Command, Core, Name, Right, SECOND_RELEASE};
+use muster_core::{AuditedCall, Command, Feature, Name, Right};
 use muster_raft::Raft;
 use parking_lot::Mutex;
 use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, Value};
@@ -98,7 +98,7 @@ impl AuditContext {
     pub(crate) fn wrap(command: Command, raft: &Raft) -> Command {
         let asked = UNDER_WAY.try_with(|asked| asked.0.clone()).ok().flatten();
         match asked {
-            Some(asked) if raft.read(Core::level) >= SECOND_RELEASE => {
+            Some(asked) if raft.read(|core| core.has(Feature::AuditLog)) => {
                 asked.proposed.store(true, Ordering::Relaxed);
                 Command::Audited {
                     call: Box::new(asked.call.lock().clone()),

@@ -7,9 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_core::{
-    AuditCommand, AuditNote, AuditedCall, Core, JobRow, JobSpec, KeyId, Name, RequestId, SECOND_RELEASE, TenantId,
-};
+use muster_core::{AuditCommand, AuditNote, AuditedCall, Feature, JobRow, JobSpec, KeyId, Name, RequestId, TenantId};
 use muster_raft::Raft;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -272,7 +270,7 @@ impl Notes {
 }
 
 async fn record(raft: &Raft, notes: Vec<AuditNote>) {
-    if notes.is_empty() || raft.read(Core::level) < SECOND_RELEASE {
+    if notes.is_empty() || !raft.read(|core| core.has(Feature::AuditLog)) {
         return;
     }
     for notes in notes.chunks(NOTES_MAX) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use http::HeaderMap;
 use ipnet::IpNet;
-use muster_core::{AuditedCall, Core, DEFAULT_TENANT, Grant, KeyId, KeyRow, Name, Right, THIRD_RELEASE, TenantId};
+use muster_core::{AuditedCall, Core, DEFAULT_TENANT, Feature, Grant, KeyId, KeyRow, Name, Right, TenantId};
 use muster_oidc::{OAuthClient, Provider};
 use muster_raft::Raft;
 use tokio::sync::watch;
@@ -181,7 +181,7 @@ impl Guard {
                 proof,
                 name: standing.caller.clone(),
                 // Release 0.2 cannot read audit records that have this field.
-                account: standing.account.clone().filter(|_| core.level() >= THIRD_RELEASE),
+                account: standing.account.clone().filter(|_| core.has(Feature::AuditAccounts)),
                 grants: standing.grants(core),
                 guard: Arc::clone(self),
             };

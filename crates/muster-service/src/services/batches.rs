@@ -53,9 +53,7 @@ impl Api {
                 .push(validate::template(*job, &mut context).map_err(within)?);
             batch.occasions.push(on);
         }
-        self.require_upgrade_for(&batch.callbacks, caller.deadline).await?;
         self.check_room(&owner, &batch.callbacks)?;
-        self.await_second_release(caller.deadline).await;
         self.propose(BatchCommand::Open(batch).into(), caller.deadline).await?;
         Ok(v1::OpenBatchResponse { id: id.to_string() })
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use muster_core::{
-    Command, Core, Grant, IdentityCommand, KeyId, KeyRow, Millis, Name, Reply, Right, Role, THIRD_RELEASE, TenantId,
+    Command, Feature, Grant, IdentityCommand, KeyId, KeyRow, Millis, Name, Reply, Right, Role, TenantId,
 };
 use muster_proto::v1;
 use tokio::time::Instant;
@@ -158,7 +158,7 @@ impl Api {
                 self.await_second_release(caller.deadline).await;
                 // This node may not have applied an upgrade that has just been acknowledged.
                 self.linearize(caller.deadline).await?;
-                if self.raft().read(Core::level) < THIRD_RELEASE {
+                if !self.has(Feature::ApplicationRole) {
                     let allowed = "a different role; this role becomes available after `muster cluster upgrade`";
                     return Err(Violation::new(Reason::OutOfRange, field, role.as_str(), allowed).into());
                 }

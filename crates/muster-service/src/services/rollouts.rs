@@ -33,14 +33,11 @@ impl Api {
                 0,
             )
         };
-        if request.stable_fallback == Some(true) {
-            self.require_feature(Feature::SafeRollouts, "stable_fallback", caller.deadline)
-                .await?;
-        } else if request.stable_fallback.is_some() {
+        if request.stable_fallback == Some(false) {
             // A node that has not applied the upgrade yet would otherwise drop the field below.
             self.linearize(caller.deadline).await?;
         }
-        let is_upgraded = self.raft().read(|core| core.has(Feature::SafeRollouts));
+        let is_upgraded = self.has(Feature::SafeRollouts);
         let settings = RolloutSettings {
             build: Some(validate::text("build", &request.build, BUILD_BYTES_MAX)?).filter(|build| !build.is_empty()),
             percent: request.percent,
@@ -48,7 +45,7 @@ impl Api {
             fallback_after: request.fallback_after.as_ref().map(fallback).transpose()?,
             max_failure_percent: request.max_failure_percent,
             min_attempts: request.min_attempts,
-            stable_fallback: request.stable_fallback.filter(|_| is_upgraded),
+            stable_fallback: request.stable_fallback.filter(|enabled| *enabled || is_upgraded),
         };
         let rollout = self
             .change_rollout(caller, request.target, RolloutAction::Set(settings))
@@ -104,7 +101,6 @@ impl Api {
         } else {
             owner = self.tenant_id(&caller.tenant, deadline).await?;
         }
-        self.require_upgrade("rollout", deadline).await?;
         let tenant = (!target.all_tenants).then(|| caller.tenant.clone());
         self.done(
             RolloutCommand {

@@ -44,7 +44,7 @@ impl Model {
     /// Whether a job redrives a dead job that live jobs wait for, which exempts it from the quota.
     pub fn unblocks(&self, spec: &JobSpec, redriven_from: Option<JobId>) -> bool {
         let group = Group::of(spec);
-        self.level >= Feature::UnblockingRedrives.level()
+        Feature::UnblockingRedrives.is_active_at(self.level)
             && (self.holds.iter()).any(|hold| Some(&hold.group) == group.as_ref() && Some(hold.job) == redriven_from)
             && self
                 .jobs

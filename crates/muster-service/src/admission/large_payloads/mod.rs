@@ -4,7 +4,7 @@ mod sweep;
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
-use muster_core::{Blob, Core, JobSpec, SECOND_RELEASE};
+use muster_core::{Blob, Feature, JobSpec};
 use muster_object_storage::Payloads;
 use muster_proto::v1;
 use tokio::time::{Instant, timeout_at};
@@ -25,7 +25,7 @@ impl Api {
     pub(crate) fn large_payloads(&self) -> Large {
         if self.payloads().is_none() {
             Large::NoPlace
-        } else if self.raft().read(Core::level) < SECOND_RELEASE {
+        } else if !self.has(Feature::LargePayloads) {
             Large::Later
         } else {
             Large::Stored(JOBS_BYTES_MAX)

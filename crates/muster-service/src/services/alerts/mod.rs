@@ -32,7 +32,6 @@ impl Api {
             rule: validate::name("name", name)?,
             action,
         };
-        self.require_upgrade("alert", caller.deadline).await?;
         self.done(command.into(), caller).await
     }
 

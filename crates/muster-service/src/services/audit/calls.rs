@@ -104,7 +104,6 @@ impl Api {
             bytes_max: request.bytes_max,
         };
         set.check().map_err(Violation::from)?;
-        self.await_second_release(deadline).await;
         self.done(AuditCommand::Set(set).into(), caller).await?;
         // It is set, whatever becomes of the look at it.
         let seen = self.linearize(deadline).await;

@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use muster_core::{
-    BLOB_WAIT_MAX, Blob, Command, Core, DeadCommand, Encoding, JobId, JobRow, JobSpec, LogIndex, Name, NewPayload,
-    Payload, RedriveId, RedriveRow, RedriveStep, Refusal, Reply, Seen, Skipped, THIRD_RELEASE,
+    BLOB_WAIT_MAX, Blob, Command, Core, DeadCommand, Encoding, Feature, JobId, JobRow, JobSpec, LogIndex, Name,
+    NewPayload, Payload, RedriveId, RedriveRow, RedriveStep, Refusal, Reply, Seen, Skipped,
 };
 use muster_raft::{ProposeError, Role, blocking};
 use tokio::time::Instant;
@@ -267,7 +267,7 @@ impl Api {
             tried: tried.jobs,
             left: tried.skipped.iter().map(|skipped| skipped.jobs as u32).sum(),
             waits: tried.waits.clone(),
-            skipped: if self.raft().read(Core::level) >= THIRD_RELEASE {
+            skipped: if self.has(Feature::RedriveSkipReasons) {
                 tried.skipped.clone()
             } else {
                 Vec::new()

@@ -68,7 +68,6 @@ impl Api {
             payload,
             replay: false,
         };
-        self.await_second_release(caller.deadline).await;
         self.done(DeadCommand::Redrive(Box::new(redrive)).into(), caller)
             .await?;
         Ok(v1::StartRedriveResponse { id: name(id) })

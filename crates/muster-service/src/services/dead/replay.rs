@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use muster_core::{Command, Core, DeadCommand, JobId, JobRow, JobState, LogIndex, Redrive, RedriveId, Reply};
+use muster_core::{Command, Core, DeadCommand, Feature, JobId, JobRow, JobState, LogIndex, Redrive, RedriveId, Reply};
 use muster_proto::v1;
 
 use super::redrives::name;
@@ -26,7 +26,6 @@ impl Api {
         caller: Caller,
         request: v1::StartReplayRequest,
     ) -> Result<v1::StartReplayResponse, Error> {
-        self.require_upgrade("replay", caller.deadline).await?;
         let mut jobs = self.ended_jobs(request.jobs, caller.deadline).await?;
         if jobs.states.is_empty() {
             jobs.states.push(JobState::Succeeded);
@@ -63,7 +62,9 @@ impl Api {
             .iter()
             .map(|id| validate::job_id("ids", id))
             .collect::<Result<Vec<_>, _>>()?;
-        self.require_upgrade("replay", caller.deadline).await?;
+        // Checked here, because large payloads are copied before the first command is proposed.
+        self.require_feature(Feature::Replays, "replay", caller.deadline)
+            .await?;
         self.linearize(caller.deadline).await?;
         let tenant = self.tenant_of_read(&caller.tenant)?;
         // Rows are read again one at a time, so that the call never holds many payloads.

@@ -32,7 +32,6 @@ impl Api {
             .job_bytes()
             .enter_with_jobs(&owner.name, event.call.memory() as usize)?;
         self.check_room(&owner, std::slice::from_ref(&event.call))?;
-        self.await_second_release(caller.deadline).await;
         let (event, tenant, deadline) = (&event, owner.id, caller.deadline);
         let attempt =
             |(), applied| async move { unless_stale(self.publish_once(tenant, event, applied, deadline).await) };

@@ -24,12 +24,6 @@ impl Api {
             &mut self.context_of(&owner, &caller.access),
         );
         let rule = rule.map_err(|violation| violation.within("rule"))?;
-        self.require_upgrade_for(std::slice::from_ref(&rule.job), caller.deadline)
-            .await?;
-        if rule.uses_event_key() {
-            self.require_upgrade("{key} in rule.job", caller.deadline).await?;
-        }
-        self.await_second_release(caller.deadline).await;
         self.done(EventCommand::SetRule(rule).into(), caller).await?;
         Ok(v1::SetEventRuleResponse {})
     }

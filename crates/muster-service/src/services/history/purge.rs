@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use muster_core::{HistoryCommand, JobFilter, JobId, THIRD_RELEASE};
+use muster_core::{Feature, HistoryCommand, JobFilter, JobId};
 use muster_proto::v1;
 use muster_raft::blocking;
 use tokio::time::Instant;
@@ -28,7 +28,6 @@ impl Api {
             tenant: caller.tenant.clone(),
             filter: self.ended_jobs(request.jobs, caller.deadline).await?,
         };
-        self.await_second_release(caller.deadline).await;
         self.done(purge.into(), caller).await?;
         Ok(v1::PurgeHistoryResponse {})
     }
@@ -44,7 +43,7 @@ impl Api {
         // The first request need not have `as_of`, so the page token does not depend on it.
         let as_of = match std::mem::take(&mut filter.as_of) {
             0 => self.raft().read(|core| {
-                if core.level() >= THIRD_RELEASE {
+                if core.has(Feature::HistoryAsOf) {
                     core.meta().applied
                 } else {
                     0
@@ -92,10 +91,11 @@ impl Api {
     pub(crate) async fn ended_jobs(&self, jobs: Option<v1::EndedJobs>, deadline: Instant) -> Result<JobFilter, Error> {
         let jobs = jobs.unwrap_or_default();
         if jobs.as_of != 0 {
-            self.require_upgrade("jobs.as_of", deadline).await?;
+            self.require_feature(Feature::HistoryAsOf, "jobs.as_of", deadline)
+                .await?;
         }
         if jobs.origin >= v1::JobOrigin::Replay.into() && v1::JobOrigin::try_from(jobs.origin).is_ok() {
-            self.require_upgrade("jobs.origin", deadline).await?;
+            self.require_feature(Feature::Replays, "jobs.origin", deadline).await?;
         }
         let states = validate::states(&jobs.states)?;
         if let Some(live) = states.iter().find(|state| !state.is_terminal()) {

@@ -81,7 +81,6 @@ impl Api {
         request: v1::SetHistoryQuotaRequest,
     ) -> Result<v1::SetHistoryQuotaResponse, Error> {
         let tenant = validate::name("name", &request.name)?;
-        self.require_upgrade("history quota", caller.deadline).await?;
         self.done(
             SettingsCommand::SetHistoryQuota {
                 tenant,

@@ -37,7 +37,6 @@ impl Api {
             bytes_max: request.bytes_max,
         };
         set.check().map_err(Violation::from)?;
-        self.await_second_release(caller.deadline).await;
         self.done(HistoryCommand::Set(set).into(), caller).await?;
         // It is set, whatever becomes of the look at it.
         let seen = self.linearize(deadline).await;

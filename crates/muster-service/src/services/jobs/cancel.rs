@@ -99,7 +99,6 @@ impl Api {
         jobs: Vec<JobId>,
         grace: Option<Millis>,
     ) -> Result<Vec<Option<JobState>>, Error> {
-        self.await_second_release(caller.deadline).await;
         let tenant = caller.tenant.clone();
         let command = CancelCommand::Jobs { tenant, jobs, grace };
         match self.propose(command.into(), caller.deadline).await? {
@@ -127,7 +126,6 @@ impl Api {
             name: validate::name("name", &request.name)?,
             grace: grace(request.grace.as_ref())?,
         };
-        self.await_second_release(caller.deadline).await;
         self.done(command.into(), caller).await?;
         Ok(v1::SetCancelGraceResponse {})
     }

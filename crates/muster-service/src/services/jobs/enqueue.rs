@@ -78,10 +78,8 @@ impl Api {
             check_one_owner(&jobs, &caller.tenant)?;
         }
         let owners = self.owners(caller, &jobs, deadline).await?;
-        let mut too_new = None;
-        if let Some(field) = jobs.iter().find_map(new_enqueue_option) {
-            too_new = self.require_upgrade(field, deadline).await.err();
-        }
+        let required = jobs.iter().find_map(new_enqueue_option);
+        let too_new = self.check_level(required, deadline).await.err();
         let mut context = Context::new(self.raft().clock(), 0);
         context.large = self.large_payloads();
         context.enqueued_by = self.enqueuer(caller);

@@ -51,7 +51,6 @@ impl Api {
                 answer.next_page_token = next;
                 answer.changed = jobs.len() as u32;
                 if !jobs.is_empty() && !request.dry_run {
-                    self.await_second_release(caller.deadline).await;
                     let met = met(self.propose(command(jobs), caller.deadline).await?)?;
                     answer.changed = count(&met);
                 }
@@ -64,7 +63,6 @@ impl Api {
                 jobs.iter().map(|job| mine(job).map(|row| row.state)).collect()
             })
         } else {
-            self.await_second_release(caller.deadline).await;
             let command = command(jobs.clone());
             met(self.propose_once(caller.request, command, caller.deadline).await?)?
         };
@@ -127,7 +125,6 @@ impl Api {
         }
         answer.deleted += ended.len() as u32;
         if !ended.is_empty() {
-            self.await_second_release(caller.deadline).await;
             // Not under the id of the request: a repeat of it meets fewer jobs.
             let command = HistoryCommand::Delete {
                 tenant: caller.tenant,
@@ -189,7 +186,6 @@ impl Api {
                 "a worker with a stream; to drain a polling worker, stop its process, or pause its queue or kind";
             return Err(Violation::new(Reason::OutOfRange, "session_id", value, allowed).into());
         }
-        self.await_second_release(caller.deadline).await;
         match self.done(OperateCommand::DrainWorker { session }.into(), caller).await {
             Err(Error::Refused(Refusal::SessionClosed)) => Err(unknown()),
             other => other.map(|()| v1::DrainWorkerResponse { running: view.running }),

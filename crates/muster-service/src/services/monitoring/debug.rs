@@ -1,7 +1,7 @@
 //! Turns debug mode on for jobs and kinds.
 
 use muster_core::ranges::DEBUG_FOR_MAX;
-use muster_core::{DebugCommand, Millis};
+use muster_core::{Command, DebugCommand, Millis};
 use muster_proto::v1;
 
 use crate::api::Api;
@@ -17,7 +17,6 @@ impl Api {
         caller: Caller,
         request: v1::SetDebugRequest,
     ) -> Result<v1::SetDebugResponse, Error> {
-        self.require_upgrade("debug", caller.deadline).await?;
         let tenant = caller.tenant.clone();
         let command = if let Some(job) = validate::optional_id("job_id", &request.job_id)? {
             let given = [
@@ -25,13 +24,20 @@ impl Api {
                 ("duration", request.duration.is_some()),
             ];
             validate::absent(&given, "no value when job_id is set")?;
+            let command = DebugCommand::Job {
+                tenant: tenant.clone(),
+                job,
+            };
+            // A missing upgrade takes precedence over errors about the job.
+            self.check_level(Command::from(command.clone()).required_level(), caller.deadline)
+                .await?;
             self.linearize(caller.deadline).await?;
             let row = self.find(self.tenant_of_read(&tenant)?, job, caller.deadline).await?;
             if row.state.is_terminal() {
                 let allowed = "a job that has not finished; put its kind into debug mode and replay it instead";
                 return Err(Violation::new(Reason::OutOfRange, "job_id", job.to_string(), allowed).into());
             }
-            DebugCommand::Job { tenant, job }
+            command
         } else if request.kind.is_empty() {
             return Err(validate::required("kind", "a kind, unless job_id is set").into());
         } else {

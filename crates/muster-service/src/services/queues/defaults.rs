@@ -71,9 +71,6 @@ impl Api {
         clear: &[String],
     ) -> Result<Option<v1::JobDefaults>, Error> {
         let set = validate::defaults(set.unwrap_or_default()).map_err(|fault: Violation| fault.within("set"))?;
-        if matches!(set.backoff, Some(muster_core::Backoff::List { .. })) {
-            self.require_upgrade("set.backoff.list", caller.deadline).await?;
-        }
         let command = SetDefaults {
             tenant: caller.tenant,
             level,
@@ -81,7 +78,6 @@ impl Api {
             clear: validate::option_names("clear", clear)?,
             set,
         };
-        self.await_second_release(caller.deadline).await;
         match self
             .propose_once(caller.request, command.into(), caller.deadline)
             .await?

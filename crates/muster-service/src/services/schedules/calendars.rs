@@ -35,7 +35,6 @@ impl Api {
         let mut days = days.collect::<Result<Vec<Day>, _>>()?;
         days.sort_unstable();
         days.dedup();
-        self.await_second_release(caller.deadline).await;
         let command = ScheduleCommand::SetCalendar {
             tenant: caller.tenant.clone(),
             name,

@@ -7,7 +7,7 @@ mod show;
 use std::sync::Arc;
 
 use muster_core::{
-    Core, JobId, NEVER, Name, Refusal, Reply, ScheduleCommand, ScheduleRow, ScheduleSpec, ScheduleView, THIRD_RELEASE,
+    Core, Feature, JobId, NEVER, Name, Refusal, Reply, ScheduleCommand, ScheduleRow, ScheduleSpec, ScheduleView,
     TenantId, Timestamp, Timing,
 };
 use muster_cron::Times;
@@ -93,7 +93,7 @@ impl Api {
         let (name, mut spec) = schedule_spec(given, &mut context).map_err(|violation| violation.within("schedule"))?;
         if let Timing::Cron { pattern, rule_by_times } = &mut spec.timing {
             self.await_second_release(caller.deadline).await;
-            *rule_by_times = self.raft().read(Core::level) >= THIRD_RELEASE;
+            *rule_by_times = self.has(Feature::CronRuleByTimes);
             if !*rule_by_times && muster_cron::needs_third_release(pattern) {
                 let allowed = "the cron syntax of release 0.2; this pattern is accepted after `muster cluster upgrade`";
                 let value = validate::shown(pattern);
@@ -103,8 +103,8 @@ impl Api {
         self.times(owner.id, &spec)
             .and_then(|_| Ok(muster_cron::check_jitter(&spec)?))
             .map_err(|violation| violation.within("schedule"))?;
-        self.require_upgrade_for(std::slice::from_ref(&spec.job), caller.deadline)
-            .await?;
+        // Checked here, because a preview proposes no command.
+        self.check_level(spec.job.required_level(), caller.deadline).await?;
         Ok((name, Arc::new(spec)))
     }
 
@@ -136,7 +136,6 @@ impl Api {
         spec: Arc<ScheduleSpec>,
         create: bool,
     ) -> Result<(), Error> {
-        self.await_second_release(caller.deadline).await;
         self.done(ScheduleCommand::Set { name, spec, create }.into(), caller)
             .await
     }
@@ -321,7 +320,6 @@ impl Api {
             tenant: caller.tenant,
             name: validate::name("name", &request.name)?,
         };
-        self.require_upgrade("StopBackfill", caller.deadline).await?;
         match self
             .propose_once(caller.request, command.into(), caller.deadline)
             .await?

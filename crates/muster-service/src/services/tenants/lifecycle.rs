@@ -29,7 +29,6 @@ impl Api {
         let name = validate::name("name", &request.name)?;
         let note = validate::text("note", &request.note, NOTE_BYTES_MAX)?;
         let deadline = caller.deadline;
-        self.await_second_release(deadline).await;
         let suspend = TenancyCommand::Suspend {
             name: name.clone(),
             note,

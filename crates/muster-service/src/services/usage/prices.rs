@@ -82,7 +82,6 @@ impl Api {
         caller: Caller,
         request: v1::SetPricesRequest,
     ) -> Result<v1::SetPricesResponse, Error> {
-        self.require_upgrade("prices", caller.deadline).await?;
         self.linearize(caller.deadline).await?;
         let prices = changed(self.prices(), request.prices.unwrap_or_default())?;
         let response = v1::SetPricesResponse {

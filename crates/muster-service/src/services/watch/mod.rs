@@ -78,7 +78,6 @@ impl Api {
     async fn signing_key(&self, deadline: Instant) -> Result<SigningKey, Error> {
         let stored = || self.raft().read(|core| core.settings().token_key);
         if stored().is_none() {
-            self.require_upgrade("watch token", deadline).await?;
             self.propose(
                 SettingsCommand::InitTokenKey(SigningKey(rand::random())).into(),
                 deadline,

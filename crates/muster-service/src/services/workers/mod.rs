@@ -7,7 +7,7 @@ pub(crate) mod steps;
 pub(crate) mod stream;
 pub(crate) mod suspects;
 
-use muster_core::{AttemptOutcome, AttemptReport, Core, Feature, THIRD_RELEASE};
+use muster_core::{AttemptOutcome, AttemptReport, Core, Feature};
 
 use crate::api::Api;
 
@@ -22,7 +22,7 @@ impl Api {
         let level = self.raft().read(Core::level);
         for report in reports {
             if let AttemptOutcome::Crashed { error } = &mut report.outcome
-                && level < Feature::Suspects.level()
+                && !Feature::Suspects.is_active_at(level)
             {
                 report.outcome = AttemptOutcome::Failed {
                     error: std::mem::take(error),
@@ -30,7 +30,7 @@ impl Api {
                     retry_after: 0,
                 };
             }
-            if level < THIRD_RELEASE {
+            if !Feature::ErrorDetails.is_active_at(level) {
                 report.outcome.remove_details();
             }
         }

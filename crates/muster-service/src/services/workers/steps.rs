@@ -28,7 +28,6 @@ impl Api {
             },
         };
         report.step.check().map_err(crate::errors::Violation::from)?;
-        self.await_second_release(caller.deadline).await;
         self.propose(Command::KeepStep(Box::new(report)), caller.deadline)
             .await?;
         Ok(v1::KeepStepResponse {})

@@ -1,6 +1,6 @@
 //! Confirms the starts of suspects.
 
-use muster_core::{Feature, LeaseCommand, LeaseId, Reply};
+use muster_core::{LeaseCommand, LeaseId, Reply};
 use muster_proto::v1;
 
 use crate::api::{Api, unexpected};
@@ -19,8 +19,6 @@ impl Api {
             job: validate::job_id("job_id", &request.job_id)?,
             lease: LeaseId::from_fence(request.fence),
         };
-        self.require_feature(Feature::Suspects, "job_id", caller.deadline)
-            .await?;
         match self.propose(command.into(), caller.deadline).await? {
             Reply::StartConfirmed { deadline } => Ok(v1::ConfirmStartResponse {
                 time_left: (deadline != 0).then(|| convert::millis(deadline.saturating_sub(self.raft().clock()))),

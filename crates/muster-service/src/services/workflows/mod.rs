@@ -43,7 +43,6 @@ impl Api {
         context.large = self.large_payloads();
         let mut graph = graph(request.jobs, id, &caller.tenant, &mut context)?;
         self.prepare(&owner, &mut graph.jobs, caller.deadline).await?;
-        self.await_second_release(caller.deadline).await;
         let (caller, graph, name, tenant) = (&caller, &graph, &name, owner.id);
         let attempt = |(), applied| async move {
             unless_stale(self.run_workflow_once(caller, tenant, (id, name), graph, applied).await)

@@ -5,8 +5,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use muster_core::{
-    Command, Core, EndCounts, JobId, JobRow, JobSpec, JobState, LogIndex, Millis, Name, Need, NewEvent, ParentEnd,
-    ParentRow, Refusal, Reply, THIRD_RELEASE, WorkflowCommand, WorkflowRetry, WorkflowRow,
+    Command, Core, EndCounts, Feature, JobId, JobRow, JobSpec, JobState, LogIndex, Millis, Name, Need, NewEvent,
+    ParentEnd, ParentRow, Refusal, Reply, WorkflowCommand, WorkflowRetry, WorkflowRow,
 };
 use muster_proto::v1;
 use tokio::time::Instant;
@@ -50,7 +50,7 @@ impl Api {
         let owner = self.tenant(&caller.tenant, caller.deadline).await?;
         let (row, level) = (self.workflow(owner.id, id)?, self.raft().read(Core::level));
         let members = self.members(&row, caller.deadline).await?;
-        if row.ended_at == 0 && (level < THIRD_RELEASE || !self.is_stalled(&row, &members)) {
+        if row.ended_at == 0 && (!Feature::WorkflowReruns.is_active_at(level) || !self.is_stalled(&row, &members)) {
             return Err(Refusal::WorkflowGoesOn(id).into());
         }
         if row.retries >= RETRIES_MAX {
@@ -134,10 +134,10 @@ impl Api {
             retry.staged.push((index as u32, event.key.clone()));
             excess = (excess + event.key.len() + 8).saturating_sub(bytes);
             if sent.insert(event.key.clone()) {
-                self.require_upgrade("a retry of more than 20 MiB", deadline).await?;
                 // The audit log records the retry, not its preparation.
-                let stage = WorkflowCommand::Stage(Box::new(event));
-                if let Reply::Refused(refusal) = self.raft().propose(stage.into(), deadline).await? {
+                let stage = Command::from(WorkflowCommand::Stage(Box::new(event)));
+                self.check_level(stage.required_level(), deadline).await?;
+                if let Reply::Refused(refusal) = self.raft().propose(stage, deadline).await? {
                     return Err(refusal.into());
                 }
             }
@@ -210,7 +210,7 @@ fn described(members: &[Arc<JobRow>], again: &[bool], applied: LogIndex, level: 
         replaces: members.iter().filter(|job| !job.state.is_terminal()).count() as u32,
         staged: Vec::new(),
     };
-    if level >= THIRD_RELEASE {
+    if Feature::WorkflowReruns.is_active_at(level) {
         let all = members.iter().zip(again);
         retry.reruns = all.map(|(job, again)| reruns(job) + u8::from(*again)).collect();
     }
