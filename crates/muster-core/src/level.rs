@@ -190,6 +190,8 @@ features! {
         ReplayIsolation,
         /// The redrive of a dead job that blocks other jobs of its ordering key is exempt from the quota.
         UnblockingRedrives,
+        /// A purge also removes the state of the tenant's limiters, which otherwise remains until it expires.
+        PurgeResetsLimiters,
     }
 }
 

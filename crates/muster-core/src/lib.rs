@@ -116,7 +116,7 @@ pub use crate::step::{STEP_NAME_MAX, STEPS_BYTES_MAX, STEPS_MAX, Step, StepRepor
 pub use crate::storage::restore::RestoreError;
 pub use crate::storage::row::*;
 pub use crate::suspect::{Precaution, Suspect};
-pub use crate::tenancy::{PurgeReceipt, TenancyCommand};
+pub use crate::tenancy::{ExportRecord, Owner, PurgeReceipt, TenancyCommand};
 pub use crate::tenants::limit::*;
 pub use crate::tenants::pauses::{PauseRow, PauseTarget};
 pub use crate::tenants::quota::{Excess, Quota, QuotaBound, QuotaUse};

@@ -42,6 +42,8 @@ pub use dump::{DumpArgs, dump};
 pub use error::Error;
 pub use fsck::{FsckArgs, fsck};
 pub use logs::{Logs, start as start_logs};
+/// The contents of a tenant's export, which the command line writes.
+pub use muster_core::ExportRecord;
 /// Ranges of settings, for a command line that names them before it asks a server.
 pub use muster_core::ranges;
 pub use rebuild::{RebuildArgs, rebuild};

@@ -134,6 +134,22 @@ async fn stranded_jobs_are_reported_with_a_remedy_that_works() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_export_contains_only_the_rollouts_of_its_tenant() {
+    let (_server, node) = start().await;
+    node.fetch("mail", "v2").await;
+    node.muster("rollout start --kind mail --build v2").await;
+    node.muster("rollout start --queue default --build v2 --all-tenants")
+        .await;
+    let export = node.muster("tenant export default -").await.stdout;
+    let rollouts: Vec<_> = export
+        .lines()
+        .filter(|line| line.starts_with(r#"{"rollout""#))
+        .collect();
+    assert_eq!(rollouts.len(), 1, "{export}");
+    assert_contains(rollouts[0], &[r#""kind":"mail""#, r#""build":"v2""#]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_survives_a_broken_canary() {
     let (_server, node) = start().await;
     node.fetch("mail", "v1").await;

@@ -63,6 +63,12 @@ async fn a_tenant_is_suspended_exported_and_purged() {
         .muster("kind set rare --max-attempts 7 --tenant shop")
         .await
         .good();
+    for command in [
+        "alert set backlog --backlog 100 --tenant shop",
+        "tenant history-quota shop 1GiB",
+    ] {
+        cluster.muster(command).await.good();
+    }
     let exported = cluster.muster("tenant export shop -").await.good();
     let lines: Vec<Value> = exported
         .stdout
@@ -76,6 +82,10 @@ async fn a_tenant_is_suspended_exported_and_purged() {
             .iter()
             .any(|line| line["schedule"]["job"]["required_labels"]["gpu"] == "a100")
     );
+    assert!(lines.iter().any(|line| line["alert_rule"]["rule"]["name"] == "backlog"));
+    assert!(lines.iter().any(|line| line["history_quota"]["bytes_max"] == 1 << 30));
+    let omitted = lines.last().unwrap()["omitted"].as_array().unwrap();
+    assert!(omitted.contains(&"api_key".into()), "{omitted:?}");
     let jobs: Vec<&Value> = lines
         .iter()
         .map(|line| &line["job"])

@@ -237,14 +237,4 @@ impl Core {
             }
         }
     }
-
-    pub(crate) fn forget_alerts_of(&mut self, tenant: TenantId) {
-        for name in self
-            .alert_rules(tenant)
-            .map(|row| row.rule.name.clone())
-            .collect::<Vec<_>>()
-        {
-            self.alerts.remove(&(tenant, name));
-        }
-    }
 }

@@ -30,16 +30,6 @@ impl Core {
             .after(Some(before))
             .take_while(move |row| row.tenant == tenant)
     }
-
-    pub(crate) fn forget_graces_of(&mut self, tenant: TenantId) {
-        let names: Vec<_> = self
-            .cancel_graces(tenant)
-            .map(|row| (row.level, row.name.clone()))
-            .collect();
-        for (level, name) in names {
-            self.graces.remove(&(tenant, level, name));
-        }
-    }
 }
 
 #[cfg(test)]

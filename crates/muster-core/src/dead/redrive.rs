@@ -19,16 +19,6 @@ const OWN_MAX: usize = 16;
 const ALL_MAX: usize = 1_000;
 
 impl Core {
-    /// Takes out what is known of a tenant's dead jobs, and their redrives.
-    pub(crate) fn forget_redrives_of(&mut self, tenant: TenantId) {
-        self.dead.groups.remove(&tenant);
-        let own = self.dead.redrives.iter().filter(|row| row.tenant == tenant);
-        let ids: Vec<RedriveId> = own.map(|row| row.what.id).collect();
-        for id in ids {
-            self.dead.redrives.remove(&id);
-        }
-    }
-
     /// Redrives of many jobs, under way or ended lately.
     pub fn redrives(&self) -> impl Iterator<Item = &RedriveRow> {
         self.dead.redrives.iter()

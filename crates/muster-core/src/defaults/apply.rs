@@ -5,7 +5,6 @@ use crate::apply::out_of_range;
 use crate::core::Core;
 use crate::level::Feature;
 use crate::protocol::hash::{Effect, digest};
-use crate::protocol::ids::{Name, TenantId};
 use crate::protocol::reply::{Refusal, Reply};
 use crate::ranges::DEFAULTS_MAX;
 use crate::storage::stored_text::worded;
@@ -51,15 +50,5 @@ impl Core {
             });
         }
         Ok(Reply::DefaultsSet(Box::new(after)))
-    }
-
-    /// Takes away all defaults of a tenant that is purged.
-    pub(crate) fn forget_defaults_of(&mut self, tenant: TenantId) {
-        for level in [LimitLevel::Queue, LimitLevel::Kind] {
-            let names: Vec<Name> = self.names_with_defaults(tenant, level, "").cloned().collect();
-            for name in names {
-                self.defaults.remove(&(tenant, level, name));
-            }
-        }
     }
 }

@@ -138,12 +138,6 @@ impl Core {
             self.debug.remove(&key);
         }
     }
-
-    pub(crate) fn forget_debug_modes_of(&mut self, tenant: TenantId) {
-        for key in self.debug_kinds(tenant).map(Stored::key).collect::<Vec<_>>() {
-            self.debug.remove(&key);
-        }
-    }
 }
 
 #[cfg(test)]

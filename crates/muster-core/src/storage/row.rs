@@ -29,6 +29,8 @@ use crate::rollout::RolloutRow;
 use crate::schedule::{CalendarRow, ScheduleRow, TicksRow};
 use crate::stats::{Minute, StatsRow};
 use crate::storage::rows::Stored;
+use crate::tenancy::Export::{As, Omitted};
+use crate::tenancy::{ExportRecord as Record, Owner, RowKind};
 use crate::tenants::limit::{LimitLevel, LimitRule, LimitSelector};
 use crate::tenants::pauses::PauseRow;
 use crate::unique::UniqueRow;
@@ -36,8 +38,23 @@ use crate::workflow::{ParentRow, WorkflowRow};
 
 /// Declares [`Row`] and [`RowKey`]: a line for each kind, with its tag in keys, what the row holds, and the parts of its key. The tag is the
 /// place in the list; kinds are added at its end.
+///
+/// Each line ends with the owner: `cluster`, or `tenant(OWNER, EXPORT)` with the [`Owner`] of a row and its treatment in an export.
+/// A row with entries for several tenants belongs to the cluster.
 macro_rules! row_kinds {
-    ($($(#[$about:meta])* $tag:literal $kind:ident($held:ty) $row:ident $(: $($part:ident $type:ty = $value:expr),+)?;)+) => {
+    (@owner cluster) => { Owner::Cluster };
+    (@owner tenant $find:expr) => { $find };
+    (@export cluster) => { None };
+    (@export tenant $export:expr) => { Some($export) };
+    ($($(#[$about:meta])* $tag:literal $kind:ident($held:ty) $row:ident $(: $($part:ident $type:ty = $value:expr),+)?
+        => $owner:ident $(($find:expr, $export:expr))?;)+) => {
+        /// Every kind of row, in the order of the tags.
+        pub(crate) const ROW_KINDS: &[RowKind] = &[$(RowKind {
+            #[cfg(test)]
+            name: stringify!($kind),
+            export: row_kinds!(@export $owner $($export)?),
+        },)+];
+
         /// A unit of persisted state.
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
         pub enum Row {
@@ -57,6 +74,13 @@ macro_rules! row_kinds {
                     $(Self::$kind(row) => <$held>::row_key(Stored::key(row)),)+
                 }
             }
+
+            /// Returns the owner of this row.
+            pub fn owner(&self) -> Owner {
+                match self {
+                    $(Self::$kind(row) => Stored::owner(row),)+
+                }
+            }
         }
 
         $(
@@ -66,6 +90,11 @@ macro_rules! row_kinds {
                 fn key(&self) -> Self::Key {
                     let $row = self;
                     ($($($value),+)?)
+                }
+                #[allow(unused_variables, reason = "rows of the cluster")]
+                fn owner(&self) -> Owner {
+                    let $row = self;
+                    row_kinds!(@owner $owner $($find)?)
                 }
                 fn into_row(self) -> Row {
                     Row::$kind(self)
@@ -101,91 +130,122 @@ macro_rules! row_kinds {
 
 row_kinds! {
     /// The single row of counters.
-    1 Meta(MetaRow) _row;
+    1 Meta(MetaRow) _row => cluster;
     /// A tenant.
-    2 Tenant(TenantRow) row: id TenantId = row.id;
+    2 Tenant(TenantRow) row: id TenantId = row.id
+        => tenant(Owner::Tenant(row.id), As(&[Record::Tenant]));
     /// A queue that has settings (one without is made and freed by its jobs).
-    3 Queue(QueueRow) row: tenant TenantId = row.tenant, queue Name = row.queue.clone();
+    3 Queue(QueueRow) row: tenant TenantId = row.tenant, queue Name = row.queue.clone()
+        => tenant(Owner::Tenant(row.tenant), As(&[Record::Queue]));
     /// A live job.
-    4 Job(Arc<JobRow>) row: id JobId = row.spec.id;
+    4 Job(Arc<JobRow>) row: id JobId = row.spec.id
+        => tenant(Owner::Tenant(row.tenant), As(&[Record::Job]));
     /// An open session.
-    5 Session(SessionRow) row: id SessionId = row.spec.session;
+    5 Session(SessionRow) row: id SessionId = row.spec.session => cluster;
     /// Jobs that ended in one log entry, for the memory of lately ended jobs.
-    6 Ended(EndedRow) row: index LogIndex = row.index;
+    6 Ended(EndedRow) row: index LogIndex = row.index => cluster;
     /// Mean run time of a kind, for the cost estimate of fair sharing.
-    7 KindCost(KindCostRow) row: tenant TenantId = row.tenant, kind Name = row.kind.clone();
+    7 KindCost(KindCostRow) row: tenant TenantId = row.tenant, kind Name = row.kind.clone()
+        => tenant(Owner::Tenant(row.tenant), Omitted("run_time_estimate"));
     /// A rule of the rule book.
-    8 Limit(LimitRule) row: selector LimitSelector = row.selector.clone();
+    8 Limit(LimitRule) row: selector LimitSelector = row.selector.clone()
+        => tenant(Owner::of_limit(&row.selector), As(&[Record::Limit]));
     /// The state of a limiter that is not as new; of the cluster with tenant 0, of cluster and tenants without a name.
-    9 Gate(GateRow) row: level LimitLevel = row.level, tenant TenantId = row.tenant, name Name = row.name.clone();
+    9 Gate(GateRow) row: level LimitLevel = row.level, tenant TenantId = row.tenant, name Name = row.name.clone()
+        => tenant(Owner::of(row.tenant), Omitted("limiter_state"));
     /// An ordering key whose jobs wait for a dead one.
-    10 Order(OrderRow) row: tenant TenantId = row.tenant, queue Name = row.queue.clone(), key Name = row.key.clone();
+    10 Order(OrderRow) row: tenant TenantId = row.tenant, queue Name = row.queue.clone(), key Name = row.key.clone()
+        => tenant(Owner::Tenant(row.tenant), Omitted("blocked_ordering_key"));
     /// A fleet of workers.
-    11 Fleet(FleetRow) row: id u64 = row.id;
+    11 Fleet(FleetRow) row: id u64 = row.id => cluster;
     /// A node that is, was or is about to be a member.
-    12 Node(NodeRow) row: node NodeId = row.node;
+    12 Node(NodeRow) row: node NodeId = row.node => cluster;
     /// The permission for a node to join.
-    13 JoinToken(JoinTokenRow) row: node NodeId = row.node, hash TokenHash = row.hash;
+    13 JoinToken(JoinTokenRow) row: node NodeId = row.node, hash TokenHash = row.hash => cluster;
     /// The single row of changes of the membership.
-    14 Changes(ChangesRow) _row;
+    14 Changes(ChangesRow) _row => cluster;
     /// An administrative request that was done.
-    15 Request(RequestRow) row: index LogIndex = row.index, position u32 = row.position;
+    15 Request(RequestRow) row: index LogIndex = row.index, position u32 = row.position => cluster;
     /// An API key.
-    16 Key(KeyRow) row: id u64 = row.id;
+    16 Key(KeyRow) row: id u64 = row.id
+        => tenant(Owner::of_key(row), Omitted("api_key"));
     /// The single row of the history's settings.
-    17 History(HistoryRow) _row;
+    17 History(HistoryRow) _row => cluster;
     /// What the last attempt of a live job said of itself.
-    18 Said(SaidRow) row: job JobId = row.job;
+    18 Said(SaidRow) row: job JobId = row.job
+        => tenant(Owner::Job(row.job), As(&[Record::Job]));
     /// What an attempt left for the next one.
-    19 JobCheckpoint(JobCheckpointRow) row: job JobId = row.job;
+    19 JobCheckpoint(JobCheckpointRow) row: job JobId = row.job
+        => tenant(Owner::Job(row.job), Omitted("job_checkpoint"));
     /// The grace that a queue or kind gives running jobs after a cancel.
-    20 Grace(GraceRow) row: tenant TenantId = row.tenant, level LimitLevel = row.level, name Name = row.name.clone();
+    20 Grace(GraceRow) row: tenant TenantId = row.tenant, level LimitLevel = row.level, name Name = row.name.clone()
+        => tenant(Owner::Tenant(row.tenant), As(&[Record::CancelGrace]));
     /// A unique key that is taken for a time.
-    21 UniqueKey(UniqueRow) row: tenant TenantId = row.tenant, kind Name = row.kind.clone(), key Name = row.key.clone();
+    21 UniqueKey(UniqueRow) row: tenant TenantId = row.tenant, kind Name = row.kind.clone(), key Name = row.key.clone()
+        => tenant(Owner::Tenant(row.tenant), Omitted("unique_key_reservation"));
     /// The groups of dead jobs that a tenant got last.
-    22 DeadGroups(DeadGroupsRow) row: tenant TenantId = row.tenant;
+    22 DeadGroups(DeadGroupsRow) row: tenant TenantId = row.tenant
+        => tenant(Owner::Tenant(row.tenant), Omitted("dead_group"));
     /// A redrive of many jobs, under way or ended lately.
-    23 Redrive(RedriveRow) row: id u64 = row.what.id;
+    23 Redrive(RedriveRow) row: id u64 = row.what.id
+        => tenant(Owner::Tenant(row.tenant), Omitted("redrive"));
     /// A schedule as people described it.
-    24 Schedule(ScheduleRow) row: id u64 = row.id;
+    24 Schedule(ScheduleRow) row: id u64 = row.id
+        => tenant(Owner::Tenant(row.tenant), As(&[Record::Schedule]));
     /// Where a schedule stands.
-    25 Ticks(TicksRow) row: id u64 = row.id;
+    25 Ticks(TicksRow) row: id u64 = row.id
+        => tenant(Owner::Schedule(row.id), As(&[Record::Schedule]));
     /// Days on which schedules do not tick.
-    26 Calendar(CalendarRow) row: tenant TenantId = row.tenant, name Name = row.name.clone();
+    26 Calendar(CalendarRow) row: tenant TenantId = row.tenant, name Name = row.name.clone()
+        => tenant(Owner::Tenant(row.tenant), As(&[Record::Calendar]));
     /// The single row of the audit log.
-    27 Audit(AuditRow) _row;
+    27 Audit(AuditRow) _row => cluster;
     /// What a queue or kind gives to jobs that leave options open.
-    28 Defaults(DefaultsRow) row: tenant TenantId = row.tenant, level LimitLevel = row.level, name Name = row.name.clone();
+    28 Defaults(DefaultsRow) row: tenant TenantId = row.tenant, level LimitLevel = row.level, name Name = row.name.clone()
+        => tenant(Owner::Tenant(row.tenant), As(&[Record::Queue, Record::Kind]));
     /// How a running job holds its lease, if its session and its timeout do not say all of it.
-    29 Lease(LeaseRow) row: job JobId = row.job;
+    29 Lease(LeaseRow) row: job JobId = row.job
+        => tenant(Owner::Job(row.job), Omitted("lease"));
     /// What an attempt of a live job logged.
-    30 JobLog(JobLogRow) row: job JobId = row.job, fence u64 = row.lease.fence();
+    30 JobLog(JobLogRow) row: job JobId = row.job, fence u64 = row.lease.fence()
+        => tenant(Owner::Job(row.job), Omitted("job_log"));
     /// A workflow that goes on, or ended lately.
-    31 Workflow(WorkflowRow) row: tenant TenantId = row.tenant, id JobId = row.id;
+    31 Workflow(WorkflowRow) row: tenant TenantId = row.tenant, id JobId = row.id
+        => tenant(Owner::Tenant(row.tenant), As(&[Record::Workflow]));
     /// How a job of a workflow ended whose children have not all ended.
-    32 WorkflowParent(ParentRow) row: workflow JobId = row.workflow, position u32 = row.position;
+    32 WorkflowParent(ParentRow) row: workflow JobId = row.workflow, position u32 = row.position
+        => tenant(Owner::Workflow(row.workflow), Omitted("workflow_input"));
     /// What happened in a step of time; under 0 the minute under way.
-    33 Chart(ChartRow) row: until u64 = row.until;
+    33 Chart(ChartRow) row: until u64 = row.until => cluster;
     /// A batch that goes on, or ended lately.
-    34 Batch(BatchRow) row: tenant TenantId = row.tenant, id JobId = row.id;
+    34 Batch(BatchRow) row: tenant TenantId = row.tenant, id JobId = row.id
+        => tenant(Owner::Tenant(row.tenant), As(&[Record::Batch]));
     /// An event that is kept for jobs that come after it.
-    35 KeptEvent(KeptEventRow) row: tenant TenantId = row.tenant, name Name = row.name.clone(), key Name = row.key.clone();
+    35 KeptEvent(KeptEventRow) row: tenant TenantId = row.tenant, name Name = row.name.clone(), key Name = row.key.clone()
+        => tenant(Owner::Tenant(row.tenant), Omitted("retained_event"));
     /// Which events bring which job.
-    36 EventRule(EventRuleRow) row: tenant TenantId = row.tenant, name Name = row.rule.name.clone();
+    36 EventRule(EventRuleRow) row: tenant TenantId = row.tenant, name Name = row.rule.name.clone()
+        => tenant(Owner::Tenant(row.tenant), As(&[Record::EventRule]));
     /// A tenant's statistics for the open minute.
-    37 Stats(StatsRow) row: tenant TenantId = row.tenant;
+    37 Stats(StatsRow) row: tenant TenantId = row.tenant
+        => tenant(Owner::Tenant(row.tenant), Omitted("statistics"));
     /// An alert rule and its state.
-    38 Alert(AlertRow) row: tenant TenantId = row.tenant, name Name = row.rule.name.clone();
+    38 Alert(AlertRow) row: tenant TenantId = row.tenant, name Name = row.rule.name.clone()
+        => tenant(Owner::Tenant(row.tenant), As(&[Record::AlertRule]));
     /// A rollout.
-    39 Rollout(RolloutRow) row: tenant TenantId = row.tenant, level LimitLevel = row.level, name Name = row.name.clone();
+    39 Rollout(RolloutRow) row: tenant TenantId = row.tenant, level LimitLevel = row.level, name Name = row.name.clone()
+        => tenant(Owner::of(row.tenant), As(&[Record::Rollout]));
     /// A kind in debug mode.
-    40 Debug(DebugRow) row: tenant TenantId = row.tenant, kind Name = row.kind.clone();
+    40 Debug(DebugRow) row: tenant TenantId = row.tenant, kind Name = row.kind.clone()
+        => tenant(Owner::Tenant(row.tenant), Omitted("debug_mode"));
     /// The single row of prices and the signing key.
-    41 Settings(SettingsRow) _row;
+    41 Settings(SettingsRow) _row => cluster;
     /// The origin of a pause.
-    42 Pause(PauseRow) row: tenant TenantId = row.tenant, target u8 = row.target as u8, name Name = row.name.clone();
+    42 Pause(PauseRow) row: tenant TenantId = row.tenant, target u8 = row.target as u8, name Name = row.name.clone()
+        => tenant(Owner::Tenant(row.tenant), Omitted("pause_origin"));
     /// A tenant's history quota.
-    43 HistoryQuota(HistoryQuotaRow) row: tenant TenantId = row.tenant;
+    43 HistoryQuota(HistoryQuotaRow) row: tenant TenantId = row.tenant
+        => tenant(Owner::Tenant(row.tenant), As(&[Record::HistoryQuota]));
 }
 
 /// Ids are written as their numbers.

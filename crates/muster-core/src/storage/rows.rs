@@ -4,13 +4,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
+use crate::TenantId;
 use crate::storage::row::{Changes, Row, RowKey};
+use crate::tenancy::Owner;
 
 /// A kind of row; `row_kinds!` makes each one.
 pub(crate) trait Stored: Clone {
     /// What tells one from another.
     type Key: Ord + Clone;
     fn key(&self) -> Self::Key;
+    fn owner(&self) -> Owner;
     fn into_row(self) -> Row;
     fn row_key(key: Self::Key) -> RowKey;
 }
@@ -94,6 +97,14 @@ impl<R: Stored> Rows<R> {
             self.changed.remove(key);
         }
         Some(held.row)
+    }
+
+    /// Removes the rows that name this tenant's id as their owner.
+    pub(crate) fn remove_owned_by(&mut self, tenant: TenantId) {
+        let owned = self.iter().filter(|row| row.owner() == Owner::Tenant(tenant));
+        for key in owned.map(Stored::key).collect::<Vec<_>>() {
+            self.remove(&key);
+        }
     }
 
     pub(crate) fn remove_first(&mut self) -> Option<R> {

@@ -11,7 +11,7 @@ use crate::jobs::job::JobState;
 use crate::level::Feature;
 use crate::protocol::command::TenantSettings;
 use crate::protocol::hash::{Effect, text};
-use crate::protocol::ids::{JobId, Name};
+use crate::protocol::ids::{JobId, Name, TenantId};
 use crate::protocol::query::JobFilter;
 use crate::protocol::reply::{Event, Refusal, Reply};
 use crate::storage::stored_text::worded;
@@ -196,6 +196,9 @@ impl Core {
         self.batches.forget_of(receipt.id());
         self.waits.forget_of(receipt.id(), usize::MAX);
         self.event_rules.forget_of(receipt.id());
+        if self.has(Feature::PurgeResetsLimiters) {
+            self.reset_gates_of(receipt.id());
+        }
         self.effects.note(Effect::TenantGone, receipt.tenant, text(&name));
         self.free_name(tenant, &name);
         Ok(Reply::Purged(Box::new(receipt)))
@@ -227,19 +230,25 @@ impl Core {
             }
         }
         let owner = self.tenants[tenant as usize].row.id;
-        self.forget_defaults_of(owner);
-        self.forget_graces_of(owner);
-        self.forget_redrives_of(owner);
+        self.remove_unindexed_rows_of(owner);
         self.forget_unique_keys_of(owner);
         self.forget_schedules_of(owner, name)?;
         self.set_tenant_settings(tenant, TenantSettings::default());
         self.pause_tenant(tenant, None);
         self.note_pause(owner, PauseTarget::Tenant, &"".into(), false);
-        self.forget_alerts_of(owner);
-        self.history_quotas.remove(&owner);
-        self.forget_debug_modes_of(owner);
         self.forget_rollouts_of(owner, name);
         Ok(())
+    }
+
+    /// Removes a tenant's rows of the kinds that have no index, timer or effect to update.
+    fn remove_unindexed_rows_of(&mut self, tenant: TenantId) {
+        self.alerts.remove_owned_by(tenant);
+        self.dead.groups.remove_owned_by(tenant);
+        self.dead.redrives.remove_owned_by(tenant);
+        self.debug.remove_owned_by(tenant);
+        self.defaults.remove_owned_by(tenant);
+        self.graces.remove_owned_by(tenant);
+        self.history_quotas.remove_owned_by(tenant);
     }
 
     fn free_name(&mut self, tenant: u32, name: &Name) {

@@ -5,5 +5,12 @@
 
 mod apply;
 mod command;
+mod export;
+mod owner;
+#[cfg(test)]
+mod purge_tests;
 
 pub use command::{PurgeReceipt, TenancyCommand};
+pub use export::ExportRecord;
+pub(crate) use export::{Export, RowKind};
+pub use owner::Owner;

@@ -1,30 +1,14 @@
-//! `muster tenant suspend|resume|export|purge`
+//! `muster tenant suspend|resume|purge`
 
 use std::io::{BufRead, IsTerminal};
-use std::path::Path;
 
-use futures::{StreamExt, TryStreamExt};
-use muster_client::{Client, Error, JobInfo, JobSearch, TenantInfo};
-use serde_json::{Value, json};
+use muster_client::{Error, TenantInfo};
+use serde_json::json;
 
 use crate::commands::Run;
-use crate::commands::jobs::cancel;
 use crate::failure::Failure;
-use crate::input::context::Context;
-use crate::input::global::Access;
 use crate::output::human;
-use crate::output::json;
-use crate::output::json::Json;
-use crate::output::lines::Lines;
-use crate::views::jobs;
-use crate::views::kinds;
-use crate::views::limits;
-use crate::views::queues;
 use crate::views::tenants;
-
-/// Jobs of one page, and payloads that are asked for at once.
-const PAGE: u32 = 1_000;
-const AT_ONCE: usize = 32;
 
 pub(crate) async fn suspend(run: &Run, name: &str, note: &str, cancel: bool) -> Result<(), Failure> {
     let done = run.client.suspend_tenant(name, note, cancel).await;
@@ -85,118 +69,5 @@ fn confirm(action: &str, name: &str) -> Result<(), Failure> {
     match read {
         Ok(_) if typed.trim() == name => Ok(()),
         _ => Err(Failure::usage(action, "the name does not match; nothing was deleted")),
-    }
-}
-
-/// Exports all of a tenant's data, one record per line.
-pub(crate) async fn export(run: &Run, name: &str, file: &Path, payloads: bool) -> Result<(), Failure> {
-    let access = Access(Context {
-        tenant: Some(name.to_owned()),
-        ..run.access.0.clone()
-    });
-    let client = access.client(run.global.deadline())?;
-    let failed = |error| Failure::new(format!("export tenant {name:?}"), error);
-    let tenant = client.get_tenant(name).await.map_err(failed)?;
-    let mut lines = Lines::open("export a tenant", Some(file))?;
-    let mut write = |sort: &str, value: Value| lines.write(&line(sort, value.into()));
-    write("tenant", tenants::json(&tenant))?;
-    for queue in client.queues().await.map_err(failed)? {
-        write("queue", queues::json(&queue))?;
-    }
-    for kind in client.kinds().await.map_err(failed)? {
-        write("kind", kinds::json(&kind))?;
-    }
-    for set in client.cancel_graces().await.map_err(failed)? {
-        write("cancel_grace", cancel::row(set.level, &set.name, Some(set.grace)))?;
-    }
-    for limit in client.limits(false).await.map_err(failed)? {
-        write("limit", limits::info_json(&limit))?;
-    }
-    for (name, days) in client.calendars().await.map_err(failed)? {
-        write("calendar", json!({ "name": name, "days": days }))?;
-    }
-    for rule in client.event_rules().await.map_err(failed)? {
-        write("event_rule", json!(rule))?;
-    }
-    for workflow in client.workflows(usize::MAX).await.map_err(failed)? {
-        write("workflow", json!(workflow))?;
-    }
-    let mut around = vec![None];
-    while let Some(within) = around.pop() {
-        for batch in unless_gone(client.batches(within, usize::MAX).await)
-            .map_err(failed)?
-            .unwrap_or_default()
-        {
-            around.extend(batch.id.parse().ok().map(Some));
-            write("batch", json!(batch))?;
-        }
-    }
-    for listed in client.schedules().await.map_err(failed)? {
-        let Some(schedule) = unless_gone(client.schedule(&listed.name).await).map_err(failed)? else {
-            continue;
-        };
-        let told = Json::from(json!(schedule));
-        let told = if payloads {
-            told.with("payload", json::bytes(&schedule.payload))
-        } else {
-            told
-        };
-        lines.write(&line("schedule", told))?;
-    }
-    let mut search = JobSearch::default();
-    search.page_size = PAGE;
-    let mut jobs = 0;
-    loop {
-        let page = client.search(&search).await.map_err(failed)?;
-        let found = futures::stream::iter(page.jobs).map(|job| whole(&client, job, payloads));
-        let found: Vec<Option<JobInfo>> = found.buffered(AT_ONCE).try_collect().await.map_err(failed)?;
-        for job in found.into_iter().flatten() {
-            if payloads && (job.data_withheld || (job.payload_stored > 0 && job.payload.is_empty())) {
-                let why = format!(
-                    "the payload of job {} is withheld, or its object store is not responding; use --without-payloads \
-                     to export without payloads",
-                    job.id
-                );
-                return Err(Failure::undone(format!("export tenant {name:?}"), why));
-            }
-            lines.write(&line("job", jobs::json(&job, payloads)))?;
-            jobs += 1;
-        }
-        search.page = page.next;
-        if search.page.is_none() || lines.is_closed() {
-            break;
-        }
-    }
-    lines.finish()?;
-    let text = format!("exported {} job(s) of tenant {name}", human::count(jobs));
-    run.output.remark(&text);
-    Ok(())
-}
-
-/// The job with its payload. `None`: it has left the history since it was listed.
-async fn whole(client: &Client, job: JobInfo, payload: bool) -> Result<Option<JobInfo>, Error> {
-    if !payload {
-        return Ok(Some(job));
-    }
-    let Ok(id) = job.id.parse() else { return Ok(Some(job)) };
-    unless_gone(client.get(id).await)
-}
-
-fn line(sort: &str, value: Json) -> String {
-    serde_json::to_string(&Json::from(json!({})).with(sort, value)).unwrap_or_default()
-}
-
-/// A listed item may have been deleted before it is fetched.
-fn unless_gone<T>(found: Result<T, Error>) -> Result<Option<T>, Error> {
-    match found {
-        Ok(found) => Ok(Some(found)),
-        Err(error)
-            if error
-                .reason()
-                .is_some_and(|reason| reason.code == muster_client::Code::NotFound) =>
-        {
-            Ok(None)
-        }
-        Err(error) => Err(error),
     }
 }

@@ -1,5 +1,6 @@
 //! `muster tenant …`
 
+mod export;
 pub(crate) mod lifecycle;
 
 use std::cmp::Reverse;
@@ -205,7 +206,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             name,
             file,
             without_payloads,
-        } => return lifecycle::export(run, &name, &file, !without_payloads).await,
+        } => return export::export(run, &name, &file, !without_payloads).await,
         Verb::Purge { name, yes } => return lifecycle::purge(run, &name, yes).await,
         Verb::Keep { name, rules } => {
             let changed = run.client.set_tenant_retention(&name, &rules).await;

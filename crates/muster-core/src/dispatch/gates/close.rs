@@ -4,7 +4,7 @@ use super::gate::{Gate, GateKey};
 use crate::core::Core;
 use crate::jobs::job::JobState;
 use crate::protocol::hash::Effect;
-use crate::protocol::ids::{JobId, Name, Timestamp};
+use crate::protocol::ids::{JobId, Name, TenantId, Timestamp};
 use crate::protocol::reply::Event;
 use crate::tenants::gcra;
 use crate::tenants::limit::LimitLevel;
@@ -89,6 +89,25 @@ impl Core {
             self.effects
                 .note(Effect::KeyOpened, self.dispatch.gates[number].digest, 0);
             self.change_gate(number, |gate| gate.throttled_until = 0);
+            self.drop_gate_if_new(number);
+        }
+    }
+
+    /// Clears the rate usage and throttling of the gates of a tenant that has no jobs.
+    pub(crate) fn reset_gates_of(&mut self, tenant: TenantId) {
+        let gates = self.dispatch.gates.slab.iter().map(|(_, gate)| gate);
+        let owned = gates.filter(|gate| gate.kept() && self.gate_tenant(&gate.key) == tenant);
+        // Positions differ between replicas, so the gates are visited in the order of their keys.
+        let mut keys: Vec<GateKey> = owned.map(|gate| gate.key.clone()).collect();
+        keys.sort_unstable();
+        for key in keys {
+            let Some(number) = self.dispatch.gates.number(&key) else {
+                continue;
+            };
+            self.change_gate(number, |gate| {
+                gate.unshut();
+                (gate.arrival, gate.throttled_until) = (0, 0);
+            });
             self.drop_gate_if_new(number);
         }
     }

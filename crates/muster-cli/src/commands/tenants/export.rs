@@ -1,0 +1,208 @@
+//! `muster tenant export`
+
+use std::path::Path;
+
+use futures::{StreamExt, TryStreamExt};
+use muster_client::{Client, Code, Error, JobInfo, JobSearch, proto};
+use muster_server::ExportRecord;
+use serde_json::{Value, json};
+
+use crate::commands::Run;
+use crate::commands::jobs::cancel;
+use crate::failure::Failure;
+use crate::input::context::Context;
+use crate::input::global::Access;
+use crate::output::human;
+use crate::output::json;
+use crate::output::json::Json;
+use crate::output::lines::Lines;
+use crate::views::{alerts, jobs, kinds, limits, queues, rollouts, tenants};
+
+/// Jobs of one page, and payloads that are asked for at once.
+const PAGE: u32 = 1_000;
+const AT_ONCE: usize = 32;
+
+/// Exports all of a tenant's data, one record per line.
+pub(crate) async fn export(run: &Run, name: &str, file: &Path, payloads: bool) -> Result<(), Failure> {
+    let access = Access(Context {
+        tenant: Some(name.to_owned()),
+        ..run.access.0.clone()
+    });
+    let client = access.client(run.global.deadline())?;
+    let failed = |error| Failure::new(format!("export tenant {name:?}"), error);
+    let tenant = client.get_tenant(name).await.map_err(failed)?;
+    let mut lines = Lines::open("export a tenant", Some(file))?;
+    let mut jobs = 0;
+    for record in ExportRecord::exported() {
+        let values: Result<Vec<Value>, Error> = match record {
+            ExportRecord::Tenant => Ok(vec![tenants::json(&tenant)]),
+            ExportRecord::Queue => each(client.queues().await, |queue| queues::json(&queue)),
+            ExportRecord::Kind => each(client.kinds().await, |kind| kinds::json(&kind)),
+            ExportRecord::CancelGrace => each(client.cancel_graces().await, |set| {
+                cancel::row(set.level, &set.name, Some(set.grace))
+            }),
+            ExportRecord::Limit => each(client.limits(false).await, |limit| limits::info_json(&limit)),
+            ExportRecord::Calendar => each(
+                client.calendars().await,
+                |(name, days)| json!({ "name": name, "days": days }),
+            ),
+            ExportRecord::EventRule => each(client.event_rules().await, |rule| json!(rule)),
+            ExportRecord::AlertRule => alert_rules(&client).await.or_else(none_if_unsupported),
+            ExportRecord::Rollout => own_rollouts(&client).await.or_else(none_if_unsupported),
+            ExportRecord::HistoryQuota => history_quota(&client).await.or_else(none_if_unsupported),
+            ExportRecord::Workflow => each(client.workflows(usize::MAX).await, |workflow| json!(workflow)),
+            ExportRecord::Batch => batches(&client).await,
+            // These contain payloads, so they are written as they are fetched.
+            ExportRecord::Schedule => {
+                write_schedules(&client, &mut lines, name, payloads).await?;
+                continue;
+            }
+            ExportRecord::Job => {
+                jobs = write_jobs(&client, &mut lines, name, payloads).await?;
+                continue;
+            }
+        };
+        for value in values.map_err(failed)? {
+            lines.write(&line(record.name(), value.into()))?;
+        }
+    }
+    lines.write(&line("omitted", json!(ExportRecord::omitted()).into()))?;
+    lines.finish()?;
+    let text = format!("exported {} job(s) of tenant {name}", human::count(jobs));
+    run.output.remark(&text);
+    Ok(())
+}
+
+fn each<T>(
+    items: Result<impl IntoIterator<Item = T>, Error>,
+    to_json: impl Fn(T) -> Value,
+) -> Result<Vec<Value>, Error> {
+    Ok(items?.into_iter().map(to_json).collect())
+}
+
+/// A cluster of release 0.2 has neither these calls nor their data.
+fn none_if_unsupported(error: Error) -> Result<Vec<Value>, Error> {
+    match error.reason() {
+        Some(reason) if reason.code == Code::Unimplemented => Ok(Vec::new()),
+        _ => Err(error),
+    }
+}
+
+/// A rule refers to a webhook by name. Its URL and secret are only in the configuration of the nodes.
+async fn alert_rules(client: &Client) -> Result<Vec<Value>, Error> {
+    let listed = client.list_alerts(proto::ListAlertsRequest::default()).await?;
+    Ok(listed.rules.iter().map(alerts::json).collect())
+}
+
+/// Rollouts for all tenants belong to the cluster and are left out.
+async fn own_rollouts(client: &Client) -> Result<Vec<Value>, Error> {
+    let listed = client.list_rollouts(proto::ListRolloutsRequest::default()).await?;
+    let own = listed
+        .rollouts
+        .iter()
+        .filter(|rollout| rollout.target.as_ref().is_some_and(|target| !target.all_tenants));
+    Ok(own.map(rollouts::json).collect())
+}
+
+async fn history_quota(client: &Client) -> Result<Vec<Value>, Error> {
+    let quota = client.get_history_quota(proto::GetHistoryQuotaRequest {}).await?;
+    let value = (quota.bytes_max > 0).then(|| json!({ "bytes_max": quota.bytes_max }));
+    Ok(value.into_iter().collect())
+}
+
+async fn batches(client: &Client) -> Result<Vec<Value>, Error> {
+    let (mut values, mut around) = (Vec::new(), vec![None]);
+    while let Some(within) = around.pop() {
+        for batch in unless_gone(client.batches(within, usize::MAX).await)?.unwrap_or_default() {
+            around.extend(batch.id.parse().ok().map(Some));
+            values.push(json!(batch));
+        }
+    }
+    Ok(values)
+}
+
+async fn write_schedules(client: &Client, lines: &mut Lines, name: &str, payloads: bool) -> Result<(), Failure> {
+    let failed = |error| Failure::new(format!("export tenant {name:?}"), error);
+    for listed in client.schedules().await.map_err(failed)? {
+        let Some(schedule) = unless_gone(client.schedule(&listed.name).await).map_err(failed)? else {
+            continue;
+        };
+        let told = Json::from(json!(schedule));
+        let told = if payloads {
+            told.with("payload", json::bytes(&schedule.payload))
+        } else {
+            told
+        };
+        lines.write(&line(ExportRecord::Schedule.name(), told))?;
+    }
+    Ok(())
+}
+
+/// Returns the number of exported jobs.
+async fn write_jobs(client: &Client, lines: &mut Lines, name: &str, payloads: bool) -> Result<u64, Failure> {
+    let failed = |error| Failure::new(format!("export tenant {name:?}"), error);
+    let mut search = JobSearch::default();
+    search.page_size = PAGE;
+    let mut jobs = 0;
+    loop {
+        let page = client.search(&search).await.map_err(failed)?;
+        let found = futures::stream::iter(page.jobs).map(|job| whole(client, job, payloads));
+        let found: Vec<Option<JobInfo>> = found.buffered(AT_ONCE).try_collect().await.map_err(failed)?;
+        for job in found.into_iter().flatten() {
+            if payloads && (job.data_withheld || (job.payload_stored > 0 && job.payload.is_empty())) {
+                let why = format!(
+                    "the payload of job {} is withheld, or its object store is not responding; use --without-payloads \
+                     to export without payloads",
+                    job.id
+                );
+                return Err(Failure::undone(format!("export tenant {name:?}"), why));
+            }
+            lines.write(&line(ExportRecord::Job.name(), jobs::json(&job, payloads)))?;
+            jobs += 1;
+        }
+        search.page = page.next;
+        if search.page.is_none() || lines.is_closed() {
+            break;
+        }
+    }
+    Ok(jobs)
+}
+
+/// The job with its payload. `None`: it has left the history since it was listed.
+async fn whole(client: &Client, job: JobInfo, payload: bool) -> Result<Option<JobInfo>, Error> {
+    if !payload {
+        return Ok(Some(job));
+    }
+    let Ok(id) = job.id.parse() else { return Ok(Some(job)) };
+    unless_gone(client.get(id).await)
+}
+
+fn line(sort: &str, value: Json) -> String {
+    serde_json::to_string(&Json::from(json!({})).with(sort, value)).unwrap_or_default()
+}
+
+/// A listed item may have been deleted before it is fetched.
+fn unless_gone<T>(found: Result<T, Error>) -> Result<Option<T>, Error> {
+    match found {
+        Ok(found) => Ok(Some(found)),
+        Err(error) if error.reason().is_some_and(|reason| reason.code == Code::NotFound) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_manual_names_every_exported_and_omitted_kind() {
+        let page = include_str!("../../../../../docs/guides/tenants.md");
+        let (exported, omitted) = page.split_once("The last line, `omitted`").unwrap();
+        for record in ExportRecord::exported() {
+            assert!(exported.contains(&format!("`{}`", record.name())), "{record:?}");
+        }
+        for name in ExportRecord::omitted() {
+            assert!(omitted.contains(&format!("`{name}`")), "{name}");
+        }
+    }
+}
