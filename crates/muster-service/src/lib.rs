@@ -17,6 +17,7 @@ mod errors;
 pub mod fuzz;
 mod ids;
 pub mod json_fields;
+mod leader;
 mod options;
 mod permits;
 mod service;

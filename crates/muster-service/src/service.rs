@@ -11,16 +11,15 @@ use prost::Message;
 use prost_reflect::MessageDescriptor;
 use tokio::time::Instant;
 
-use crate::admission::large_payloads;
 use crate::api::Api;
 use crate::caller::audit_context::AuditContext;
 use crate::caller::audit_notes::{Notes, Writer};
 use crate::caller::guard::Guard;
 use crate::caller::{Answers, CallContext, Caller, Frames};
 use crate::errors::Error;
+use crate::leader;
 use crate::options::ApiOptions;
 use crate::permits::{Permit, Permits};
-use crate::services::dead;
 use crate::services::monitoring::exporter::Exporter;
 use crate::services::watch::Progress;
 
@@ -64,10 +63,10 @@ impl Service {
             stopping.clone(),
         )?;
         let api = Api::new(node, backups, options, notes, stopping.clone());
-        let redrives = dead::drive(api.downgrade());
-        let sweeps = large_payloads::sweep(api.downgrade());
-        let alerts = crate::services::alerts::evaluate(api.downgrade());
-        let quotas = crate::services::history::quota::enforce(api.downgrade());
+        let redrives = leader::redrives::drive(api.downgrade());
+        let sweeps = leader::payload_sweep::sweep(api.downgrade());
+        let alerts = leader::alerts::evaluate(api.downgrade());
+        let quotas = leader::history_quotas::enforce(api.downgrade());
         let all = Box::pin(async { tokio::join!(redrives, sweeps, alerts, quotas) });
         tokio::spawn(async move { stopping.run_until_cancelled(all).await });
         Ok((Arc::new(Self { api, guard }), writer))

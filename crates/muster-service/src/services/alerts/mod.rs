@@ -1,15 +1,12 @@
-//! `AlertService`: manages alert rules. The leader evaluates them in `evaluator`.
+//! `AlertService`: manages alert rules. The leader evaluates them in `leader::alerts`.
 
-mod conditions;
-mod evaluator;
-mod notify;
+pub(crate) mod notify;
 mod rule;
 
 use muster_core::ranges::SPAN_MAX;
 use muster_core::{AlertAction, AlertCommand, AlertRow, Command, Name, Refusal};
 use muster_proto::v1;
 
-pub(crate) use self::evaluator::evaluate;
 pub use self::notify::{ALERTS_QUEUE, WEBHOOK_LABEL, Webhook, WebhookFormat};
 use self::notify::{Notice, Status};
 use crate::api::Api;

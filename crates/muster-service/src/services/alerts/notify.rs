@@ -20,7 +20,7 @@ pub const ALERTS_QUEUE: &str = "alerts";
 /// The worker label that a webhook's jobs require. Its value is the webhook's name, which is also the kind of its jobs.
 pub const WEBHOOK_LABEL: &str = "muster.webhook";
 /// The names of the events that alerts publish.
-pub(super) const EVENTS: [&str; 2] = ["muster.alert.firing", "muster.alert.resolved"];
+pub(crate) const EVENTS: [&str; 2] = ["muster.alert.firing", "muster.alert.resolved"];
 
 /// A notification that has not been delivered after this time expires.
 const DELIVERY_MAX: Millis = 24 * 3_600_000;
@@ -55,27 +55,27 @@ impl Webhook {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Status {
+pub(crate) enum Status {
     Firing,
     Resolved,
     Test,
 }
 
 /// A change of an alert, as its recipients see it. The times are times of day.
-pub(super) struct Notice<'a> {
+pub(crate) struct Notice<'a> {
     /// Unique to this change.
-    pub(super) id: u128,
-    pub(super) status: Status,
-    pub(super) tenant: &'a Name,
-    pub(super) rule: &'a AlertRule,
-    pub(super) subject: &'a str,
-    pub(super) summary: &'a str,
-    pub(super) since: Timestamp,
-    pub(super) at: Timestamp,
+    pub(crate) id: u128,
+    pub(crate) status: Status,
+    pub(crate) tenant: &'a Name,
+    pub(crate) rule: &'a AlertRule,
+    pub(crate) subject: &'a str,
+    pub(crate) summary: &'a str,
+    pub(crate) since: Timestamp,
+    pub(crate) at: Timestamp,
 }
 
 /// The queue and kind of the jobs that deliver notifications to a destination.
-pub(super) fn route(destination: &AlertDestination) -> (Name, Name) {
+pub(crate) fn route(destination: &AlertDestination) -> (Name, Name) {
     match destination {
         AlertDestination::Webhook(name) => (ALERTS_QUEUE.into(), name.clone()),
         AlertDestination::Job { queue, kind } => (queue.clone(), kind.clone()),
@@ -170,7 +170,7 @@ impl Notice<'_> {
         })
     }
 
-    pub(super) fn event(&self) -> Result<NewEvent, Violation> {
+    pub(crate) fn event(&self) -> Result<NewEvent, Violation> {
         let call = v1::JobSpec {
             kind: EVENTS[usize::from(self.status == Status::Resolved)].to_owned(),
             metadata: [
@@ -190,7 +190,7 @@ impl Notice<'_> {
     }
 
     /// One job per destination. A webhook that the tenant may no longer use gets none.
-    pub(super) fn jobs(&self, webhooks: &[Webhook], applied: LogIndex) -> Result<Vec<JobSpec>, Violation> {
+    pub(crate) fn jobs(&self, webhooks: &[Webhook], applied: LogIndex) -> Result<Vec<JobSpec>, Violation> {
         let mut jobs = Vec::new();
         for (position, destination) in (1..).zip(&self.rule.notify) {
             let (queue, kind) = route(destination);

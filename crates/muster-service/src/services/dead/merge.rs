@@ -10,7 +10,7 @@ use crate::json_fields::{Fields, fields_up_to};
 const DEPTH_MAX: usize = 32;
 
 /// `json` with the changes; `None` if one of the two is no JSON, or the changes are nested too deeply.
-pub(super) fn merged(json: &[u8], changes: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn merged(json: &[u8], changes: &[u8]) -> Option<Vec<u8>> {
     let json: &RawValue = serde_json::from_slice(json).ok()?;
     let changes: &RawValue = serde_json::from_slice(changes).ok()?;
     let mut text = String::with_capacity(json.get().len() + changes.get().len());

@@ -1,10 +1,6 @@
 //! `DeadJobService`: groups dead jobs and redrives them in bulk.
 
-mod driver;
 mod groups;
-mod merge;
-mod order;
+pub(crate) mod merge;
 mod redrives;
 mod replay;
-
-pub(crate) use driver::drive;

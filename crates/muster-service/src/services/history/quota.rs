@@ -1,78 +1,12 @@
-//! Sets history quotas, and enforces them on the leader by purging each tenant's oldest finished jobs.
+//! Sets and reads history quotas. The leader enforces them in `leader::history_quotas`.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-
-use muster_core::{HistoryCommand, HistoryQuotaRow, JobFilter, JobId, LogIndex, SettingsCommand, TenantId};
+use muster_core::SettingsCommand;
 use muster_proto::v1;
-use muster_raft::Role;
-use tokio::time::Instant;
 
-use crate::api::{Api, WeakApi};
+use crate::api::Api;
 use crate::caller::Caller;
 use crate::errors::Error;
-use crate::services::jobs::list::HISTORY_BUDGET;
 use crate::validate;
-
-/// The pause between two checks.
-const INTERVAL: Duration = Duration::from_secs(2);
-/// The deadline for reading one page, and for a proposal.
-const TIMEOUT: Duration = Duration::from_secs(10);
-/// The jobs that are read at a time. Each can have a payload of several MiB.
-const PAGE: usize = 32;
-/// Measuring reads up to a whole quota, so it is repeated only after the history has grown by this fraction of the quota.
-const GROWTH_DIVISOR: u64 = 10;
-/// The most jobs that one command can delete by id.
-const DELETE_MAX: usize = 1_000;
-
-/// The finished jobs that do not fit into a quota.
-#[derive(Default)]
-struct Excess {
-    /// All jobs that finished at or before this log index.
-    up_to: Option<LogIndex>,
-    /// Later jobs that exceed the quota alone, or that finished in the same log entry as jobs that fit.
-    jobs: Vec<JobId>,
-}
-
-impl Excess {
-    fn commands(self, tenant: &str) -> impl Iterator<Item = HistoryCommand> + use<> {
-        let purge = self.up_to.map(|as_of| HistoryCommand::Purge {
-            tenant: tenant.into(),
-            filter: JobFilter {
-                as_of,
-                ..JobFilter::default()
-            },
-        });
-        let delete = (!self.jobs.is_empty()).then(|| HistoryCommand::Delete {
-            tenant: tenant.into(),
-            jobs: self.jobs,
-        });
-        purge.into_iter().chain(delete)
-    }
-}
-
-/// The last measurement of each tenant: its quota row at that time, and the size that remained.
-type Measured = BTreeMap<TenantId, (HistoryQuotaRow, u64)>;
-
-/// Enforces all quotas repeatedly, until the node stops.
-pub(crate) async fn enforce(api: WeakApi) {
-    let mut measured = Measured::new();
-    while let Some(api) = api.upgrade() {
-        if let Err(error) = api.enforce_history_quotas(&mut measured).await {
-            tracing::warn!(%error, "could not enforce a history quota; retrying");
-        }
-        drop(api);
-        muster_raft::next_tick(INTERVAL).await;
-    }
-}
-
-fn needs_measuring(quota: &HistoryQuotaRow, last: Option<&(HistoryQuotaRow, u64)>) -> bool {
-    let last = last.filter(|(then, _)| then.bytes_max == quota.bytes_max && then.added <= quota.added);
-    last.is_none_or(|(then, size)| {
-        let growth = quota.added - then.added;
-        size + growth > quota.bytes_max && growth >= quota.bytes_max / GROWTH_DIVISOR
-    })
-}
 
 impl Api {
     pub(crate) async fn set_history_quota(
@@ -104,71 +38,5 @@ impl Api {
             .raft()
             .read(|core| core.history_quota(tenant).map_or(0, |quota| quota.bytes_max));
         Ok(v1::GetHistoryQuotaResponse { bytes_max })
-    }
-
-    async fn enforce_history_quotas(&self, measured: &mut Measured) -> Result<(), Error> {
-        if !matches!(*self.raft().role().borrow(), Role::Leader { .. }) {
-            measured.clear();
-            return Ok(());
-        }
-        let due: Vec<HistoryQuotaRow> = self.raft().read(|core| {
-            measured.retain(|tenant, _| core.history_quota(*tenant).is_some());
-            core.history_quotas()
-                .filter(|quota| needs_measuring(quota, measured.get(&quota.tenant)))
-                .copied()
-                .collect()
-        });
-        for quota in due {
-            let (size, excess) = self.measure_history(quota).await?;
-            let deadline = Instant::now() + TIMEOUT;
-            self.linearize(deadline).await?;
-            // An operator may have raised the quota while the history was being measured.
-            let is_current = self.raft().read(|core| {
-                core.history_quota(quota.tenant)
-                    .is_some_and(|now| now.bytes_max == quota.bytes_max)
-            });
-            let tenant = self.tenant_name(quota.tenant);
-            for command in excess.commands(&tenant).filter(|_| is_current).collect::<Vec<_>>() {
-                tracing::info!(
-                    tenant,
-                    quota = quota.bytes_max,
-                    "the history exceeds its quota; removing finished jobs"
-                );
-                self.propose(command.into(), deadline).await?;
-            }
-            measured.insert(quota.tenant, (quota, size));
-        }
-        Ok(())
-    }
-
-    /// Sums the newest jobs that fit into the quota, and finds the others.
-    async fn measure_history(&self, quota: HistoryQuotaRow) -> Result<(u64, Excess), Error> {
-        let (mut size, mut excess, mut cursor) = (0, Excess::default(), None);
-        let mut full_at = None;
-        loop {
-            let read = move |store: &muster_store::StateStore| {
-                store.history_list(quota.tenant, &JobFilter::default(), cursor, PAGE, HISTORY_BUDGET)
-            };
-            let (jobs, next) = self.ended(Instant::now() + TIMEOUT, read).await?;
-            for job in jobs {
-                if full_at.is_some_and(|index| job.changed_index < index) || excess.jobs.len() == DELETE_MAX {
-                    excess.up_to = Some(job.changed_index);
-                    return Ok((size, excess));
-                }
-                let bytes = job.history_bytes();
-                if size + bytes <= quota.bytes_max {
-                    size += bytes;
-                    continue;
-                }
-                excess.jobs.push(job.spec.id);
-                if bytes <= quota.bytes_max {
-                    full_at = Some(job.changed_index);
-                }
-            }
-            cursor = next;
-            if cursor.is_none() {
-                return Ok((size, excess));
-            }
-        }
     }
 }

@@ -1,7 +1,5 @@
 //! Uploads payloads that are too large for the log to the object store. The job then carries only a reference.
 
-mod sweep;
-
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use muster_core::{Blob, Feature, JobSpec};
@@ -14,8 +12,6 @@ use crate::api::Api;
 use crate::bounds::JOBS_BYTES_MAX;
 use crate::errors::Error;
 use crate::validate::large_payload::Large;
-
-pub(crate) use sweep::sweep;
 
 /// Payloads of one call that are on their way at once.
 const AT_ONCE: usize = 16;

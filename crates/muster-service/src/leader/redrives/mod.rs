@@ -1,6 +1,8 @@
 //! Runs bulk redrives on the leader. Every bulk retry takes this path: of a dead-job group, a filter or a batch, and a replay. The position of each
 //! redrive is replicated, so that the next leader continues from there.
 
+mod order;
+
 use std::collections::HashMap;
 use std::time::Duration;
 
@@ -11,12 +13,12 @@ use muster_core::{
 use muster_raft::{ProposeError, Role, blocking};
 use tokio::time::Instant;
 
-use super::merge::merged;
-use super::order::{Page, Sorting};
+use self::order::{Page, Sorting};
 use crate::api::{Api, WeakApi};
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::ids::IdGenerator;
+use crate::services::dead::merge::merged;
 
 /// Between two looks at what is under way, and after something was in the way.
 const LOOK: Duration = Duration::from_millis(250);

@@ -1,5 +1,7 @@
 //! Evaluates alert rules on the leader, and proposes the alerts that fire or resolve.
 
+mod conditions;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -11,10 +13,10 @@ use muster_core::{
 use muster_raft::Role;
 use tokio::time::Instant;
 
-use super::conditions::{Observations, Waiting, schedule_problem};
-use super::notify::{EVENTS, Notice, Status, route};
+use self::conditions::{Observations, Waiting, schedule_problem};
 use crate::api::{Api, WeakApi};
 use crate::errors::Error;
+use crate::services::alerts::notify::{EVENTS, Notice, Status, route};
 
 /// The pause between two evaluations.
 const INTERVAL: Duration = Duration::from_secs(2);
