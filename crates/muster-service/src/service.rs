@@ -62,13 +62,8 @@ impl Service {
             notes.clone(),
             stopping.clone(),
         )?;
-        let api = Api::new(node, backups, options, notes, stopping.clone());
-        let redrives = leader::redrives::drive(api.downgrade());
-        let sweeps = leader::payload_sweep::sweep(api.downgrade());
-        let alerts = leader::alerts::evaluate(api.downgrade());
-        let quotas = leader::history_quotas::enforce(api.downgrade());
-        let all = Box::pin(async { tokio::join!(redrives, sweeps, alerts, quotas) });
-        tokio::spawn(async move { stopping.run_until_cancelled(all).await });
+        let api = Api::new(node, backups, options, notes, stopping);
+        leader::start(&api);
         Ok((Arc::new(Self { api, guard }), writer))
     }
 

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use muster_core::{HistoryCommand, HistoryQuotaRow, JobFilter, JobId, LogIndex, TenantId};
-use muster_raft::Role;
-use tokio::time::Instant;
+use tokio::time::{Instant, Sleep};
 
-use crate::api::{Api, WeakApi};
+use super::runner::LeaderTask;
+use crate::api::Api;
 use crate::errors::Error;
 use crate::services::jobs::list::HISTORY_BUDGET;
 
@@ -51,15 +51,21 @@ impl Excess {
 /// The last measurement of each tenant: its quota row at that time, and the size that remained.
 type Measured = BTreeMap<TenantId, (HistoryQuotaRow, u64)>;
 
-/// Enforces all quotas repeatedly, until the node stops.
-pub(crate) async fn enforce(api: WeakApi) {
-    let mut measured = Measured::new();
-    while let Some(api) = api.upgrade() {
-        if let Err(error) = api.enforce_history_quotas(&mut measured).await {
-            tracing::warn!(%error, "could not enforce a history quota; retrying");
-        }
-        drop(api);
-        muster_raft::next_tick(INTERVAL).await;
+/// Enforces all quotas.
+#[derive(Default)]
+pub(super) struct HistoryQuotas {
+    measured: Measured,
+}
+
+impl LeaderTask for HistoryQuotas {
+    const FAILURE: &'static str = "could not enforce a history quota; retrying";
+
+    async fn run_once(&mut self, api: &Api) -> Result<(), Error> {
+        api.enforce_history_quotas(&mut self.measured).await
+    }
+
+    fn pause(&self, _: Duration) -> Sleep {
+        muster_raft::next_tick(INTERVAL)
     }
 }
 
@@ -73,10 +79,6 @@ fn needs_measuring(quota: &HistoryQuotaRow, last: Option<&(HistoryQuotaRow, u64)
 
 impl Api {
     async fn enforce_history_quotas(&self, measured: &mut Measured) -> Result<(), Error> {
-        if !matches!(*self.raft().role().borrow(), Role::Leader { .. }) {
-            measured.clear();
-            return Ok(());
-        }
         let due: Vec<HistoryQuotaRow> = self.raft().read(|core| {
             measured.retain(|tenant, _| core.history_quota(*tenant).is_some());
             core.history_quotas()

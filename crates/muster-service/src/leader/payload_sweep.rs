@@ -3,29 +3,34 @@
 use std::time::Duration;
 
 use muster_object_storage::{Backups, Payloads};
-use muster_raft::Role;
+use tokio::time::Sleep;
 
-use crate::api::WeakApi;
+use super::runner::LeaderTask;
+use crate::api::Api;
+use crate::errors::Error;
 
 /// Between two looks at all payloads.
 const PERIOD: Duration = Duration::from_hours(1);
 
-/// Looks again and again until the node is gone. The leader does it, so that one node alone lists what there is.
-pub(crate) async fn sweep(api: WeakApi) {
-    loop {
-        tokio::time::sleep(PERIOD).await;
-        let Some(api) = api.upgrade() else { return };
-        let Some(payloads) = api.payloads() else { return };
-        if !matches!(*api.raft().role().borrow(), Role::Leader { .. }) {
-            continue;
-        }
+/// Runs only on the leader, so that only one node lists the object store.
+#[derive(Default)]
+pub(super) struct PayloadSweep;
+
+impl LeaderTask for PayloadSweep {
+    const FAILURE: &'static str = "could not remove the payloads of deleted jobs; retrying in an hour";
+    const STARTS_WITH_PAUSE: bool = true;
+
+    async fn run_once(&mut self, api: &Api) -> Result<(), Error> {
+        let Some(payloads) = api.payloads() else { return Ok(()) };
         let backups = api.backups().map(Backups::repository);
-        match payloads.sweep(api.raft(), Payloads::AGE_MIN, backups).await {
-            Ok(0) => {}
-            Ok(removed) => tracing::info!(removed, "removed the payloads of deleted jobs"),
-            Err(error) => {
-                tracing::warn!(%error, "could not remove the payloads of deleted jobs; retrying in an hour");
-            }
+        let removed = payloads.sweep(api.raft(), Payloads::AGE_MIN, backups).await?;
+        if removed > 0 {
+            tracing::info!(removed, "removed the payloads of deleted jobs");
         }
+        Ok(())
+    }
+
+    fn pause(&self, _: Duration) -> Sleep {
+        tokio::time::sleep(PERIOD)
     }
 }

@@ -10,11 +10,11 @@ use muster_core::{
     AlertAction, AlertChange, AlertCommand, AlertCondition, AlertRow, Core, LaneLoad, Name, Resolution, ScheduleView,
     StatsScope, TenantId, Timestamp,
 };
-use muster_raft::Role;
-use tokio::time::Instant;
+use tokio::time::{Instant, Sleep};
 
 use self::conditions::{Observations, Waiting, schedule_problem};
-use crate::api::{Api, WeakApi};
+use super::runner::LeaderTask;
+use crate::api::Api;
 use crate::errors::Error;
 use crate::services::alerts::notify::{EVENTS, Notice, Status, route};
 
@@ -25,16 +25,20 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The schedules that are examined under one lock of the state.
 const SCHEDULES_PER_LOCK: usize = 200;
 
-/// Evaluates all rules repeatedly, until the node stops.
-pub(crate) async fn evaluate(api: WeakApi) {
-    while let Some(api) = api.upgrade() {
-        let started = Instant::now();
-        if let Err(error) = api.evaluate_alerts().await {
-            tracing::warn!(%error, "could not evaluate the alert rules; retrying");
-        }
-        drop(api);
+/// Evaluates all rules.
+#[derive(Default)]
+pub(super) struct AlertEvaluation;
+
+impl LeaderTask for AlertEvaluation {
+    const FAILURE: &'static str = "could not evaluate the alert rules; retrying";
+
+    async fn run_once(&mut self, api: &Api) -> Result<(), Error> {
+        api.evaluate_alerts().await
+    }
+
+    fn pause(&self, elapsed: Duration) -> Sleep {
         // With very many rules, evaluation takes at most a fifth of the time.
-        tokio::time::sleep(INTERVAL.max(started.elapsed().min(TIMEOUT) * 4)).await;
+        tokio::time::sleep(INTERVAL.max(elapsed.min(TIMEOUT) * 4))
     }
 }
 
@@ -59,11 +63,7 @@ fn notification_routes(core: &Core, tenant: TenantId) -> BTreeSet<(Name, Name)> 
 
 impl Api {
     async fn evaluate_alerts(&self) -> Result<(), Error> {
-        let is_leader = matches!(*self.raft().role().borrow(), Role::Leader { .. });
-        let mut next = self
-            .raft()
-            .read(|core| next_with_rules(core, TenantId(0)))
-            .filter(|_| is_leader);
+        let mut next = self.raft().read(|core| next_with_rules(core, TenantId(0)));
         if next.is_none() {
             return Ok(());
         }

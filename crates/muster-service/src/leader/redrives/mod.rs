@@ -10,11 +10,12 @@ use muster_core::{
     BLOB_WAIT_MAX, Blob, Command, Core, DeadCommand, Encoding, Feature, JobId, JobRow, JobSpec, LogIndex, Name,
     NewPayload, Payload, RedriveId, RedriveRow, RedriveStep, Refusal, Reply, Seen, Skipped,
 };
-use muster_raft::{ProposeError, Role, blocking};
-use tokio::time::Instant;
+use muster_raft::{ProposeError, blocking};
+use tokio::time::{Instant, Sleep};
 
 use self::order::{Page, Sorting};
-use crate::api::{Api, WeakApi};
+use super::runner::LeaderTask;
+use crate::api::Api;
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::ids::IdGenerator;
@@ -47,16 +48,27 @@ enum Part {
 /// Payloads that were copied for jobs which have not been accepted yet, by those jobs: a redrive that waits tries again and again.
 type Copies = HashMap<JobId, Blob>;
 
-/// Goes on with all redrives until the node is gone.
-pub(crate) async fn drive(api: WeakApi) {
-    let (mut copies, mut sortings) = (Copies::new(), HashMap::new());
-    while let Some(api) = api.upgrade() {
-        let pause = api.redrive_parts(&mut copies, &mut sortings).await;
-        drop(api);
-        if pause == LOOK {
-            muster_raft::next_tick(LOOK).await;
-        } else {
-            tokio::time::sleep(pause).await;
+/// Advances all running redrives.
+#[derive(Default)]
+pub(super) struct Redrives {
+    copies: Copies,
+    sortings: HashMap<RedriveId, Sorting>,
+    /// The pause that the previous run requested.
+    pause: Option<Duration>,
+}
+
+impl LeaderTask for Redrives {
+    const FAILURE: &'static str = "could not run the bulk redrives; retrying";
+
+    async fn run_once(&mut self, api: &Api) -> Result<(), Error> {
+        self.pause = Some(api.redrive_parts(&mut self.copies, &mut self.sortings).await);
+        Ok(())
+    }
+
+    fn pause(&self, _: Duration) -> Sleep {
+        match self.pause {
+            None | Some(LOOK) => muster_raft::next_tick(LOOK),
+            Some(pause) => tokio::time::sleep(pause),
         }
     }
 }
@@ -68,9 +80,6 @@ impl Api {
         copies.retain(|_, blob| now < blob.stored_at + BLOB_WAIT_MAX / 2);
         // Only redrives that are still running are put back.
         let mut earlier = std::mem::take(sortings);
-        if !matches!(*self.raft().role().borrow(), Role::Leader { .. }) {
-            return pause;
-        }
         let under_way = |row: &&RedriveRow| row.ended_at == 0;
         let rows = |core: &Core| core.redrives().filter(under_way).cloned().collect::<Vec<_>>();
         for row in self.raft().read(rows) {
