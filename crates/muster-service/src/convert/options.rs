@@ -3,6 +3,7 @@
 use muster_core::{Backoff, JobDefaults, JobSpec, OnConflict, OptionSet, Start, Unique, Until};
 use muster_proto::v1;
 
+use crate::convert::jobs::on_cancel;
 use crate::convert::{self, TimeOfDay, millis, pairs, priority, timestamp};
 
 /// A job that is not there yet, as it can be given again.
@@ -50,7 +51,7 @@ pub(crate) fn spec(spec: &JobSpec, with_payload: bool) -> v1::JobSpec {
         }),
         heartbeat_timeout: convert::some_millis(spec.heartbeat_timeout()),
         deadline: convert::some_millis(spec.deadline()),
-        on_cancel: convert::on_cancel(spec).map(|next| Box::new(self::spec(next, with_payload))),
+        on_cancel: on_cancel(spec).map(|next| Box::new(self::spec(next, with_payload))),
         ..v1::JobSpec::default()
     }
 }

@@ -1,0 +1,40 @@
+//! Converts join tokens and rights to their public forms.
+
+use muster_core::Right;
+use muster_proto::v1;
+
+use super::time::TimeOfDay;
+
+/// The permission for a node to join.
+pub(crate) fn join_token(row: &muster_core::JoinTokenRow, time: TimeOfDay) -> v1::JoinToken {
+    v1::JoinToken {
+        node_id: row.node,
+        created_at: time.of(row.created_at),
+        expires_at: time.of(row.expires_at),
+        learner: !row.voter,
+        replaces_node_id: row.replaces,
+        peer_address: row.peer.to_string(),
+        api_address: row.api.to_string(),
+    }
+}
+
+/// The right for people and programs, by its name in the declarations: `manage keys`.
+pub(crate) fn right_name(right: Right) -> &'static str {
+    match right {
+        Right::Find => "find nodes",
+        Right::Read => "read",
+        Right::ReadPayloads => "read payloads",
+        Right::Enqueue => "enqueue",
+        Right::Automate => "automate",
+        Right::Cancel => "cancel",
+        Right::Work => "work",
+        Right::Operate => "operate",
+        Right::Limit => "change limits",
+        Right::ReadKeys => "read keys",
+        Right::ManageKeys => "manage keys",
+        Right::ReadCluster => "read the cluster",
+        Right::ManageTenants => "manage tenants",
+        Right::ManageCluster => "manage the cluster",
+        Right::Audit => "read the audit log",
+    }
+}
