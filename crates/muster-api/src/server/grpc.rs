@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
 use futures::future::BoxFuture;
-use futures::{StreamExt, TryStreamExt};
+use futures::{Stream, StreamExt, TryStreamExt};
 use muster_proto::v1::job_service_server;
 use muster_service::{Access, Answers, CallContext, Error, Frames, MESSAGE_BYTES_MAX, Method, Permits, Service};
 use prost::Message;
@@ -168,17 +168,13 @@ async fn invoke<Q, A>(service: Arc<Service>, method: Method<Q, A>, request: Requ
         .map_err(to_status)
 }
 
-fn open_stream<Q: Send + 'static, A: Send + 'static>(
+async fn open_stream<Q, A>(
     service: Arc<Service>,
     method: Method<Q, Answers<A>>,
     request: Request<Q>,
-) -> impl Future<Output = Result<Response<impl futures::Stream<Item = Result<A, Status>> + Send + 'static>, Status>>
-+ Send
-+ 'static {
-    async move {
-        let response = invoke(service, method, request).await?;
-        Ok(response.map(|answers| answers.map_err(from_stream_error)))
-    }
+) -> Result<Response<impl Stream<Item = Result<A, Status>>>, Status> {
+    let response = invoke(service, method, request).await?;
+    Ok(response.map(|answers| answers.map_err(from_stream_error)))
 }
 
 fn context(headers: http::HeaderMap, mut extensions: http::Extensions) -> Result<CallContext, Status> {
@@ -246,5 +242,28 @@ mod tests {
             .filter(|path| !routed.contains(path))
             .collect();
         assert_eq!(missing, [""; 0], "add the RPC to `call_table!` in muster-service");
+    }
+
+    #[test]
+    fn the_call_table_has_the_declared_message_types() {
+        macro_rules! types {
+            ($($group:ident { $($enter:ident $verb:ident($request:ident) -> $response:ident;)* })*) => {
+                [$($((stringify!($request), stringify!($response)),)*)*]
+            };
+        }
+        let pool = prost_reflect::DescriptorPool::decode(muster_proto::BARE_DESCRIPTORS).expect("descriptors");
+        let public = pool.services().filter(|service| service.package_name() == "muster.v1");
+        let methods: Vec<_> = public
+            .flat_map(|service| service.methods().collect::<Vec<_>>())
+            .collect();
+        for (request, response) in muster_service::call_table!(types) {
+            let named = methods
+                .iter()
+                .filter(|method| request.strip_suffix("Request") == Some(method.name()));
+            let declared: Vec<_> = named
+                .map(|method| [method.input(), method.output()].map(|kind| kind.name().to_owned()))
+                .collect();
+            assert_eq!(declared, [[request, response]]);
+        }
     }
 }
