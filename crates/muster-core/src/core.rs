@@ -8,6 +8,8 @@ use crate::batch::Batches;
 use crate::cancel::Graces;
 use crate::charts::Charts;
 use crate::cluster::Cluster;
+use crate::collections::list::List;
+use crate::collections::refs::{JobRef, OrderRef, QueueRef, SessionRef, TenantRef};
 use crate::collections::slab::Slab;
 use crate::collections::table::Table;
 use crate::dead::Dead;
@@ -51,9 +53,6 @@ pub const DEFAULT_TENANT: &str = "default";
 /// Name of the tenant of Muster's own jobs; it exists from the start.
 pub const SYSTEM_TENANT: &str = "_system";
 
-/// Mark of a number in `Core::known` that counts in the ring of ended jobs.
-pub(crate) const ENDED: u32 = 0x8000_0000;
-
 /// The replicated state.
 ///
 /// Everything that [`Core::rows`] does not return is an index derived from those rows. `check_invariants` recomputes the indexes, and
@@ -62,20 +61,20 @@ pub(crate) const ENDED: u32 = 0x8000_0000;
 pub struct Core {
     pub(crate) meta: MetaRow,
     /// By number: the tenant's id less 1.
-    pub(crate) tenants: Vec<Tenant>,
-    pub(crate) tenant_of: Table<Name, u32>,
-    pub(crate) queues: Slab<Queue>,
+    pub(crate) tenants: List<TenantRef, Tenant>,
+    pub(crate) tenant_of: Table<Name, TenantRef>,
+    pub(crate) queues: Slab<QueueRef, Queue>,
     pub(crate) dispatch: Dispatch,
-    pub(crate) orders: Slab<Order>,
+    pub(crate) orders: Slab<OrderRef, Order>,
     /// By queue and key.
-    pub(crate) order_of: Table<(u32, Name), u32>,
-    pub(crate) jobs: Slab<Job>,
-    /// Live jobs by number, lately ended ones by number in the ring with the mark `ENDED`.
+    pub(crate) order_of: Table<(QueueRef, Name), OrderRef>,
+    pub(crate) jobs: Slab<JobRef, Job>,
+    /// The positions of live and recently finished jobs, by id.
     pub(crate) known: JobIndex,
     /// Holder of each idempotency key, live or lately ended.
-    pub(crate) keys: Table<(u32, Name), JobId>,
-    pub(crate) sessions: Slab<Session>,
-    pub(crate) session_of: BTreeMap<SessionId, u32>,
+    pub(crate) keys: Table<(TenantRef, Name), JobId>,
+    pub(crate) sessions: Slab<SessionRef, Session>,
+    pub(crate) session_of: BTreeMap<SessionId, SessionRef>,
     pub(crate) ended: Ring,
     pub(crate) timers: Timers,
     pub(crate) cluster: Cluster,
@@ -152,13 +151,13 @@ pub(crate) struct Entry {
     /// Jobs to enqueue at its end, since others ended as cancelled.
     pub(crate) followers: Vec<JobSpec>,
     /// Sessions that left leases behind, and may have none any more.
-    pub(crate) detached: Vec<u32>,
+    pub(crate) detached: Vec<SessionRef>,
     /// Jobs of workflows that ended in it, and for whose children nothing was done yet.
     pub(crate) member_ends: VecDeque<MemberEnd>,
     /// Batches that may have to end or to call back.
     pub(crate) batches: BTreeSet<(TenantId, JobId)>,
     /// Jobs that became available in a lane with a rollout, and are not yet marked as canary or stable.
-    pub(crate) unmarked: Vec<u32>,
+    pub(crate) unmarked: Vec<JobRef>,
     /// The caller of the audited command that is being applied.
     pub(crate) caller: Option<Name>,
 }
@@ -185,7 +184,7 @@ impl Core {
     pub(crate) fn empty() -> Self {
         let mut core = Self {
             meta: MetaRow::default(),
-            tenants: Vec::new(),
+            tenants: List::default(),
             tenant_of: Table::default(),
             queues: Slab::default(),
             dispatch: Dispatch::default(),
@@ -237,11 +236,10 @@ impl Core {
     }
 
     /// Makes a tenant; returns its number.
-    pub(crate) fn add_tenant(&mut self, name: Name, settings: TenantSettings) -> u32 {
-        let number = self.tenants.len() as u32;
+    pub(crate) fn add_tenant(&mut self, name: Name, settings: TenantSettings) -> TenantRef {
         let id = TenantId(self.meta.next_tenant);
         self.meta.next_tenant += 1;
-        self.tenants.push(Tenant::fresh(id, name.clone(), settings));
+        let number = self.tenants.push(Tenant::fresh(id, name.clone(), settings));
         self.tenant_of.insert(name, number);
         self.find_gate(LimitLevel::Tenant, number, &"".into());
         self.mark_tenant(number);

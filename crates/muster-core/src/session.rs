@@ -2,15 +2,16 @@
 
 use std::cmp::Reverse;
 
+use crate::collections::refs::{ClassRef, JobRef, SessionRef};
 use crate::dispatch::Ready;
 use crate::storage::row::SessionRow;
 
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) row: SessionRow,
-    pub(crate) class: u32,
+    pub(crate) class: ClassRef,
     /// Jobs it runs, in no order.
-    pub(crate) leases: Vec<u32>,
+    pub(crate) leases: Vec<JobRef>,
     /// Slots that they take.
     pub(crate) held: u64,
     pub(crate) dirty: bool,
@@ -38,7 +39,7 @@ impl Session {
     }
 
     /// Its place among the ready ones, if it has room and does not gather it.
-    pub(crate) fn ready(&self, number: u32) -> Option<Ready> {
+    pub(crate) fn ready(&self, number: SessionRef) -> Option<Ready> {
         let free = self.free();
         (free > 0 && self.row.gathers.is_none()).then_some((
             Reverse(free),

@@ -53,7 +53,7 @@ impl Harness {
         assert_eq!(self.core.meta(), twin.meta());
         assert_eq!(self.core.next_due(), twin.next_due());
         assert_eq!(self.core.replicated_memory(), twin.replicated_memory());
-        for tenant in &self.core.tenants {
+        for tenant in self.core.tenants.values() {
             assert_eq!(self.core.memory_of(tenant.row.id), twin.memory_of(tenant.row.id));
         }
         assert_written(before, &mut twin);

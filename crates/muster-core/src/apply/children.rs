@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::report::Ending;
 use crate::batch::Entrance;
+use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobSpec, JobState, Origin};
 use crate::protocol::ids::LeaseId;
@@ -16,7 +17,7 @@ impl Core {
     /// Ends the attempt in progress, whose holder reports success. Returns the job's state after it.
     pub(super) fn succeed_with(
         &mut self,
-        number: u32,
+        number: JobRef,
         result: Bytes,
         mut children: Vec<JobSpec>,
         reported: (LeaseId, u64),
@@ -38,7 +39,7 @@ impl Core {
     }
 
     /// Makes a job the child of a running one. False: it is left out, since it would come into the parent's batch, which is cancelled.
-    fn adopt(&self, number: u32, child: &mut JobSpec) -> bool {
+    fn adopt(&self, number: JobRef, child: &mut JobSpec) -> bool {
         let parent = &self.jobs[number].spec;
         child.tenant.clone_from(&parent.tenant);
         child.origin = Origin::Parent;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::jobs::job::{JobSpec, Start};
 use crate::jobs::live::Job;
@@ -35,7 +36,7 @@ impl Core {
 
     /// A job waits no longer for its time of day. If the clock was set meanwhile, that came at another time than was thought when
     /// the job was accepted.
-    pub(super) fn note_start(&mut self, number: u32) {
+    pub(super) fn note_start(&mut self, number: JobRef) {
         let due = self.due_at(&self.jobs[number]);
         let job = &mut self.jobs[number];
         if job.available_at != due {

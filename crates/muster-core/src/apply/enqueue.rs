@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::out_of_range;
 use super::quota::Planned;
+use crate::collections::refs::{JobRef, LaneRef, OrderRef, TenantRef};
 use crate::core::Core;
 use crate::defaults::OptionSet;
 use crate::jobs::job::{JobExtras, JobSpec, JobState};
@@ -23,7 +24,7 @@ use crate::workflow;
 /// What is to become of a job that is enqueued.
 pub(crate) enum Decision {
     /// It is new: owner and fingerprint.
-    Accept(u32, u64),
+    Accept(TenantRef, u64),
     /// It was accepted before.
     Existed(Enqueued),
 }
@@ -34,7 +35,7 @@ struct Earlier {
     ids: HashMap<JobId, (Name, u64), FixedState>,
     keys: HashMap<(Name, Name), (JobId, u64), FixedState>,
     /// Who has taken which unique key, by tenant and kind.
-    unique: HashMap<(u32, Name, Name), JobId, FixedState>,
+    unique: HashMap<(TenantRef, Name, Name), JobId, FixedState>,
     planned: Planned,
     /// How many wait for each name and key of an event.
     waits: HashMap<(Name, Name), usize, FixedState>,
@@ -119,7 +120,7 @@ impl Core {
     }
 
     /// The first item that stands against accepting all. `leaving`: a running job that succeeds just before they come.
-    pub(crate) fn first_refusal(&self, jobs: &[JobSpec], leaving: Option<u32>) -> Option<(usize, Refusal)> {
+    pub(crate) fn first_refusal(&self, jobs: &[JobSpec], leaving: Option<JobRef>) -> Option<(usize, Refusal)> {
         let mut earlier = Earlier::default();
         if let Some(number) = leaving {
             earlier.planned = self.planned_without(number);
@@ -175,10 +176,7 @@ impl Core {
         }
         if let Some(wait) = spec.awaited() {
             let before = earlier.waits.entry((wait.name.clone(), wait.key.clone())).or_default();
-            if let Err(refusal) = self
-                .waits
-                .check_room(self.tenants[owner as usize].row.id, spec, *before)
-            {
+            if let Err(refusal) = self.waits.check_room(self.tenants[owner].row.id, spec, *before) {
                 return Some(refusal);
             }
             *before += 1;
@@ -231,7 +229,7 @@ impl Core {
         }
         self.check_costs(tenant, spec)?;
         if spec.extras.is_some() {
-            let owner = self.tenants[tenant as usize].row.id;
+            let owner = self.tenants[tenant].row.id;
             self.check_deadline(spec)?;
             self.check_max_wait(spec)?;
             self.check_entrance(owner, spec)?;
@@ -252,12 +250,12 @@ impl Core {
 
     /// Refuses a job that costs more than may be taken at once, since it could never start. The rule may change later;
     /// a job that was accepted then waits.
-    fn check_costs(&self, tenant: u32, spec: &JobSpec) -> Result<(), Refusal> {
+    fn check_costs(&self, tenant: TenantRef, spec: &JobSpec) -> Result<(), Refusal> {
         let limits = &spec.options.limits;
         if self.dispatch.book().len() == 0 || (limits.cost == 1 && limits.keys.iter().all(|key| key.cost == 1)) {
             return Ok(());
         }
-        let tenant = &self.tenants[tenant as usize].row.name;
+        let tenant = &self.tenants[tenant].row.name;
         let check = |level: LimitLevel, tenant: &str, name: &str, field: &str, cost: u32| {
             let rule = self.dispatch.book().of(level, tenant, name).next();
             match rule.and_then(|rule| rule.rate) {
@@ -285,23 +283,29 @@ impl Core {
     }
 
     /// Owner, state and fingerprint of a live or lately ended job.
-    pub(crate) fn known(&self, id: JobId) -> Option<(u32, JobState, u64)> {
+    pub(crate) fn known(&self, id: JobId) -> Option<(TenantRef, JobState, u64)> {
         if let Some(number) = self.live_number(id) {
             let job = &self.jobs[number];
             return Some((self.dispatch.lanes()[job.lane].tenant, job.state, job.fingerprint));
         }
         let ended = self.lately_ended(id)?;
-        Some(((ended.tenant.0 - 1) as u32, ended.state, ended.fingerprint))
+        Some((TenantRef::of(ended.tenant), ended.state, ended.fingerprint))
     }
 
-    pub(crate) fn tenant_number(&self, name: &Name) -> Result<u32, Refusal> {
+    pub(crate) fn tenant_number(&self, name: &Name) -> Result<TenantRef, Refusal> {
         self.tenant_of
             .get(name)
             .copied()
             .ok_or_else(|| Refusal::UnknownTenant(name.clone()))
     }
 
-    pub(crate) fn accept(&mut self, tenant: u32, mut spec: JobSpec, fingerprint: u64, from: Option<JobId>) -> Enqueued {
+    pub(crate) fn accept(
+        &mut self,
+        tenant: TenantRef,
+        mut spec: JobSpec,
+        fingerprint: u64,
+        from: Option<JobId>,
+    ) -> Enqueued {
         let now = self.meta.now;
         let steps = self.take_extras(tenant, &mut spec);
         self.charge_copies_in(&spec);
@@ -379,7 +383,7 @@ impl Core {
         }
         self.refresh_lane(lane);
         self.take_enqueue_token(tenant);
-        let totals = &mut self.tenants[tenant as usize].row.totals;
+        let totals = &mut self.tenants[tenant].row.totals;
         totals.enqueued += 1;
         self.chart(tenant, |counts| counts.enqueued += 1);
         self.count_enqueued(number);
@@ -392,13 +396,13 @@ impl Core {
     }
 
     /// Settles what few jobs have, of one that is being accepted. Returns the steps that it has done already.
-    fn take_extras(&mut self, tenant: u32, spec: &mut JobSpec) -> Vec<Step> {
+    fn take_extras(&mut self, tenant: TenantRef, spec: &mut JobSpec) -> Vec<Step> {
         let Some(extras) = &mut spec.extras else {
             return Vec::new();
         };
         extras.named = OptionSet::NONE;
         let steps = std::mem::take(&mut extras.steps);
-        let owner = self.tenants[tenant as usize].row.id;
+        let owner = self.tenants[tenant].row.id;
         self.join_batch(owner, spec);
         self.waits.give_kept(owner, spec, self.meta.now);
         spec.extras.take_if(|extras| **extras == JobExtras::default());
@@ -406,7 +410,7 @@ impl Core {
     }
 
     /// Number of the job's ordering key, or `NO_ORDER`; the key's name is shared from then on.
-    pub(crate) fn join_order(&mut self, lane: u32, spec: &mut JobSpec) -> u32 {
+    pub(crate) fn join_order(&mut self, lane: LaneRef, spec: &mut JobSpec) -> OrderRef {
         let outside = spec.extras.as_ref().is_some_and(|extras| extras.outside_order);
         let Some(ordering) = spec.ordering.as_mut().filter(|_| !outside) else {
             return NO_ORDER;

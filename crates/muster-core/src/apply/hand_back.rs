@@ -4,6 +4,7 @@
 use bytes::Bytes;
 
 use super::session::waiting;
+use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobState};
 use crate::level::Feature;
@@ -19,7 +20,7 @@ const DOUBLINGS: u32 = 6;
 
 impl Core {
     /// Its worker goes, in order. The job keeps its old place.
-    pub(super) fn preempted(&mut self, number: u32) -> JobState {
+    pub(super) fn preempted(&mut self, number: JobRef) -> JobState {
         if !self.has(Feature::HandBackBackoff) {
             return self.handed_back(number, 0);
         }
@@ -49,7 +50,7 @@ impl Core {
     }
 
     /// Its handler wants it later.
-    pub(super) fn snoozed(&mut self, number: u32, delay: Millis, why: JobError) -> JobState {
+    pub(super) fn snoozed(&mut self, number: JobRef, delay: Millis, why: JobError) -> JobState {
         if !self.has(Feature::HandBackBackoff) {
             return self.handed_back(number, delay);
         }
@@ -58,7 +59,7 @@ impl Core {
     }
 
     /// Closes the limit key for a while and hands the job back. Without that key on it, the job alone waits.
-    pub(super) fn throttled(&mut self, number: u32, key: &Name, retry_after: Millis, why: JobError) -> JobState {
+    pub(super) fn throttled(&mut self, number: JobRef, key: &Name, retry_after: Millis, why: JobError) -> JobState {
         let first = !self.has(Feature::HandBackBackoff);
         let wait = if first {
             retry_after.max(1)
@@ -82,7 +83,7 @@ impl Core {
     }
 
     /// The wait of a job whose handler asks for this one, if it asks for any.
-    fn put_off(&mut self, number: u32, asked: Millis, why: JobError, otherwise: impl FnOnce() -> Name) -> Millis {
+    fn put_off(&mut self, number: JobRef, asked: Millis, why: JobError, otherwise: impl FnOnce() -> Name) -> Millis {
         let why = if why == JobError::default() {
             error("put_off", otherwise())
         } else {
@@ -94,7 +95,7 @@ impl Core {
     }
 
     /// Notes that an attempt came back without a result; returns how many did in a row.
-    pub(crate) fn came_back(&mut self, number: u32, why: JobError) -> u32 {
+    pub(crate) fn came_back(&mut self, number: JobRef, why: JobError) -> u32 {
         let mut times = 1;
         self.change_rare(number, |rare| {
             let returned = rare.returned.get_or_insert_default();
@@ -106,14 +107,14 @@ impl Core {
     }
 
     /// An attempt had a result.
-    pub(super) fn forget_returns(&mut self, number: u32) {
+    pub(super) fn forget_returns(&mut self, number: JobRef) {
         let rare = self.jobs[number].rare.as_ref();
         if rare.is_some_and(|rare| rare.returned.is_some()) {
             self.change_rare(number, |rare| rare.returned = None);
         }
     }
 
-    fn wait_again(&mut self, number: u32, available_at: Timestamp) -> JobState {
+    fn wait_again(&mut self, number: JobRef, available_at: Timestamp) -> JobState {
         if self.jobs[number].cancel_asked {
             let state = self.stopped_state(number);
             self.end_job(number, state, Bytes::new(), None);
@@ -128,7 +129,7 @@ impl Core {
     }
 
     /// A job that may start again expires instead if its time to start is over: attempts without a result were no starts.
-    pub(crate) fn unless_expired(&mut self, number: u32, state: JobState) -> JobState {
+    pub(crate) fn unless_expired(&mut self, number: JobRef, state: JobState) -> JobState {
         let may_start = matches!(state, JobState::Available | JobState::Blocked);
         let over = may_start
             && self.jobs[number]
@@ -142,7 +143,7 @@ impl Core {
     }
 
     /// By the rules of the first release: back to waiting, without a delay in its old place, however often.
-    fn handed_back(&mut self, number: u32, delay: Millis) -> JobState {
+    fn handed_back(&mut self, number: JobRef, delay: Millis) -> JobState {
         if self.jobs[number].cancel_asked {
             self.end_job(number, JobState::Cancelled, Bytes::new(), None);
             return JobState::Cancelled;

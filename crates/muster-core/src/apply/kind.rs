@@ -1,6 +1,7 @@
 //! Pauses and resumes job kinds.
 
 use super::out_of_range;
+use crate::collections::refs::Position;
 use crate::core::Core;
 use crate::protocol::hash::{Effect, text};
 use crate::protocol::ids::Name;
@@ -12,7 +13,7 @@ use crate::tenants::tenant::PAUSED_KINDS_MAX;
 impl Core {
     pub(crate) fn pause_kind(&mut self, tenant: Name, kind: Name, paused: bool, note: Name) -> Result<Reply, Refusal> {
         let tenant = self.tenant_number(&tenant)?;
-        let kinds = &mut self.tenants[tenant as usize].paused_kinds;
+        let kinds = &mut self.tenants[tenant].paused_kinds;
         if paused && !kinds.contains(&kind) && kinds.len() >= PAUSED_KINDS_MAX {
             return Err(out_of_range(
                 "kind",
@@ -31,9 +32,9 @@ impl Core {
         }
         let digest = text(&note) ^ u64::from(paused);
         self.effects
-            .note(Effect::KindSet, u64::from(tenant) ^ text(&kind), digest);
+            .note(Effect::KindSet, u64::from(tenant.raw()) ^ text(&kind), digest);
         self.set_kind_paused(tenant, &kind, paused.then_some(note));
-        self.note_pause(self.tenants[tenant as usize].row.id, PauseTarget::Kind, &kind, paused);
+        self.note_pause(self.tenants[tenant].row.id, PauseTarget::Kind, &kind, paused);
         Ok(Reply::Done)
     }
 }

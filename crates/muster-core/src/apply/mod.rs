@@ -28,7 +28,8 @@ pub use children::CHILD_REFUSED;
 pub(crate) use enqueue::Decision;
 pub(crate) use session::End;
 
-use crate::core::{Core, ENDED, Entry};
+use crate::collections::refs::TenantRef;
+use crate::core::{Core, Entry};
 use crate::history::SetHistory;
 use crate::jobs::prefetch::GROUP;
 use crate::protocol::command::{Command, CommandBatch};
@@ -215,7 +216,7 @@ impl Core {
             }
             self.effects.note(Effect::Forgotten, row.index, row.jobs.len() as u64);
             for (number, job) in row.jobs {
-                self.known.remove(job.job, number | ENDED);
+                self.known.remove(job.job, number.into());
                 self.forget(job);
             }
         }
@@ -225,7 +226,7 @@ impl Core {
         let minted_at = ended.job.minted_at().unwrap_or_default();
         self.meta.forgotten_until = self.meta.forgotten_until.max(minted_at);
         if let Some(key) = ended.idempotency_key {
-            let key = ((ended.tenant.0 - 1) as u32, key);
+            let key = (TenantRef::of(ended.tenant), key);
             // A redriven job may have taken the key over.
             if self.keys.get(&key) == Some(&ended.job) {
                 self.keys.remove(&key);

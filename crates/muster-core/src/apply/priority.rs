@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::out_of_range;
+use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::jobs::job::{JobState, Priority};
 use crate::protocol::hash::Effect;
@@ -33,7 +34,7 @@ impl Core {
         Ok(Reply::Prioritised { changed })
     }
 
-    fn give_priority(&mut self, number: u32, priority: Priority) {
+    fn give_priority(&mut self, number: JobRef, priority: Priority) {
         let job = &mut self.jobs[number];
         let lane = job.lane;
         let before = std::mem::replace(&mut Arc::make_mut(&mut job.spec).priority, priority);
@@ -42,7 +43,7 @@ impl Core {
             self.priority_changed(number, before);
         }
         self.mark_job(number);
-        let tenant = self.tenants[self.dispatch.lanes()[lane].tenant as usize].row.id;
+        let tenant = self.tenants[self.dispatch.lanes()[lane].tenant].row.id;
         self.entry.events.push(Event::PriorityChanged {
             tenant,
             job: id,

@@ -1,6 +1,7 @@
 //! Applies queue pauses and weights.
 
 use super::out_of_range;
+use crate::collections::refs::Position;
 use crate::core::Core;
 use crate::protocol::hash::{Effect, text};
 use crate::protocol::ids::Name;
@@ -19,7 +20,7 @@ impl Core {
         note: Name,
     ) -> Result<Reply, Refusal> {
         let tenant = self.tenant_number(&tenant)?;
-        let owner = &self.tenants[tenant as usize];
+        let owner = &self.tenants[tenant];
         let is_paused = owner.queues.get(&queue).is_some_and(|known| self.queues[*known].paused);
         if paused && !is_paused && owner.paused_queues >= PAUSED_QUEUES_MAX {
             return Err(out_of_range(
@@ -36,9 +37,9 @@ impl Core {
         let note = if paused { note } else { "".into() };
         let digest = text(&note) ^ u64::from(paused);
         self.effects
-            .note(Effect::QueueSet, u64::from(tenant) ^ text(&queue), digest);
+            .note(Effect::QueueSet, u64::from(tenant.raw()) ^ text(&queue), digest);
         self.set_queue_paused(number, paused, note);
-        self.note_pause(self.tenants[tenant as usize].row.id, PauseTarget::Queue, &queue, paused);
+        self.note_pause(self.tenants[tenant].row.id, PauseTarget::Queue, &queue, paused);
         let kept = self.queues[number].has_row();
         self.dirty.queues.mark((tenant, queue), kept);
         self.release_queue(number);
@@ -48,7 +49,7 @@ impl Core {
     pub(crate) fn set_queue_weight(&mut self, tenant: Name, queue: Name, weight: u32) -> Result<Reply, Refusal> {
         let tenant = self.tenant_number(&tenant)?;
         check_queue_weight(weight)?;
-        let weighted = &self.tenants[tenant as usize].weighted;
+        let weighted = &self.tenants[tenant].weighted;
         if weight != 0 && !weighted.contains_key(&queue) && weighted.len() >= WEIGHTED_QUEUES_MAX {
             return Err(out_of_range(
                 "queue",
@@ -63,7 +64,7 @@ impl Core {
         let number = self.queue_number(tenant, &queue);
         self.effects.note(
             Effect::QueueWeighed,
-            u64::from(tenant) ^ text(&queue),
+            u64::from(tenant.raw()) ^ text(&queue),
             u64::from(weight),
         );
         self.weigh_queue(number, weight);

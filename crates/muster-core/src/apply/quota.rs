@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::job::JobSpec;
 use crate::memory::Demand;
@@ -14,7 +15,7 @@ use crate::tenants::quota::{Quota, QuotaUse};
 /// What the earlier items of an all-or-nothing call would use, by tenant: all in all, and of their own.
 #[derive(Default)]
 pub(super) struct Planned {
-    quotas: HashMap<u32, (QuotaUse, (u64, u64)), FixedState>,
+    quotas: HashMap<TenantRef, (QuotaUse, (u64, u64)), FixedState>,
     demand: Demand,
     /// The memory of a job that finishes before the items are accepted.
     freed: u64,
@@ -22,8 +23,13 @@ pub(super) struct Planned {
 
 impl Core {
     /// Rejects a job that exceeds its tenant's share of memory or its quota. Changes nothing. `instead_of`: a live job that it replaces.
-    pub(super) fn check_quota(&self, tenant: u32, spec: &JobSpec, instead_of: Option<u32>) -> Result<(), Refusal> {
-        let owner = &self.tenants[tenant as usize];
+    pub(super) fn check_quota(
+        &self,
+        tenant: TenantRef,
+        spec: &JobSpec,
+        instead_of: Option<JobRef>,
+    ) -> Result<(), Refusal> {
+        let owner = &self.tenants[tenant];
         let freed = instead_of.map_or(0, |number| self.jobs[number].spec.memory());
         self.check_memory(owner.row.id, self.demand_of(owner.row.id, spec).less(freed))?;
         let quota = &owner.row.settings.quota;
@@ -45,12 +51,12 @@ impl Core {
     /// The same for an item of a call of which all or none are accepted. `takes_place`: of a live job, whose bytes go on counting here.
     pub(super) fn plan_quota(
         &self,
-        tenant: u32,
+        tenant: TenantRef,
         spec: &JobSpec,
         takes_place: bool,
         planned: &mut Planned,
     ) -> Result<(), Refusal> {
-        let owner = &self.tenants[tenant as usize];
+        let owner = &self.tenants[tenant];
         planned.demand = planned.demand + self.demand_of(owner.row.id, spec);
         self.check_memory(owner.row.id, planned.demand.less(planned.freed))?;
         let quota = &owner.row.settings.quota;
@@ -72,18 +78,16 @@ impl Core {
     }
 
     /// What a job counts for once it is accepted: it may get an event at once.
-    fn bytes_of_new(&self, tenant: u32, spec: &JobSpec) -> u64 {
-        let event = self
-            .waits
-            .kept_for(self.tenants[tenant as usize].row.id, spec, self.meta.now);
+    fn bytes_of_new(&self, tenant: TenantRef, spec: &JobSpec) -> u64 {
+        let event = self.waits.kept_for(self.tenants[tenant].row.id, spec, self.meta.now);
         spec.bytes() + event.map_or(0, |event| event.bytes() as u64)
     }
 
     /// A plan that begins when this live job has ended.
-    pub(super) fn planned_without(&self, number: u32) -> Planned {
+    pub(super) fn planned_without(&self, number: JobRef) -> Planned {
         let job = &self.jobs[number];
         let tenant = self.dispatch.lanes()[job.lane].tenant;
-        let mut used = self.tenants[tenant as usize].quota_use();
+        let mut used = self.tenants[tenant].quota_use();
         used.jobs -= 1;
         used.bytes -= job.spec.bytes();
         Planned {
@@ -94,9 +98,9 @@ impl Core {
     }
 
     /// Counts an accepted job for the enqueue rate. Jobs and bytes follow from the jobs that are there.
-    pub(crate) fn take_enqueue_token(&mut self, tenant: u32) {
+    pub(crate) fn take_enqueue_token(&mut self, tenant: TenantRef) {
         let now = self.meta.now;
-        let row = &mut self.tenants[tenant as usize].row;
+        let row = &mut self.tenants[tenant].row;
         if let Some(rate) = &row.settings.quota.enqueue_rate {
             row.enqueue_arrival = gcra::take(rate, row.enqueue_arrival, now, 1);
         }

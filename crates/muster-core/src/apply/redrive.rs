@@ -1,6 +1,7 @@
 //! Redrives jobs that finished unsuccessfully, and replays finished jobs.
 
 use super::out_of_range;
+use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
 use crate::dead::RedriveId;
 use crate::jobs::job::{JobSpec, JobState, Origin};
@@ -12,7 +13,7 @@ impl Core {
     /// The core can judge the old job only as long as it remembers it; the API has read it from history.
     pub(super) fn redrive(&mut self, from: JobId, mut spec: JobSpec, by: RedriveId) -> Result<Enqueued, Refusal> {
         let tenant = self.tenant_number(&spec.tenant)?;
-        self.check_redrive(by, self.tenants[tenant as usize].row.id, &spec)?;
+        self.check_redrive(by, self.tenants[tenant].row.id, &spec)?;
         if spec.origin == Origin::Replay {
             return self.replay(spec, by);
         }
@@ -48,9 +49,9 @@ impl Core {
     /// `from`, because those jobs cannot free the quota until it has run.
     pub(super) fn admit(
         &self,
-        tenant: u32,
+        tenant: TenantRef,
         spec: &JobSpec,
-        instead_of: Option<u32>,
+        instead_of: Option<JobRef>,
         from: Option<JobId>,
     ) -> Result<(), Refusal> {
         let unblocks = || {

@@ -5,6 +5,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::session::{node_lost, waiting, worker_lost};
 use crate::attempt::AttemptEnd;
+use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::jobs::backoff;
 use crate::jobs::job::{JobError, JobState};
@@ -180,7 +181,7 @@ impl Core {
     /// this digest.
     pub(super) fn end_attempt(
         &mut self,
-        number: u32,
+        number: JobRef,
         mut ending: Ending,
         reported: Option<(LeaseId, u64)>,
     ) -> JobState {
@@ -208,7 +209,7 @@ impl Core {
         state
     }
 
-    fn after_attempt(&mut self, number: u32, ending: Ending, reported: Option<LastReport>) -> JobState {
+    fn after_attempt(&mut self, number: JobRef, ending: Ending, reported: Option<LastReport>) -> JobState {
         match ending {
             Ending::Succeeded(result) => {
                 self.end_job(number, JobState::Succeeded, result, reported);
@@ -235,7 +236,7 @@ impl Core {
         }
     }
 
-    fn failed(&mut self, number: u32, error: JobError, retryable: bool, retry_after: Millis) -> JobState {
+    fn failed(&mut self, number: JobRef, error: JobError, retryable: bool, retry_after: Millis) -> JobState {
         let job = &mut self.jobs[number];
         job.failures = job.failures.saturating_add(1);
         let failures = job.failures;
@@ -247,7 +248,7 @@ impl Core {
             self.backoff(number, failures)
         };
         let tenant = self.dispatch.lanes()[lane].tenant;
-        self.tenants[tenant as usize].row.totals.failures += 1;
+        self.tenants[tenant].row.totals.failures += 1;
         self.chart(tenant, |counts| counts.failed += 1);
         self.mark_tenant(tenant);
         self.forget_returns(number);
@@ -255,7 +256,7 @@ impl Core {
         self.after_failure(number, spent, wait)
     }
 
-    fn crashed(&mut self, number: u32, crash: Crash) -> JobState {
+    fn crashed(&mut self, number: JobRef, crash: Crash) -> JobState {
         let job = &mut self.jobs[number];
         job.crashes = job.crashes.saturating_add(1);
         let crashes = job.crashes;
@@ -264,7 +265,7 @@ impl Core {
         // The first crash may be the machine's fault, so only later ones delay the job.
         let wait = if crashes == 1 { 0 } else { self.backoff(number, crashes) };
         let tenant = self.dispatch.lanes()[lane].tenant;
-        self.tenants[tenant as usize].row.totals.crashes += 1;
+        self.tenants[tenant].row.totals.crashes += 1;
         self.chart(tenant, |counts| counts.failed += 1);
         self.mark_tenant(tenant);
         let error = match crash {
@@ -289,7 +290,7 @@ impl Core {
     }
 
     /// The wait of a job after it went wrong so often.
-    pub(super) fn backoff(&self, number: u32, times: u32) -> Millis {
+    pub(super) fn backoff(&self, number: JobRef, times: u32) -> Millis {
         let spec = &self.jobs[number].spec;
         let within_cap = self.has(Feature::JitterWithinCap);
         let seed = self.jitter_seed.map_or(spec.seed, |seed| {
@@ -298,7 +299,7 @@ impl Core {
         backoff::wait(&spec.options.backoff, times, seed, within_cap)
     }
 
-    fn after_failure(&mut self, number: u32, spent: bool, wait: Millis) -> JobState {
+    fn after_failure(&mut self, number: JobRef, spent: bool, wait: Millis) -> JobState {
         let end = match (self.jobs[number].cancel_asked, spent) {
             (true, _) => Some(self.stopped_state(number)),
             (false, true) => Some(JobState::Dead),

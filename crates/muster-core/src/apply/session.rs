@@ -1,5 +1,6 @@
 //! Opens, closes and expires worker sessions, and updates their credits.
 
+use crate::collections::refs::{JobRef, SessionRef};
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobState};
 use crate::protocol::command::SessionSpec;
@@ -63,7 +64,7 @@ impl Core {
         self.effects.note(effect, (id.0 >> 64) as u64 ^ id.0 as u64, detail);
     }
 
-    pub(crate) fn add_credits(&mut self, number: u32, credit_total: u64) {
+    pub(crate) fn add_credits(&mut self, number: SessionRef, credit_total: u64) {
         if credit_total > self.sessions[number].row.credit_total {
             self.change_session(number, |session| session.row.credit_total = credit_total);
             let id = self.sessions[number].row.spec.session;
@@ -82,7 +83,7 @@ impl Core {
     }
 
     /// No new leases for it, and none that it gathers slots for.
-    pub(crate) fn make_quiet(&mut self, number: u32) {
+    pub(crate) fn make_quiet(&mut self, number: SessionRef) {
         if self.sessions[number].row.gathers.is_some() {
             self.end_gather(self.sessions[number].class);
         }
@@ -136,7 +137,7 @@ impl Core {
     }
 
     /// The leases of a session, oldest first, and their jobs.
-    pub(crate) fn leases_of(&self, number: u32) -> Vec<(LeaseId, u32)> {
+    pub(crate) fn leases_of(&self, number: SessionRef) -> Vec<(LeaseId, JobRef)> {
         let jobs = self.sessions[number].leases.iter();
         let mut leases: Vec<_> = jobs
             .filter_map(|job| Some((self.jobs[*job].run.as_ref()?.lease, *job)))
@@ -146,7 +147,7 @@ impl Core {
     }
 
     /// Forgets a session that has no leases. Returns the node that held it.
-    pub(crate) fn drop_session(&mut self, number: u32) -> Option<NodeId> {
+    pub(crate) fn drop_session(&mut self, number: SessionRef) -> Option<NodeId> {
         let session = self.sessions.remove(number)?;
         let id = session.row.spec.session;
         self.session_of.remove(&id);

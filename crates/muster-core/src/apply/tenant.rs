@@ -1,6 +1,7 @@
 //! Applies tenant settings.
 
 use super::quota::converted;
+use crate::collections::refs::TenantRef;
 use crate::core::Core;
 use crate::protocol::command::{TenantChanges, TenantSettings};
 use crate::protocol::hash::{Effect, digest, text};
@@ -23,7 +24,7 @@ impl Core {
             }
             None => self.add_tenant(name.clone(), settings.clone()),
         };
-        let id = self.tenants[number as usize].row.id;
+        let id = self.tenants[number].row.id;
         self.effects
             .note(Effect::TenantSet, id.0 ^ text(&name), digest(&settings));
         Ok(Reply::Tenant(id))
@@ -31,13 +32,13 @@ impl Core {
 
     pub(super) fn change_tenant(&mut self, name: Name, changes: &TenantChanges) -> Result<Reply, Refusal> {
         let number = self.tenant_number(&name)?;
-        let settings = changes.on(&self.tenants[number as usize].row.settings);
+        let settings = changes.on(&self.tenants[number].row.settings);
         self.set_tenant(name, settings.clone(), false)?;
         Ok(Reply::TenantChanged(settings.into()))
     }
 
-    fn replace_settings(&mut self, number: u32, settings: &TenantSettings) {
-        let row = &mut self.tenants[number as usize].row;
+    fn replace_settings(&mut self, number: TenantRef, settings: &TenantSettings) {
+        let row = &mut self.tenants[number].row;
         // What was used of the old rate counts for the new one.
         let old = &row.settings.quota;
         row.enqueue_arrival = converted(old, &settings.quota, row.enqueue_arrival, self.meta.now);

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::report::{Crash, Ending};
+use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobState};
 use crate::jobs::timer::{Timer, What};
@@ -57,7 +58,7 @@ impl Core {
         }
     }
 
-    fn time_out(&mut self, number: u32) {
+    fn time_out(&mut self, number: JobRef) {
         let job = &self.jobs[number];
         let now = self.meta.now;
         let cancelled = job.cancel_until().is_some_and(|until| until <= now);

@@ -1,6 +1,7 @@
 //! Records attempts when they end.
 
 use super::row::{Attempt, AttemptEnd};
+use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::jobs::job::JobError;
 use crate::level::Feature;
@@ -16,7 +17,7 @@ pub(crate) struct SoleWorker {
 impl Core {
     /// Keeps the attempt in progress, which ends like this. Call before it is taken off the job.
     /// Of a first one that succeeds it only returns worker and node: the job's row says the rest.
-    pub(crate) fn keep_attempt(&mut self, number: u32, end: AttemptEnd, error: JobError) -> Option<SoleWorker> {
+    pub(crate) fn keep_attempt(&mut self, number: JobRef, end: AttemptEnd, error: JobError) -> Option<SoleWorker> {
         let job = &self.jobs[number];
         let run = job.run.as_ref().filter(|_| self.has(Feature::AttemptHistory))?;
         let session = &self.sessions[run.session].row.spec;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::{BatchChange, BatchChanged, BatchCommand, BatchCounts, BatchRow, Callback, Entrance, Key, NewBatch, Sweep};
 use crate::apply::out_of_range;
+use crate::collections::refs::TenantRef;
 use crate::core::Core;
 use crate::jobs::job::{JobSpec, Origin, Payload};
 use crate::level::Feature;
@@ -185,8 +186,8 @@ impl Core {
     fn sweep(&mut self, key: Key) {
         let Some(row) = self.batches.rows.get(&key) else { return };
         let Some(Sweep { from, grace }) = row.sweep else { return };
-        let tenant = (row.tenant.0 - 1) as u32;
-        let live = self.tenants[tenant as usize].jobs.range(from..);
+        let tenant = TenantRef::of(row.tenant);
+        let live = self.tenants[tenant].jobs.range(from..);
         let (mut own, mut rest) = (Vec::new(), None);
         for (looked, (from, number)) in live.take_while(|(accepted, _)| accepted.at <= row.added_at).enumerate() {
             if looked == LOOKS_MAX || own.len() == CANCELS_MAX {

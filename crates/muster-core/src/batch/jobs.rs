@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::{BatchChange, BatchJob, BatchRow, Entrance};
+use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::job::{JobSpec, JobState};
 use crate::protocol::ids::{JobId, TenantId};
@@ -115,9 +116,9 @@ impl Core {
     }
 
     /// Removes a job from its batch, which counts it as cancelled. The job continues for the enqueue from outside that was merged into it.
-    pub(super) fn detach_from_batch(&mut self, tenant: u32, number: u32) {
+    pub(super) fn detach_from_batch(&mut self, tenant: TenantRef, number: JobRef) {
         let spec = Arc::clone(&self.jobs[number].spec);
-        self.leave_batch(self.tenants[tenant as usize].row.id, &spec, JobState::Cancelled);
+        self.leave_batch(self.tenants[tenant].row.id, &spec, JobState::Cancelled);
         let job = &mut self.jobs[number];
         self.job_bytes -= job.memory();
         Arc::make_mut(&mut job.spec).extras.get_or_insert_default().batch = None;

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::command::CancelCommand;
 use super::row::GraceRow;
 use crate::apply::out_of_range;
+use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::job::JobState;
 use crate::jobs::live::Job;
@@ -30,7 +31,7 @@ impl Core {
     }
 
     /// Ends a job that waits, or asks the worker of one that runs to stop. Returns its state after that.
-    pub(crate) fn cancel_live(&mut self, tenant: u32, number: u32, grace: Option<Millis>) -> JobState {
+    pub(crate) fn cancel_live(&mut self, tenant: TenantRef, number: JobRef, grace: Option<Millis>) -> JobState {
         let job = &self.jobs[number];
         if job.state != JobState::Running {
             self.end_job(number, JobState::Cancelled, Bytes::new(), None);
@@ -61,17 +62,17 @@ impl Core {
     }
 
     /// What the job's kind says, or else its queue.
-    pub(crate) fn grace_of(&self, tenant: u32, number: u32) -> Option<Millis> {
+    pub(crate) fn grace_of(&self, tenant: TenantRef, number: JobRef) -> Option<Millis> {
         if self.graces.len() == 0 {
             return None;
         }
-        let (owner, spec) = (self.tenants[tenant as usize].row.id, &self.jobs[number].spec);
+        let (owner, spec) = (self.tenants[tenant].row.id, &self.jobs[number].spec);
         self.cancel_grace(owner, LimitLevel::Kind, &spec.kind)
             .or_else(|| self.cancel_grace(owner, LimitLevel::Queue, &spec.queue))
     }
 
     /// The running job loses its lease then, unless it does so earlier: a repeat gives no more time.
-    fn bound_cancel(&mut self, number: u32, until: Timestamp) {
+    fn bound_cancel(&mut self, number: JobRef, until: Timestamp) {
         let job = &self.jobs[number];
         if job.cancel_until().is_some_and(|earlier| earlier <= until) {
             return;
@@ -80,13 +81,13 @@ impl Core {
     }
 
     /// Lets a cancelled job keep its lease until `earliest`, because its worker could not report during an outage.
-    pub(crate) fn postpone_cancel(&mut self, number: u32, earliest: Timestamp) {
+    pub(crate) fn postpone_cancel(&mut self, number: JobRef, earliest: Timestamp) {
         if self.jobs[number].cancel_until().is_some_and(|until| until < earliest) {
             self.set_cancel_until(number, earliest);
         }
     }
 
-    fn set_cancel_until(&mut self, number: u32, until: Timestamp) {
+    fn set_cancel_until(&mut self, number: JobRef, until: Timestamp) {
         if let Some(timer) = self.jobs[number].timer(number) {
             self.timers.remove(&timer);
         }
@@ -130,7 +131,7 @@ impl Core {
         grace: Option<Millis>,
     ) -> Result<Reply, Refusal> {
         let owner = self.tenant_number(tenant)?;
-        let tenant = self.tenants[owner as usize].row.id;
+        let tenant = self.tenants[owner].row.id;
         check_cancel_grace(grace)?;
         if !matches!(level, LimitLevel::Queue | LimitLevel::Kind) {
             return Err(out_of_range("level", level.as_str(), "queue or kind"));

@@ -11,6 +11,7 @@ mod view;
 pub use row::{ChartCounts, ChartRow, ChartTenant};
 pub use view::{Chart, ChartPoint};
 
+use crate::collections::refs::TenantRef;
 use crate::core::Core;
 use crate::level::Feature;
 use crate::protocol::hash::{Effect, digest};
@@ -169,8 +170,8 @@ impl Charts {
 
 impl Core {
     /// Counts something that happened in a tenant.
-    pub(crate) fn chart(&mut self, tenant: u32, add: impl Fn(&mut ChartCounts)) {
-        let tenant = &mut self.tenants[tenant as usize];
+    pub(crate) fn chart(&mut self, tenant: TenantRef, add: impl Fn(&mut ChartCounts)) {
+        let tenant = &mut self.tenants[tenant];
         self.charts.count(tenant.row.id, &mut tenant.chart, add);
     }
 
@@ -198,7 +199,7 @@ impl Core {
         self.charts.round = 1;
         for at in 0..self.charts.open.tenants.len() {
             let number = self.number_of(self.charts.open.tenants[at].tenant, "a minute's counts")?;
-            self.tenants[number as usize].chart = ChartSlot {
+            self.tenants[number].chart = ChartSlot {
                 round: 1,
                 at: at as u32,
             };

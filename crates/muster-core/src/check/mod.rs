@@ -5,7 +5,8 @@ mod orders;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
-use crate::core::{Core, ENDED};
+use crate::collections::refs::{QueueRef, TenantRef};
+use crate::core::Core;
 use crate::jobs::job::JobState;
 use crate::jobs::live::Persistence;
 use crate::jobs::order::NO_ORDER;
@@ -61,7 +62,7 @@ impl Core {
                 .lanes()
                 .get(job.lane)
                 .ok_or_else(|| format!("job {id} has no lane"))?;
-            let tenant = &self.tenants[lane.tenant as usize];
+            let tenant = &self.tenants[lane.tenant];
             same(
                 &format!("job {id} in its tenant's list"),
                 tenant.jobs.get(&job.accepted()),
@@ -120,7 +121,7 @@ impl Core {
                 && tenant.row.name == spec.tenant;
             holds(alike, || format!("job {id} is in the wrong lane"))?;
         }
-        let listed: usize = self.tenants.iter().map(|tenant| tenant.jobs.len()).sum();
+        let listed: usize = self.tenants.values().map(|tenant| tenant.jobs.len()).sum();
         same("jobs in the tenants' lists", listed, self.jobs.len())
     }
 
@@ -132,13 +133,13 @@ impl Core {
             same(
                 &format!("number of finished job {id}"),
                 self.known_number(id),
-                Some(number | ENDED),
+                Some(number.into()),
             )?;
             keys.extend(
                 ended
                     .idempotency_key
                     .as_ref()
-                    .map(|key| ((ended.tenant.0 - 1) as u32, key.clone())),
+                    .map(|key| (TenantRef::of(ended.tenant), key.clone())),
             );
         }
         for (_, job) in self.jobs.iter() {
@@ -156,17 +157,17 @@ impl Core {
 
     fn check_tenants(&self) -> Result<(), String> {
         let mut all = LiveCounts::default();
-        let mut tenants = vec![LiveCounts::default(); self.tenants.len()];
-        let mut bytes = vec![0; self.tenants.len()];
-        let mut running = vec![0; self.tenants.len()];
-        let mut queues: BTreeMap<u32, LiveCounts> = BTreeMap::new();
+        let mut tenants = self.tenants.map(|_| LiveCounts::default());
+        let mut bytes = self.tenants.map(|_| 0);
+        let mut running = self.tenants.map(|_| 0);
+        let mut queues: BTreeMap<QueueRef, LiveCounts> = BTreeMap::new();
         for (_, job) in self.jobs.iter() {
             let lane = &self.dispatch.lanes()[job.lane];
             *all.of(job.state) += 1;
-            *tenants[lane.tenant as usize].of(job.state) += 1;
-            bytes[lane.tenant as usize] += job.spec.bytes();
+            *tenants[lane.tenant].of(job.state) += 1;
+            bytes[lane.tenant] += job.spec.bytes();
             if job.run.is_some() {
-                running[lane.tenant as usize] += u64::from(lane.slots);
+                running[lane.tenant] += u64::from(lane.slots);
             }
             *queues.entry(lane.queue).or_default().of(job.state) += 1;
         }
@@ -177,12 +178,12 @@ impl Core {
         let paged: u64 = paged.map(|(_, job)| job.spec.payload.data.len() as u64).sum();
         same("bytes of payloads in files", self.paged, paged)?;
         let mut named = 0;
-        for (number, tenant) in self.tenants.iter().enumerate() {
+        for (number, tenant) in self.tenants.iter() {
             let name = &tenant.row.name;
             same(&format!("live jobs of {name:?}"), tenant.live, tenants[number])?;
             same(&format!("bytes of {name:?}"), tenant.bytes, bytes[number])?;
             same(&format!("slots of {name:?}"), tenant.running_slots, running[number])?;
-            same(&format!("id of {name:?}"), tenant.row.id.0, number as u64 + 1)?;
+            same(&format!("id of {name:?}"), tenant.row.id.0, number.id().0)?;
             let totals = &tenant.row.totals;
             let ended = totals.succeeded + totals.dead + totals.cancelled + totals.expired;
             same(
@@ -201,7 +202,7 @@ impl Core {
         same("queues", self.queues.len(), named)?;
         for (number, queue) in self.queues.iter() {
             let name = &queue.name;
-            let kept = self.tenants[queue.tenant as usize].queues.get(name);
+            let kept = self.tenants[queue.tenant].queues.get(name);
             same(&format!("queue {name:?}"), kept, Some(&number))?;
             same(
                 &format!("live jobs of queue {name:?}"),

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{holds, same};
+use crate::collections::refs::{JobRef, OrderRef, QueueRef};
 use crate::core::Core;
 use crate::jobs::job::JobState;
 use crate::jobs::order::NO_ORDER;
@@ -10,7 +11,7 @@ use crate::protocol::ids::Name;
 
 impl Core {
     pub(super) fn check_orders(&self) -> Result<(), String> {
-        let mut lines: BTreeMap<u32, BTreeMap<u64, u32>> = BTreeMap::new();
+        let mut lines: BTreeMap<OrderRef, BTreeMap<u64, JobRef>> = BTreeMap::new();
         for (number, job) in self.jobs.iter().filter(|(_, job)| job.order != NO_ORDER) {
             let line = lines.entry(job.order).or_default();
             holds(line.insert(job.sequence, number).is_none(), || {
@@ -24,13 +25,13 @@ impl Core {
             )?;
         }
         same("ordering key index", self.order_of.len(), self.orders.len())?;
-        let mut held: BTreeMap<u32, BTreeSet<Name>> = BTreeMap::new();
+        let mut held: BTreeMap<QueueRef, BTreeSet<Name>> = BTreeMap::new();
         for (number, order) in self.orders.iter() {
             let key = (order.queue, order.key.clone());
             same("ordering key index entry", self.order_of.get(&key), Some(&number))?;
             let line = lines.remove(&number).unwrap_or_default();
-            let counted: Vec<u32> = line.values().copied().collect();
-            let kept: Vec<u32> = order.line.iter().map(|(_, _, job)| job).collect();
+            let counted: Vec<JobRef> = line.values().copied().collect();
+            let kept: Vec<JobRef> = order.line.iter().map(|(_, _, job)| job).collect();
             let mut sorted = kept.clone();
             sorted.sort_unstable_by_key(|job| self.jobs[*job].sequence);
             same("jobs of an ordering key", sorted, counted)?;
@@ -56,7 +57,7 @@ impl Core {
             if let Some((_, sequence)) = order.held {
                 held.entry(order.queue).or_default().insert(order.key.clone());
                 let may_stand =
-                    |(own, job): (&u64, &u32)| *own > sequence || self.jobs[*job].spec.first_sequence() == *own;
+                    |(own, job): (&u64, &JobRef)| *own > sequence || self.jobs[*job].spec.first_sequence() == *own;
                 holds(line.iter().all(may_stand), || {
                     "a job is ahead of the dead job that holds its ordering key".to_owned()
                 })?;

@@ -2,10 +2,11 @@
 
 use std::collections::VecDeque;
 
+use crate::collections::refs::JobRef;
 use crate::protocol::ids::Timestamp;
 
 /// Place of a job among its like: `available_at`, then sequence. The job's number comes last and never decides.
-pub(crate) type FifoKey = (Timestamp, u64, u32);
+pub(crate) type FifoKey = (Timestamp, u64, JobRef);
 
 /// Places in a piece, 24 bytes each: what is moved at most when one comes or goes in the middle.
 const PIECE: usize = 512;
@@ -159,6 +160,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+    use crate::collections::refs::Position;
 
     #[test]
     fn behaves_as_an_ordered_set() {
@@ -172,12 +174,12 @@ mod tests {
             let pick = (random >> 33) as usize;
             match pick % 5 {
                 0 | 1 => {
-                    let place = (step / 3, step, step as u32);
+                    let place = (step / 3, step, JobRef::from_raw(step as u32));
                     fifo.insert(place);
                     model.insert(place);
                 }
                 2 => {
-                    let place = (step / 4, step, step as u32);
+                    let place = (step / 4, step, JobRef::from_raw(step as u32));
                     fifo.insert(place);
                     model.insert(place);
                 }
@@ -195,7 +197,7 @@ mod tests {
             assert_eq!(fifo.first(), model.first().copied());
             assert_eq!(fifo.len(), model.len());
             if step % 64 == 0 {
-                let place = (step / 8, step / 2, 0);
+                let place = (step / 8, step / 2, JobRef::FIRST);
                 let before = model.range(..place).count() as u64;
                 assert_eq!(fifo.before(place), before);
                 assert!(fifo.iter().eq(model.iter().copied()));
@@ -211,7 +213,7 @@ mod tests {
             all.map(|piece| (piece.len(), piece.capacity())).collect()
         };
         let mut fifo = Fifo::default();
-        let place = |i: u32| (0, i.into(), i);
+        let place = |i: u32| (0, i.into(), JobRef::from_raw(i));
         for i in (0..10_000).step_by(2).chain((1..10_000).step_by(2)) {
             fifo.insert(place(i));
         }
@@ -230,17 +232,18 @@ mod tests {
     #[test]
     fn taking_out_from_the_back_leaves_the_front() {
         let mut fifo = Fifo::default();
+        let place = |i: u32| (5, i.into(), JobRef::from_raw(i));
         for i in 0..1000_u32 {
-            fifo.insert((5, u64::from(i), i));
+            fifo.insert(place(i));
         }
         for i in (1..1000).rev() {
-            fifo.remove((5, u64::from(i), i));
+            fifo.remove(place(i));
         }
         assert_eq!(fifo.len(), 1);
         assert_eq!(fifo.iter().count(), 1);
-        fifo.insert((5, 3, 3));
-        assert_eq!(fifo.first(), Some((5, 0, 0)));
-        fifo.remove((5, 0, 0));
-        assert_eq!(fifo.first(), Some((5, 3, 3)));
+        fifo.insert(place(3));
+        assert_eq!(fifo.first(), Some(place(0)));
+        fifo.remove(place(0));
+        assert_eq!(fifo.first(), Some(place(3)));
     }
 }

@@ -1,16 +1,18 @@
 //! A slab with reusable indexes. It grows in chunks, so existing entries are never copied.
 
+use crate::collections::refs::Position;
+
 const CHUNK: usize = 1024;
 
 /// Values under small numbers. A freed number is used again.
 #[derive(Debug)]
-pub(crate) struct Slab<T> {
+pub(crate) struct Slab<P, T> {
     chunks: Vec<Vec<Option<T>>>,
-    free: Vec<u32>,
+    free: Vec<P>,
     len: usize,
 }
 
-impl<T> Default for Slab<T> {
+impl<P, T> Default for Slab<P, T> {
     fn default() -> Self {
         Self {
             chunks: Vec::new(),
@@ -20,11 +22,11 @@ impl<T> Default for Slab<T> {
     }
 }
 
-impl<T> Slab<T> {
-    pub(crate) fn insert(&mut self, value: T) -> u32 {
+impl<P: Position, T> Slab<P, T> {
+    pub(crate) fn insert(&mut self, value: T) -> P {
         self.len += 1;
         if let Some(at) = self.free.pop() {
-            self.chunks[at as usize / CHUNK][at as usize % CHUNK] = Some(value);
+            self.chunks[at.raw() as usize / CHUNK][at.raw() as usize % CHUNK] = Some(value);
             return at;
         }
         if self.chunks.last().is_none_or(|chunk| chunk.len() == CHUNK) {
@@ -33,28 +35,31 @@ impl<T> Slab<T> {
         let chunks = self.chunks.len();
         let chunk = &mut self.chunks[chunks - 1];
         chunk.push(Some(value));
-        ((chunks - 1) * CHUNK + chunk.len() - 1) as u32
+        P::from_raw(((chunks - 1) * CHUNK + chunk.len() - 1) as u32)
     }
 
-    pub(crate) fn remove(&mut self, at: u32) -> Option<T> {
+    pub(crate) fn remove(&mut self, at: P) -> Option<T> {
         let value = self
             .chunks
-            .get_mut(at as usize / CHUNK)?
-            .get_mut(at as usize % CHUNK)?
+            .get_mut(at.raw() as usize / CHUNK)?
+            .get_mut(at.raw() as usize % CHUNK)?
             .take()?;
         self.free.push(at);
         self.len -= 1;
         Some(value)
     }
 
-    pub(crate) fn get(&self, at: u32) -> Option<&T> {
-        self.chunks.get(at as usize / CHUNK)?.get(at as usize % CHUNK)?.as_ref()
+    pub(crate) fn get(&self, at: P) -> Option<&T> {
+        self.chunks
+            .get(at.raw() as usize / CHUNK)?
+            .get(at.raw() as usize % CHUNK)?
+            .as_ref()
     }
 
-    pub(crate) fn get_mut(&mut self, at: u32) -> Option<&mut T> {
+    pub(crate) fn get_mut(&mut self, at: P) -> Option<&mut T> {
         self.chunks
-            .get_mut(at as usize / CHUNK)?
-            .get_mut(at as usize % CHUNK)?
+            .get_mut(at.raw() as usize / CHUNK)?
+            .get_mut(at.raw() as usize % CHUNK)?
             .as_mut()
     }
 
@@ -63,41 +68,41 @@ impl<T> Slab<T> {
     }
 
     /// From a number on.
-    pub(crate) fn iter_from(&self, from: u32) -> impl Iterator<Item = (u32, &T)> {
-        let chunk = from as usize / CHUNK;
+    pub(crate) fn iter_from(&self, from: P) -> impl Iterator<Item = (P, &T)> {
+        let chunk = from.raw() as usize / CHUNK;
         let chunks = self.chunks.iter().enumerate().skip(chunk);
         chunks
             .flat_map(|(chunk, values)| {
                 values
                     .iter()
                     .enumerate()
-                    .filter_map(move |(i, value)| Some(((chunk * CHUNK + i) as u32, value.as_ref()?)))
+                    .filter_map(move |(i, value)| Some((P::from_raw((chunk * CHUNK + i) as u32), value.as_ref()?)))
             })
             .skip_while(move |(number, _)| *number < from)
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, &T)> {
-        self.iter_from(0)
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (P, &T)> {
+        self.iter_from(P::FIRST)
     }
 }
 
 /// By a number that is known to be in use: numbers live only inside structures that are freed together with the value.
-impl<T> std::ops::Index<u32> for Slab<T> {
+impl<P: Position, T> std::ops::Index<P> for Slab<P, T> {
     type Output = T;
 
-    fn index(&self, at: u32) -> &T {
-        match &self.chunks[at as usize / CHUNK][at as usize % CHUNK] {
+    fn index(&self, at: P) -> &T {
+        match &self.chunks[at.raw() as usize / CHUNK][at.raw() as usize % CHUNK] {
             Some(value) => value,
-            None => unreachable!("slab number {at} is free"),
+            None => unreachable!("slab number {at:?} is free"),
         }
     }
 }
 
-impl<T> std::ops::IndexMut<u32> for Slab<T> {
-    fn index_mut(&mut self, at: u32) -> &mut T {
-        match &mut self.chunks[at as usize / CHUNK][at as usize % CHUNK] {
+impl<P: Position, T> std::ops::IndexMut<P> for Slab<P, T> {
+    fn index_mut(&mut self, at: P) -> &mut T {
+        match &mut self.chunks[at.raw() as usize / CHUNK][at.raw() as usize % CHUNK] {
             Some(value) => value,
-            None => unreachable!("slab number {at} is free"),
+            None => unreachable!("slab number {at:?} is free"),
         }
     }
 }
@@ -105,11 +110,12 @@ impl<T> std::ops::IndexMut<u32> for Slab<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::collections::refs::JobRef;
 
     #[test]
     fn numbers_are_reused_and_found() {
         let mut slab = Slab::default();
-        let numbers: Vec<u32> = (0..3000).map(|i| slab.insert(i)).collect();
+        let numbers: Vec<JobRef> = (0..3000).map(|i| slab.insert(i)).collect();
         assert_eq!(slab.len(), 3000);
         assert_eq!(slab.remove(numbers[1500]), Some(1500));
         assert_eq!(slab.remove(numbers[1500]), None);
@@ -117,6 +123,6 @@ mod tests {
         assert_eq!(slab.insert(7), numbers[1500]);
         assert_eq!(slab[numbers[1500]], 7);
         assert_eq!(slab.iter().count(), 3000);
-        assert!(slab.get(1_000_000).is_none());
+        assert!(slab.get(JobRef::from_raw(1_000_000)).is_none());
     }
 }

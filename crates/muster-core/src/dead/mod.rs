@@ -18,6 +18,7 @@ pub use row::{DeadGroupsRow, NewPayload, RedriveRow, Seen, Skipped};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::check::holds;
+use crate::collections::refs::TenantRef;
 use crate::core::Core;
 use crate::history::{Removed, Revived};
 use crate::jobs::job::{JobError, JobSpec};
@@ -54,9 +55,9 @@ fn group_of(kind: &str, error: &JobError) -> GroupId {
 
 impl Core {
     /// The group of a job that dies now.
-    pub(crate) fn group_dead(&mut self, tenant: u32, spec: &JobSpec, error: Option<&JobError>) -> GroupId {
+    pub(crate) fn group_dead(&mut self, tenant: TenantRef, spec: &JobSpec, error: Option<&JobError>) -> GroupId {
         let group = group_of(&spec.kind, error.unwrap_or(&JobError::default()));
-        let (tenant, day) = (self.tenants[tenant as usize].row.id, self.meta.now / DAY);
+        let (tenant, day) = (self.tenants[tenant].row.id, self.meta.now / DAY);
         let today = self.dead.groups.get(&tenant).filter(|row| row.day == day);
         let known = today.map_or(&[][..], |row| &row.groups);
         match known.binary_search(&group) {

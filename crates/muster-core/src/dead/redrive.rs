@@ -45,7 +45,7 @@ impl Core {
 
     fn begin_redrive(&mut self, what: Box<Redrive>) -> Result<(), Refusal> {
         let number = self.tenant_number(&what.tenant)?;
-        let tenant = self.tenants[number as usize].row.id;
+        let tenant = self.tenants[number].row.id;
         if let Some(known) = self.dead.redrives.get(&what.id) {
             // A repeat, or an id that was not random.
             return if known.what == what {
@@ -123,7 +123,7 @@ impl Core {
 
     pub(crate) fn stop_redrive(&mut self, tenant: &Name, id: RedriveId) -> Result<(), Refusal> {
         let number = self.tenant_number(tenant)?;
-        let owner = self.tenants[number as usize].row.id;
+        let owner = self.tenants[number].row.id;
         let known = self.dead.redrives.get(&id).filter(|row| row.tenant == owner);
         let Some(row) = known else {
             return Err(out_of_range(

@@ -14,7 +14,7 @@ impl Core {
     pub(crate) fn set_defaults(&mut self, command: SetDefaults) -> Result<Reply, Refusal> {
         self.needs(Feature::JobDefaults)?;
         let owner = self.tenant_number(&command.tenant)?;
-        let tenant = self.tenants[owner as usize].row.id;
+        let tenant = self.tenants[owner].row.id;
         let SetDefaults {
             level,
             name,

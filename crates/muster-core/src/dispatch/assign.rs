@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::fair::slot_time;
 use super::gates::CLUSTER;
 use super::lane::LaneState;
+use crate::collections::refs::{ClassRef, JobRef, LaneRef, SessionRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::job::JobState;
 use crate::jobs::live::Run;
@@ -45,7 +46,7 @@ impl Core {
     }
 
     /// Gives a job of the class's next tenant to its readiest session. False if there is none.
-    fn grant_one(&mut self, class: u32) -> bool {
+    fn grant_one(&mut self, class: ClassRef) -> bool {
         if self.entry.granted >= self.entry.prefetched {
             self.prefetch_starts(class);
             self.entry.prefetched = self.entry.granted + GROUP as u32;
@@ -101,7 +102,7 @@ impl Core {
 
     /// The tenant and the lane that the class serves next, of those whose jobs take at most this many slots. Every lane that is
     /// looked at may start a job or is parked, so this ends; and a lane is parked once for each time that its gate closes.
-    fn next_of(&mut self, class: u32, slots: u64) -> Option<(u32, u32)> {
+    fn next_of(&mut self, class: ClassRef, slots: u64) -> Option<(TenantRef, LaneRef)> {
         loop {
             if self.dispatch.gates.may_refuse() && self.is_closed(CLUSTER) {
                 return None;
@@ -115,7 +116,7 @@ impl Core {
     }
 
     /// Something lets no job of the lane start now; then it is out of sight of the classes.
-    fn is_held_up(&mut self, lane: u32) -> bool {
+    fn is_held_up(&mut self, lane: LaneRef) -> bool {
         if let Some(stand) = self.closed_gate(lane) {
             self.park(lane, stand);
             return true;
@@ -138,8 +139,8 @@ impl Core {
     }
 
     /// The job of the lane that starts next.
-    fn first_of(&self, tenant: u32, lane: u32) -> Option<u32> {
-        let aging = self.tenants[tenant as usize].row.settings.aging;
+    fn first_of(&self, tenant: TenantRef, lane: LaneRef) -> Option<JobRef> {
+        let aging = self.tenants[tenant].row.settings.aging;
         self.dispatch.lanes[lane].first(aging).map(|(_, job)| job)
     }
 
@@ -147,7 +148,7 @@ impl Core {
     /// itself if none carries more. Only those of its fleet that have room, and whose next tenant and lane these are: so a
     /// preference never changes whose turn it is. `None`: a gate closed when they were looked at, and the lane is not next any
     /// more.
-    fn preferred_class(&mut self, class: u32, tenant: u32, lane_number: u32) -> Option<u32> {
+    fn preferred_class(&mut self, class: ClassRef, tenant: TenantRef, lane_number: LaneRef) -> Option<ClassRef> {
         let lane = &self.dispatch.lanes[lane_number];
         let preferred = &self.dispatch.routes.get(lane.route).key.preferred;
         if preferred.is_empty() {
@@ -184,7 +185,7 @@ impl Core {
         (self.next_of(class, self.reach(class)) == next).then_some(best)
     }
 
-    fn start(&mut self, number: u32, session: u32, class: u32) {
+    fn start(&mut self, number: JobRef, session: SessionRef, class: ClassRef) {
         let now = self.meta.now;
         let lane_number = self.jobs[number].lane;
         let lane = &self.dispatch.lanes[lane_number];
@@ -196,7 +197,7 @@ impl Core {
         self.entry.granted += 1;
         let charged = slot_time(self.estimate(tenant, kind), slots);
         let guaranteed = self.charge(tenant, line, self.dispatch.classes[class].fleet, slots, charged);
-        self.tenants[tenant as usize].row.totals.started += 1;
+        self.tenants[tenant].row.totals.started += 1;
         let waited = now.saturating_sub(self.jobs[number].available_at);
         self.chart(tenant, |counts| counts.start(waited));
         self.count_started(lane_number, waited);
@@ -233,7 +234,7 @@ impl Core {
     }
 
     /// Everything that the worker of a running job needs.
-    pub(crate) fn assignment(&self, number: u32) -> Option<Assignment> {
+    pub(crate) fn assignment(&self, number: JobRef) -> Option<Assignment> {
         let job = &self.jobs[number];
         let (run, rare) = (job.run.as_ref()?, job.rare.as_ref());
         Some(Assignment {

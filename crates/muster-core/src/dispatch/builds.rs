@@ -6,6 +6,7 @@ use smallvec::SmallVec;
 
 use super::lane::Lane;
 use super::route::matches;
+use crate::collections::refs::{ClassRef, JobRef, LaneRef};
 use crate::core::Core;
 use crate::jobs::job::JobState;
 use crate::level::Feature;
@@ -15,7 +16,7 @@ use crate::rollout::{RolloutKey, RolloutRow, Side};
 use crate::stats::ALL_TENANTS;
 use crate::tenants::limit::LimitLevel;
 
-type Classes = SmallVec<[u32; 4]>;
+type Classes = SmallVec<[ClassRef; 4]>;
 
 impl Core {
     /// The classes that should serve a lane. The result depends only on stored state, so a restored core computes the same.
@@ -34,7 +35,7 @@ impl Core {
             .filter(|class| self.rolled_back_by(lane, rollout, &classes[*class].what).is_none())
             .partition(|class| rollout.side_of_class(&classes[*class].what) == Side::New);
         let is_promoted =
-            |class: &u32| rollout.stable.is_some() && classes[*class].what.build() == rollout.stable.as_ref();
+            |class: &ClassRef| rollout.stable.is_some() && classes[*class].what.build() == rollout.stable.as_ref();
         if stable.iter().any(is_promoted) {
             stable.retain(|class| is_promoted(class));
         }
@@ -48,14 +49,14 @@ impl Core {
     }
 
     /// The classes that accept a lane's jobs, regardless of their build.
-    fn matching_classes(&self, lane: &Lane) -> impl Iterator<Item = u32> {
-        let tenant = &self.tenants[lane.tenant as usize].row.name;
+    fn matching_classes(&self, lane: &Lane) -> impl Iterator<Item = ClassRef> {
+        let tenant = &self.tenants[lane.tenant].row.name;
         let of_route = self.dispatch.routes.get(lane.route).classes.iter().copied();
         of_route.filter(|class| self.dispatch.classes[*class].accepts(tenant))
     }
 
     /// The classes among which a lane's rollout chooses.
-    pub(crate) fn rollout_candidates(&self, lane: &Lane) -> impl Iterator<Item = u32> {
+    pub(crate) fn rollout_candidates(&self, lane: &Lane) -> impl Iterator<Item = ClassRef> {
         let counts_draining = !self.has(Feature::SafeRollouts);
         self.matching_classes(lane)
             .filter(move |class| counts_draining || !self.dispatch.classes[*class].is_draining())
@@ -69,7 +70,7 @@ impl Core {
     /// rollbacks of its build, but not the later ones.
     pub(crate) fn rolled_back_by(&self, lane: &Lane, rollout: &RolloutRow, class: &WorkerClass) -> Option<&RolloutRow> {
         let (build, route) = (class.build()?, &self.dispatch.routes.get(lane.route).key);
-        let tenant = self.tenants[lane.tenant as usize].row.id;
+        let tenant = self.tenants[lane.tenant].row.id;
         let is_overridden =
             |row: &RolloutRow| *build == rollout.build && row.rollback_index < rollout.id && !rollout.excludes(build);
         let mut covering = self.rollouts.covering(tenant, &route.queue, &route.kind);
@@ -78,7 +79,7 @@ impl Core {
 
     /// The time until which a lane waits for departed workers of its own side; `None` if it waits for none.
     pub(crate) fn fallback_time(&self, lane: &Lane, rollout: &RolloutRow) -> Option<Timestamp> {
-        let tenant = &self.tenants[lane.tenant as usize].row.name;
+        let tenant = &self.tenants[lane.tenant].row.name;
         let route = &self.dispatch.routes.get(lane.route).key;
         rollout.awaits(rollout.side_of_mark(lane.canary), |class| {
             class.accepts(tenant) && matches(class, route) && self.rolled_back_by(lane, rollout, class).is_none()
@@ -86,7 +87,7 @@ impl Core {
     }
 
     /// The lanes to which a rollout applies.
-    pub(crate) fn lanes_in_rollouts(&self) -> Vec<u32> {
+    pub(crate) fn lanes_in_rollouts(&self) -> Vec<LaneRef> {
         if self.rollouts.is_empty() {
             return Vec::new();
         }
@@ -95,7 +96,7 @@ impl Core {
     }
 
     /// Updates the rollouts after a class has lost its last undrained worker, or has gained one again.
-    pub(super) fn follow_draining(&mut self, number: u32, was_draining: bool) {
+    pub(super) fn follow_draining(&mut self, number: ClassRef, was_draining: bool) {
         let class = &self.dispatch.classes[number];
         if class.is_draining() == was_draining || self.rollouts.is_empty() || !self.has(Feature::SafeRollouts) {
             return;
@@ -109,7 +110,7 @@ impl Core {
     /// The rollout that applies to a lane.
     pub(super) fn rollout_for(&self, lane: &Lane) -> Option<Box<RolloutKey>> {
         let route = &self.dispatch.routes.get(lane.route).key;
-        let tenant = self.tenants[lane.tenant as usize].row.id;
+        let tenant = self.tenants[lane.tenant].row.id;
         self.rollouts.find(tenant, &route.queue, &route.kind).map(Box::new)
     }
 
@@ -122,9 +123,9 @@ impl Core {
             } else {
                 &route.queue
             };
-            own == name && [ALL_TENANTS, self.tenants[lane.tenant as usize].row.id].contains(tenant)
+            own == name && [ALL_TENANTS, self.tenants[lane.tenant].row.id].contains(tenant)
         });
-        let lanes: Vec<u32> = covered.map(|(number, _)| number).collect();
+        let lanes: Vec<LaneRef> = covered.map(|(number, _)| number).collect();
         for number in &lanes {
             self.dispatch.lanes[*number].rollout = self.rollout_for(&self.dispatch.lanes[*number]);
         }
@@ -132,7 +133,7 @@ impl Core {
     }
 
     /// Gives each of these lanes the classes that should serve it.
-    pub(crate) fn match_classes(&mut self, lanes: &[u32]) {
+    pub(crate) fn match_classes(&mut self, lanes: &[LaneRef]) {
         let mut leaving = Vec::new();
         for number in lanes {
             let current = self.dispatch.lanes[*number].classes.clone();
@@ -172,7 +173,7 @@ impl Core {
         self.entry.unmarked.clear();
     }
 
-    fn move_to_marked_lane(&mut self, number: u32, mark: LogIndex) {
+    fn move_to_marked_lane(&mut self, number: JobRef, mark: LogIndex) {
         let (from, spec) = (self.jobs[number].lane, self.jobs[number].spec.clone());
         let gates = self.before_change(from);
         self.leave_state(number);

@@ -7,6 +7,7 @@ use super::gates::CLUSTER;
 use super::lane::LaneState;
 use super::route::matches;
 use crate::check::{holds, same};
+use crate::collections::refs::{LaneRef, LineRef, RouteRef, SessionRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::job::JobState;
 use crate::protocol::ids::Name;
@@ -28,9 +29,9 @@ impl Core {
     }
 
     fn check_lanes(&self) -> Result<(), String> {
-        let mut jobs: BTreeMap<u32, u32> = BTreeMap::new();
+        let mut jobs: BTreeMap<LaneRef, u32> = BTreeMap::new();
         let mut available = BTreeSet::new();
-        let mut running: BTreeMap<u32, u32> = BTreeMap::new();
+        let mut running: BTreeMap<LaneRef, u32> = BTreeMap::new();
         for (number, job) in self.jobs.iter() {
             *jobs.entry(job.lane).or_default() += 1;
             *running.entry(job.lane).or_default() += u32::from(job.state == JobState::Running);
@@ -46,8 +47,8 @@ impl Core {
             jobs.keys().copied().collect(),
         )?;
         let mut waiting = BTreeSet::new();
-        let mut lanes_of_routes: BTreeMap<u32, u32> = BTreeMap::new();
-        let mut lanes_of_kinds: BTreeMap<(u32, Name), u32> = BTreeMap::new();
+        let mut lanes_of_routes: BTreeMap<RouteRef, u32> = BTreeMap::new();
+        let mut lanes_of_kinds: BTreeMap<(TenantRef, Name), u32> = BTreeMap::new();
         for (number, lane) in self.dispatch.lanes.iter() {
             same("jobs of a lane", Some(&lane.jobs), jobs.get(&number))?;
             same("lane index entry", self.lane_like(number), Some(number))?;
@@ -77,7 +78,7 @@ impl Core {
                 lanes_of_routes.remove(&number).unwrap_or(0),
             )?;
         }
-        for (number, tenant) in (0..).zip(&self.tenants) {
+        for (number, tenant) in self.tenants.iter() {
             for (name, kind) in tenant.kinds.numbers().iter() {
                 let kind = &tenant.kinds[*kind];
                 let lanes = lanes_of_kinds.remove(&(number, name.clone())).unwrap_or(0);
@@ -147,10 +148,10 @@ impl Core {
             )?;
             let ready: BTreeSet<_> = sessions().filter_map(|(at, session)| session.ready(at)).collect();
             same("ready sessions", &class.ready, &ready)?;
-            let mut heads: BTreeMap<u32, BTreeMap<(u32, u32), BTreeSet<_>>> = BTreeMap::new();
+            let mut heads: BTreeMap<u32, BTreeMap<(TenantRef, LineRef), BTreeSet<_>>> = BTreeMap::new();
             for (at, lane) in self.dispatch.lanes.iter() {
                 let route = &self.dispatch.routes.get(lane.route).key;
-                let serves = matches(&class.what, route) && class.accepts(&self.tenants[lane.tenant as usize].row.name);
+                let serves = matches(&class.what, route) && class.accepts(&self.tenants[lane.tenant].row.name);
                 let serves = serves && (lane.rollout.is_none() || self.classes_for(lane).contains(&number));
                 same("a lane's class", lane.classes.contains(&number), serves)?;
                 if let (Some(turn), true, LaneState::Ready) = (lane.head, serves, lane.stand) {
@@ -173,18 +174,18 @@ impl Core {
                 same("positions in a bucket", shelf.places as usize, heads.len())?;
                 for ((tenant, line), lanes) in heads {
                     let place = (number, shelf.slots, line);
-                    let places = &self.tenants[tenant as usize].places;
+                    let places = &self.tenants[tenant].places;
                     let shown = places.iter().find(|shown| shown.place == place);
                     let kept = shown.map(|shown| shown.lanes.keys().copied().collect());
                     same("lanes listed at a position", kept, Some(lanes))?;
                 }
             }
             holds(heads.is_empty(), || "a bucket is missing".to_owned())?;
-            let gathers = |(at, session): (u32, &crate::session::Session)| {
+            let gathers = |(at, session): (SessionRef, &crate::session::Session)| {
                 let row = session.row.gathers?;
                 Some(Gather {
                     session: at,
-                    tenant: (row.tenant.0 - 1) as u32,
+                    tenant: TenantRef::of(row.tenant),
                     slots: row.slots,
                 })
             };
@@ -202,7 +203,7 @@ impl Core {
                 "a class with work and capacity is not listed".to_owned()
             })?;
         }
-        let known: usize = self.tenants.iter().map(|tenant| tenant.places.len()).sum();
+        let known: usize = self.tenants.values().map(|tenant| tenant.places.len()).sum();
         same(
             "positions of tenants",
             known,
@@ -216,7 +217,7 @@ impl Core {
     }
 
     fn check_shares(&self) -> Result<(), String> {
-        let mut active: BTreeMap<(u32, u64), u32> = BTreeMap::new();
+        let mut active: BTreeMap<(TenantRef, u64), u32> = BTreeMap::new();
         for (_, lane) in self.dispatch.lanes.iter().filter(|(_, lane)| lane.head.is_some()) {
             for class in &lane.classes {
                 *active
@@ -224,7 +225,7 @@ impl Core {
                     .or_default() += 1;
             }
         }
-        let mut running: BTreeMap<(u32, u64), Running> = BTreeMap::new();
+        let mut running: BTreeMap<(TenantRef, u64), Running> = BTreeMap::new();
         for (_, job) in self.jobs.iter() {
             if let Some(run) = &job.run {
                 let lane = &self.dispatch.lanes[job.lane];
@@ -233,7 +234,7 @@ impl Core {
                 sums.add(lane.slots, job.started_at, run.charged);
             }
         }
-        for (number, tenant) in self.tenants.iter().enumerate() {
+        for (number, tenant) in self.tenants.iter() {
             let mut fleets = BTreeSet::new();
             for share in &tenant.shares {
                 let name = &tenant.row.name;
@@ -241,13 +242,13 @@ impl Core {
                     fleets.last() < Some(&share.row.fleet) && fleets.insert(share.row.fleet),
                     || format!("the shares of {name:?} are out of order"),
                 )?;
-                let counted = active.remove(&(number as u32, share.row.fleet)).unwrap_or(0);
+                let counted = active.remove(&(number, share.row.fleet)).unwrap_or(0);
                 same(
                     &format!("lanes of {name:?} that compete in a fleet"),
                     share.active,
                     counted,
                 )?;
-                let summed = running.remove(&(number as u32, share.row.fleet)).unwrap_or_default();
+                let summed = running.remove(&(number, share.row.fleet)).unwrap_or_default();
                 same(&format!("running jobs of {name:?} in a fleet"), share.running, summed)?;
                 holds(share.running.slots > 0 || share.row.paid == 0, || {
                     format!("{name:?} was charged for attempts in a fleet where none is running")

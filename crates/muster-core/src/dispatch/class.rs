@@ -6,15 +6,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::fleets::FleetId;
+use crate::collections::refs::{ClassRef, LineRef, SessionRef, TenantRef};
 use crate::protocol::command::WorkerClass;
 use crate::protocol::ids::{Name, SessionId};
 
 /// Place of a session among the ready ones of its class: most free slots first, then least served, then by id.
-pub(crate) type Ready = (Reverse<u64>, u64, SessionId, u32);
+pub(crate) type Ready = (Reverse<u64>, u64, SessionId, SessionRef);
 
 /// A class, a number of slots, and a line of a tenant: there stand the lanes of that line which the class serves and whose jobs
 /// take that many.
-pub(crate) type ReadyKey = (u32, u32, u32);
+pub(crate) type ReadyKey = (ClassRef, u32, LineRef);
 
 #[derive(Debug)]
 pub(crate) struct Class {
@@ -41,7 +42,7 @@ pub(crate) struct Class {
 
 /// Where a tenant stands among the runnable ones: whether it has all that it is guaranteed, its tag among those of which the same
 /// is true, its number.
-pub(crate) type TenantRank = (bool, u64, u32);
+pub(crate) type TenantRank = (bool, u64, TenantRef);
 
 /// Who waits for a class with jobs that take one number of slots. The lanes themselves stand with their tenants.
 #[derive(Debug)]
@@ -56,8 +57,8 @@ pub(crate) struct WidthGroup {
 /// Which session keeps its free slots, for whom, and until how many are free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Gather {
-    pub(crate) session: u32,
-    pub(crate) tenant: u32,
+    pub(crate) session: SessionRef,
+    pub(crate) tenant: TenantRef,
     pub(crate) slots: u32,
 }
 
@@ -144,7 +145,7 @@ impl Class {
     }
 
     /// The tenant that is served next, of those with jobs that take at most this many slots.
-    pub(crate) fn next_tenant(&self, slots: u64) -> Option<u32> {
+    pub(crate) fn next_tenant(&self, slots: u64) -> Option<TenantRef> {
         let firsts = self.within(slots).filter_map(|shelf| shelf.runnable.first());
         firsts.min().map(|(.., tenant)| *tenant)
     }

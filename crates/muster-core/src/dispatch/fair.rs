@@ -13,6 +13,7 @@
 
 use super::fleets::FleetId;
 use super::tags;
+use crate::collections::refs::{ClassRef, KindRef, LaneRef, LineRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::live::Run;
 use crate::protocol::ids::{Millis, Timestamp};
@@ -34,20 +35,27 @@ pub(crate) fn slot_time(run: Millis, slots: u32) -> Millis {
 
 impl Core {
     /// How long a start of this kind is expected to run, at least 1 ms.
-    pub(crate) fn estimate(&self, tenant: u32, kind: u32) -> Millis {
-        self.tenants[tenant as usize].kinds.mean_run(kind).unwrap_or(1)
+    pub(crate) fn estimate(&self, tenant: TenantRef, kind: KindRef) -> Millis {
+        self.tenants[tenant].kinds.mean_run(kind).unwrap_or(1)
     }
 
     /// Charges a start in advance. Returns whether it was below the tenant's guarantee.
-    pub(crate) fn charge(&mut self, tenant: u32, line: u32, fleet: FleetId, slots: u32, cost: Millis) -> bool {
+    pub(crate) fn charge(
+        &mut self,
+        tenant: TenantRef,
+        line: LineRef,
+        fleet: FleetId,
+        slots: u32,
+        cost: Millis,
+    ) -> bool {
         self.charge_line(tenant, line, fleet, cost);
         let below = self.is_below_guarantee(tenant);
         let now = self.dispatch.fleets.virtual_time(fleet);
         let at = self.share_at(tenant, fleet);
-        let share = &self.tenants[tenant as usize].shares[at].row;
+        let share = &self.tenants[tenant].shares[at].row;
         let start = tags::start(share.tag, share.owed, now);
         let paid = self.paid_at(tenant, at, start);
-        let owner = &mut self.tenants[tenant as usize];
+        let owner = &mut self.tenants[tenant];
         owner.shares[at].running.add(slots, self.meta.now, cost);
         let charge = share_of(cost, owner.row.settings.weight);
         let mut tag_max = u64::MAX;
@@ -72,8 +80,8 @@ impl Core {
     ///
     /// The raise takes the tenant for idle, and it was not: it had those attempts. What they turn out to have used until now is
     /// not charged a second time when they end.
-    fn paid_at(&self, tenant: u32, at: usize, tag: u64) -> u64 {
-        let owner = &self.tenants[tenant as usize];
+    fn paid_at(&self, tenant: TenantRef, at: usize, tag: u64) -> u64 {
+        let owner = &self.tenants[tenant];
         let share = &owner.shares[at];
         let beyond = share_of(share.running.beyond_charge(self.meta.now), owner.row.settings.weight);
         let unpaid = beyond.saturating_sub(share.row.paid);
@@ -81,9 +89,9 @@ impl Core {
     }
 
     /// The fleet went on while sessions of it gather slots for other tenants. It was their turn: they may catch up.
-    fn owe_gathering(&mut self, served: u32, fleet: FleetId, by: u64) {
+    fn owe_gathering(&mut self, served: TenantRef, fleet: FleetId, by: u64) {
         for tenant in self.gathering_tenants(fleet) {
-            let shares = &mut self.tenants[tenant as usize].shares;
+            let shares = &mut self.tenants[tenant].shares;
             let share = shares.iter_mut().find(|share| share.row.fleet == fleet);
             // One whose jobs are gone competes no longer, though the gathering ends only with the entry.
             if let Some(share) = share.filter(|share| tenant != served && share.active > 0) {
@@ -94,14 +102,14 @@ impl Core {
     }
 
     /// Replaces what was charged for an attempt by what it used. `learn`: its time tells how long the kind runs.
-    pub(super) fn settle(&mut self, fleet: FleetId, lane: u32, run: &Run, started_at: Timestamp, learn: bool) {
+    pub(super) fn settle(&mut self, fleet: FleetId, lane: LaneRef, run: &Run, started_at: Timestamp, learn: bool) {
         let charged = run.charged;
         let used = self.meta.now.saturating_sub(started_at);
         let lane = &self.dispatch.lanes[lane];
         let (tenant, kind, slots, line) = (lane.tenant, lane.kind, lane.slots, lane.line);
         self.settle_line((tenant, line), fleet, charged, slot_time(used.max(1), slots));
         let at = self.share_at(tenant, fleet);
-        let owner = &mut self.tenants[tenant as usize];
+        let owner = &mut self.tenants[tenant];
         let running = &mut owner.shares[at].running;
         running.remove(slots, started_at, charged);
         let (last, beyond) = (running.slots == 0, running.beyond_charge(self.meta.now));
@@ -111,7 +119,7 @@ impl Core {
         // Shares cannot be bought with jobs that take no time.
         let used = used.max(1);
         let (charge, use_) = (share_of(charged, weight), share_of(slot_time(used, slots), weight));
-        let owner = &self.tenants[tenant as usize];
+        let owner = &self.tenants[tenant];
         let competes = owner.shares[at].active > 0;
         let guaranteed = run.guaranteed && owner.row.settings.guaranteed_slots > 0;
         // What those that go on have used so far is left to them.
@@ -131,8 +139,8 @@ impl Core {
     }
 
     /// Moves the kind's mean run time by an eighth of the way.
-    fn learn(&mut self, tenant: u32, number: u32, used: Millis) {
-        let kinds = &mut self.tenants[tenant as usize].kinds;
+    fn learn(&mut self, tenant: TenantRef, number: KindRef, used: Millis) {
+        let kinds = &mut self.tenants[tenant].kinds;
         let before = kinds[number].mean;
         let sample = used.saturating_mul(PARTS);
         let mean = if before == 0 {
@@ -147,10 +155,10 @@ impl Core {
 
     /// A lane of the tenant has an available job that this class of the fleet serves. `join`: as something that has
     /// happened now, not as a state that is restored.
-    pub(crate) fn compete(&mut self, tenant: u32, class: u32, join: bool) {
+    pub(crate) fn compete(&mut self, tenant: TenantRef, class: ClassRef, join: bool) {
         let fleet = self.dispatch.classes[class].fleet;
         let at = self.share_at(tenant, fleet);
-        let share = &mut self.tenants[tenant as usize].shares[at];
+        let share = &mut self.tenants[tenant].shares[at];
         share.active += 1;
         if share.active == 1 && join {
             let now = self.dispatch.fleets.virtual_time(fleet);
@@ -163,10 +171,10 @@ impl Core {
     }
 
     /// That lane has none any more, or the class is gone.
-    pub(super) fn retire(&mut self, tenant: u32, class: u32) {
+    pub(super) fn retire(&mut self, tenant: TenantRef, class: ClassRef) {
         let fleet = self.dispatch.classes[class].fleet;
         let at = self.share_at(tenant, fleet);
-        let share = &mut self.tenants[tenant as usize].shares[at];
+        let share = &mut self.tenants[tenant].shares[at];
         share.active -= 1;
         if share.active == 0 {
             share.row.owed = 0;
@@ -179,9 +187,9 @@ impl Core {
     }
 
     /// Place of the tenant's share in the fleet; made if it is not there.
-    pub(super) fn share_at(&mut self, tenant: u32, fleet: FleetId) -> usize {
+    pub(super) fn share_at(&mut self, tenant: TenantRef, fleet: FleetId) -> usize {
         let now = self.dispatch.fleets.virtual_time(fleet);
-        let shares = &mut self.tenants[tenant as usize].shares;
+        let shares = &mut self.tenants[tenant].shares;
         // By fleet, so that a row does not tell in which order the classes of a node are numbered.
         match shares.binary_search_by_key(&fleet, |share| share.row.fleet) {
             Ok(at) => at,
@@ -200,7 +208,7 @@ impl Core {
 
     /// Forgets the places that say nothing: in fleets that are gone, or not ahead of a fleet in which the tenant neither
     /// competes nor runs anything.
-    fn prune_shares(&mut self, tenant: u32) {
+    fn prune_shares(&mut self, tenant: TenantRef) {
         let fleets = &self.dispatch.fleets;
         let told = |share: &Share| {
             let fleet = fleets.get(share.row.fleet);
@@ -211,18 +219,18 @@ impl Core {
                     || share.row.guarantee_tag > fleet.guarantee_time
             })
         };
-        self.tenants[tenant as usize].shares.retain(|share| told(share));
+        self.tenants[tenant].shares.retain(|share| told(share));
     }
 
     /// Changes a share, and the places of its tenant that follow from it.
-    pub(super) fn change_share(&mut self, number: u32, at: usize, change: impl FnOnce(&mut ShareRow)) {
-        let before = self.standing_of(number, &self.tenants[number as usize].shares[at].row);
-        let share = &mut self.tenants[number as usize].shares[at].row;
+    pub(super) fn change_share(&mut self, number: TenantRef, at: usize, change: impl FnOnce(&mut ShareRow)) {
+        let before = self.standing_of(number, &self.tenants[number].shares[at].row);
+        let share = &mut self.tenants[number].shares[at].row;
         change(share);
         let fleet = share.fleet;
-        let after = self.standing_of(number, &self.tenants[number as usize].shares[at].row);
+        let after = self.standing_of(number, &self.tenants[number].shares[at].row);
         if before != after {
-            for shown in &self.tenants[number as usize].places {
+            for shown in &self.tenants[number].places {
                 let (class, slots, _) = &shown.place;
                 let class = &mut self.dispatch.classes[*class];
                 if class.fleet == fleet {

@@ -10,8 +10,8 @@
 use super::class::Gather;
 use super::fleets::FleetId;
 use super::lane::LaneState;
+use crate::collections::refs::{ClassRef, LaneRef, SessionRef, TenantRef};
 use crate::core::Core;
-use crate::protocol::ids::TenantId;
 use crate::storage::row::GatherRow;
 
 /// Most sessions of a class that are looked at for one to gather, those with most free slots first. More have to be looked
@@ -33,7 +33,7 @@ enum Progress {
 
 impl Core {
     /// The class has both a job and the slots for it, or something is to be done about gathering.
-    pub(super) fn is_assignable(&self, number: u32) -> bool {
+    pub(super) fn is_assignable(&self, number: ClassRef) -> bool {
         let class = &self.dispatch.classes[number];
         match &class.gather {
             Some(gather) => self.progress(number, gather) != Progress::Waits || class.has_runnable(class.most_free()),
@@ -42,7 +42,7 @@ impl Core {
     }
 
     /// Most slots that a job may take whose turn it can be: as many as some session has free, or can gather.
-    pub(crate) fn reach(&self, number: u32) -> u64 {
+    pub(crate) fn reach(&self, number: ClassRef) -> u64 {
         let class = &self.dispatch.classes[number];
         let free = class.most_free();
         let wider = class.shelves.last().is_some_and(|shelf| u64::from(shelf.slots) > free);
@@ -56,7 +56,7 @@ impl Core {
             .unwrap_or(0)
     }
 
-    fn progress(&self, class: u32, gather: &Gather) -> Progress {
+    fn progress(&self, class: ClassRef, gather: &Gather) -> Progress {
         let session = &self.sessions[gather.session];
         let waits = self.dispatch.classes[class].shelf(gather.slots).is_some_and(|shelf| {
             let standing = self.standing(gather.tenant, self.dispatch.classes[class].fleet);
@@ -75,7 +75,7 @@ impl Core {
     }
 
     /// Of the sessions with room the one with most of it that can gather so many slots.
-    fn gatherer(&self, class: u32, slots: u32) -> Option<u32> {
+    fn gatherer(&self, class: ClassRef, slots: u32) -> Option<SessionRef> {
         let sessions = self.dispatch.classes[class].ready.iter().take(LOOK_MAX);
         sessions
             .map(|(.., session)| *session)
@@ -83,13 +83,13 @@ impl Core {
     }
 
     /// Lets a session gather for the tenant. False if none can.
-    pub(super) fn begin_gather(&mut self, class: u32, tenant: u32, slots: u32) -> bool {
+    pub(super) fn begin_gather(&mut self, class: ClassRef, tenant: TenantRef, slots: u32) -> bool {
         let Some(session) = self.gatherer(class, slots) else {
             return false;
         };
         self.dispatch.classes[class].gather = Some(Gather { session, tenant, slots });
         self.dispatch.gathering.push(class);
-        let tenant = self.tenants[tenant as usize].row.id;
+        let tenant = self.tenants[tenant].row.id;
         self.change_session(session, |session| {
             session.row.gathers = Some(GatherRow { tenant, slots });
         });
@@ -97,7 +97,7 @@ impl Core {
     }
 
     /// The session's slots are for everybody again.
-    pub(crate) fn end_gather(&mut self, class: u32) {
+    pub(crate) fn end_gather(&mut self, class: ClassRef) {
         if let Some(gather) = self.dispatch.classes[class].gather.take() {
             self.dispatch.gathering.retain(|other| *other != class);
             self.change_session(gather.session, |session| session.row.gathers = None);
@@ -105,11 +105,10 @@ impl Core {
     }
 
     /// Puts a restored gathering into its class. False if there is one already.
-    pub(crate) fn restore_gather(&mut self, class: u32, session: u32, row: GatherRow) -> bool {
-        let TenantId(tenant) = row.tenant;
+    pub(crate) fn restore_gather(&mut self, class: ClassRef, session: SessionRef, row: GatherRow) -> bool {
         let gather = Gather {
             session,
-            tenant: (tenant - 1) as u32,
+            tenant: TenantRef::of(row.tenant),
             slots: row.slots,
         };
         self.dispatch.gathering.push(class);
@@ -128,16 +127,16 @@ impl Core {
     /// What a session of the class gathers for may have been stopped by a limit or a pause: its lanes are parked, so that the
     /// gathering is seen to be in vain. Which lanes are parked already depends on what was tried, and a node that was just
     /// restored has parked all that are stopped; after this it does not, so it comes before every look at how it stands.
-    pub(super) fn look_at_gather(&mut self, class: u32) {
+    pub(super) fn look_at_gather(&mut self, class: ClassRef) {
         while let Some((lane, stand)) = self.stopped_lane(class) {
             self.park(lane, stand);
         }
     }
 
     /// Of the first lanes for which the class gathers, one that cannot start for other reasons.
-    fn stopped_lane(&self, class: u32) -> Option<(u32, LaneState)> {
+    fn stopped_lane(&self, class: ClassRef) -> Option<(LaneRef, LaneState)> {
         let gather = self.dispatch.classes[class].gather?;
-        let places = &self.tenants[gather.tenant as usize].places;
+        let places = &self.tenants[gather.tenant].places;
         let own = places
             .iter()
             .filter(|shown| (shown.place.0, shown.place.1) == (class, gather.slots));
@@ -146,7 +145,7 @@ impl Core {
     }
 
     /// Goes on with a gathering: gives it up if it is in vain, or returns the session and the tenant that has its turn now.
-    pub(crate) fn gathered(&mut self, class: u32) -> Option<(u32, u32)> {
+    pub(crate) fn gathered(&mut self, class: ClassRef) -> Option<(SessionRef, TenantRef)> {
         let gather = self.dispatch.classes[class].gather?;
         match self.progress(class, &gather) {
             Progress::Waits => None,
@@ -164,7 +163,7 @@ impl Core {
     }
 
     /// Tenants for which a session of the fleet gathers, each once.
-    pub(super) fn gathering_tenants(&self, fleet: FleetId) -> Vec<u32> {
+    pub(super) fn gathering_tenants(&self, fleet: FleetId) -> Vec<TenantRef> {
         if self.dispatch.gathering.is_empty() {
             return Vec::new();
         }
@@ -174,7 +173,7 @@ impl Core {
             .iter()
             .map(|class| &self.dispatch.classes[*class]);
         let of_fleet = classes.filter(|class| class.fleet == fleet);
-        let mut tenants: Vec<u32> = of_fleet.filter_map(|class| Some(class.gather?.tenant)).collect();
+        let mut tenants: Vec<TenantRef> = of_fleet.filter_map(|class| Some(class.gather?.tenant)).collect();
         tenants.sort_unstable();
         tenants.dedup();
         tenants

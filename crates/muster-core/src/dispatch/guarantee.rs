@@ -17,6 +17,7 @@
 use super::class::TenantRank;
 use super::fair::share_of;
 use super::fleets::FleetId;
+use crate::collections::refs::TenantRef;
 use crate::core::Core;
 use crate::level::Feature;
 use crate::protocol::ids::Millis;
@@ -25,38 +26,38 @@ use crate::tenants::tenant::Share;
 
 impl Core {
     /// The tenant runs jobs in fewer slots than it is guaranteed.
-    pub(super) fn is_below_guarantee(&self, number: u32) -> bool {
-        let tenant = &self.tenants[number as usize];
+    pub(super) fn is_below_guarantee(&self, number: TenantRef) -> bool {
+        let tenant = &self.tenants[number];
         tenant.running_slots < u64::from(tenant.row.settings.guaranteed_slots)
     }
 
     /// Where the tenant stands in a fleet.
-    pub(crate) fn standing(&self, number: u32, fleet: FleetId) -> TenantRank {
-        let shares = &self.tenants[number as usize].shares;
+    pub(crate) fn standing(&self, number: TenantRef, fleet: FleetId) -> TenantRank {
+        let shares = &self.tenants[number].shares;
         match shares.iter().find(|share| share.row.fleet == fleet) {
             Some(share) => self.standing_of(number, &share.row),
             None => standing(number, self.is_below_guarantee(number), &ShareRow::default()),
         }
     }
 
-    pub(super) fn standing_of(&self, number: u32, share: &ShareRow) -> TenantRank {
+    pub(super) fn standing_of(&self, number: TenantRef, share: &ShareRow) -> TenantRank {
         standing(number, self.is_below_guarantee(number), share)
     }
 
     /// A job of the tenant has begun or ceased to take slots.
-    pub(super) fn change_running_slots(&mut self, number: u32, change: i64) {
+    pub(super) fn change_running_slots(&mut self, number: TenantRef, change: i64) {
         let was_below = self.is_below_guarantee(number);
-        let slots = &mut self.tenants[number as usize].running_slots;
+        let slots = &mut self.tenants[number].running_slots;
         *slots = slots.saturating_add_signed(change);
         self.follow_guarantee(number, was_below);
     }
 
     /// Call after the tenant may have come below or above its guarantee, with how it was before.
-    fn follow_guarantee(&mut self, number: u32, was_below: bool) {
+    fn follow_guarantee(&mut self, number: TenantRef, was_below: bool) {
         if self.is_below_guarantee(number) == was_below {
             return;
         }
-        let tenant = &self.tenants[number as usize];
+        let tenant = &self.tenants[number];
         for shown in &tenant.places {
             let (class, slots, _) = &shown.place;
             let class = &mut self.dispatch.classes[*class];
@@ -73,9 +74,9 @@ impl Core {
     }
 
     /// The settings of the tenant guarantee it other slots than before.
-    pub(super) fn guarantee_changed(&mut self, number: u32, was_below: bool) {
+    pub(super) fn guarantee_changed(&mut self, number: TenantRef, was_below: bool) {
         self.follow_guarantee(number, was_below);
-        let tenant = &mut self.tenants[number as usize];
+        let tenant = &mut self.tenants[number];
         if tenant.row.settings.guaranteed_slots == 0 {
             for share in &mut tenant.shares {
                 share.row.guarantee_tag = 0;
@@ -85,8 +86,8 @@ impl Core {
     }
 
     /// Charges a start below the guarantee to those tags, and moves their time in the fleet.
-    pub(super) fn charge_guarantee(&mut self, number: u32, at: usize, fleet: FleetId, cost: Millis) {
-        let weight = self.tenants[number as usize].row.settings.weight;
+    pub(super) fn charge_guarantee(&mut self, number: TenantRef, at: usize, fleet: FleetId, cost: Millis) {
+        let weight = self.tenants[number].row.settings.weight;
         let time = self.dispatch.fleets.guarantee_time(fleet);
         let mut start = time;
         self.change_share(number, at, |share| {
@@ -98,8 +99,8 @@ impl Core {
     }
 
     /// The usual tag after a start below the guarantee, which costs so much, is at most this: no further ahead of the fleet than it may be.
-    pub(super) fn tag_max(&self, number: u32, at: usize, cost: Millis) -> u64 {
-        let tenant = &self.tenants[number as usize];
+    pub(super) fn tag_max(&self, number: TenantRef, at: usize, cost: Millis) -> u64 {
+        let tenant = &self.tenants[number];
         let share = &tenant.shares[at];
         // A single attempt often runs twice as long as its kind's mean, and what is cut off here is never paid for.
         let spare = if self.has(Feature::GuaranteeMargin) { cost } else { 0 };
@@ -109,7 +110,7 @@ impl Core {
     }
 }
 
-fn standing(number: u32, below: bool, share: &ShareRow) -> TenantRank {
+fn standing(number: TenantRef, below: bool, share: &ShareRow) -> TenantRank {
     let tag = if below { share.guarantee_tag } else { share.tag };
     (!below, tag, number)
 }

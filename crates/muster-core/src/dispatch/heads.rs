@@ -5,26 +5,27 @@
 
 use super::gates::CLUSTER;
 use super::lane::{LaneState, Turn};
+use crate::collections::refs::{ClassRef, GateRef, LaneRef, TenantRef};
 use crate::collections::small_map::SmallMap;
 use crate::core::Core;
 use crate::tenants::tenant::ReadyLanes;
 
 impl Core {
     /// Brings the lane's place up to date after its jobs or the tenant's aging changed.
-    pub(crate) fn refresh_lane(&mut self, number: u32) {
+    pub(crate) fn refresh_lane(&mut self, number: LaneRef) {
         let head = self.next_head(number);
         self.set_head(number, head, true);
     }
 
     /// The turn at which the lane is to stand.
-    pub(super) fn next_head(&self, number: u32) -> Option<Turn> {
+    pub(super) fn next_head(&self, number: LaneRef) -> Option<Turn> {
         let lane = &self.dispatch.lanes[number];
-        let aging = self.tenants[lane.tenant as usize].row.settings.aging;
+        let aging = self.tenants[lane.tenant].row.settings.aging;
         Some(lane.first(aging)?.0)
     }
 
     /// Moves the lane to its new turn. `join`: see [`Core::compete`].
-    pub(super) fn set_head(&mut self, number: u32, head: Option<Turn>, join: bool) {
+    pub(super) fn set_head(&mut self, number: LaneRef, head: Option<Turn>, join: bool) {
         let lane = &mut self.dispatch.lanes[number];
         let before = std::mem::replace(&mut lane.head, head);
         if before == head {
@@ -54,7 +55,7 @@ impl Core {
         }
     }
 
-    fn move_shown(&mut self, number: u32, before: Option<Turn>, head: Option<Turn>) {
+    fn move_shown(&mut self, number: LaneRef, before: Option<Turn>, head: Option<Turn>) {
         if before.is_none()
             && head.is_some()
             && let Some(closed) = self.closed_gate(number)
@@ -74,7 +75,7 @@ impl Core {
         }
     }
 
-    fn move_parked(&mut self, number: u32, gate: u32, before: Option<Turn>, head: Option<Turn>) {
+    fn move_parked(&mut self, number: LaneRef, gate: GateRef, before: Option<Turn>, head: Option<Turn>) {
         for i in 0..self.dispatch.lanes[number].classes.len() {
             let lane = &self.dispatch.lanes[number];
             let place = (lane.classes[i], lane.slots, lane.line);
@@ -95,11 +96,11 @@ impl Core {
     }
 
     /// Moves a shown lane from one turn to another in one class.
-    pub(super) fn move_head(&mut self, class: u32, lane: u32, before: Option<Turn>, after: Option<Turn>) {
+    pub(super) fn move_head(&mut self, class: ClassRef, lane: LaneRef, before: Option<Turn>, after: Option<Turn>) {
         let state = &self.dispatch.lanes[lane];
         let (number, slots, line) = (state.tenant, state.slots, state.line);
         let place = (class, slots, line);
-        let tenant = &mut self.tenants[number as usize];
+        let tenant = &mut self.tenants[number];
         let found = tenant.places.binary_search_by_key(&place, |shown| shown.place);
         let was = found.is_ok();
         let at = found.unwrap_or_else(|at| {
@@ -123,7 +124,7 @@ impl Core {
         }
         let key = self.standing(number, self.dispatch.classes[class].fleet);
         let open = self.tenant_is_open(number);
-        let places = &self.tenants[number as usize].places;
+        let places = &self.tenants[number].places;
         let others = places
             .iter()
             .any(|shown| (shown.place.0, shown.place.1) == (class, slots));
@@ -148,13 +149,13 @@ impl Core {
     }
 
     /// Call after a tenant's gate may have opened or closed, with how it stood before.
-    pub(super) fn refresh_tenant(&mut self, number: u32, was_open: bool) {
+    pub(super) fn refresh_tenant(&mut self, number: TenantRef, was_open: bool) {
         let open = self.tenant_is_open(number);
         if open == was_open {
             return;
         }
-        for i in 0..self.tenants[number as usize].places.len() {
-            let (class, slots, _) = self.tenants[number as usize].places[i].place;
+        for i in 0..self.tenants[number].places.len() {
+            let (class, slots, _) = self.tenants[number].places[i].place;
             let key = self.standing(number, self.dispatch.classes[class].fleet);
             let runnable = &mut self.dispatch.classes[class].shelf_mut(slots).runnable;
             if open {
@@ -167,7 +168,7 @@ impl Core {
     }
 
     /// Notes that a class may have something to assign.
-    pub(super) fn heat(&mut self, number: u32) {
+    pub(super) fn heat(&mut self, number: ClassRef) {
         if !self.dispatch.classes[number].hot && self.is_assignable(number) && !self.is_closed(CLUSTER) {
             self.dispatch.classes[number].hot = true;
             self.dispatch.hot.push(number);
@@ -184,7 +185,7 @@ impl Core {
 
     /// The gate of the cluster has opened.
     pub(super) fn heat_all(&mut self) {
-        let classes: Vec<u32> = self.dispatch.classes.iter().map(|(class, _)| class).collect();
+        let classes: Vec<ClassRef> = self.dispatch.classes.iter().map(|(class, _)| class).collect();
         for class in classes {
             self.heat(class);
         }

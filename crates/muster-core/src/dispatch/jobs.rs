@@ -1,5 +1,6 @@
 //! Updates lanes and gates when a job is added, changes state or is removed.
 
+use crate::collections::refs::{JobRef, LaneRef};
 use crate::core::Core;
 use crate::jobs::job::{JobState, Priority};
 use crate::jobs::live::Run;
@@ -16,7 +17,7 @@ pub(crate) struct GateSnapshot {
 
 impl Core {
     /// Call before a job of the lane changes its state, and give the result to `after_change`.
-    pub(crate) fn before_change(&self, lane: u32) -> GateSnapshot {
+    pub(crate) fn before_change(&self, lane: LaneRef) -> GateSnapshot {
         let limited = self.dispatch.gates.may_refuse();
         GateSnapshot {
             cluster_closed: limited && self.is_closed(CLUSTER),
@@ -25,11 +26,11 @@ impl Core {
     }
 
     /// After a job of the lane came, went or changed its state: its gates may have opened or closed, its head may be another.
-    pub(crate) fn after_change(&mut self, lane: u32, stood: GateSnapshot) {
+    pub(crate) fn after_change(&mut self, lane: LaneRef, stood: GateSnapshot) {
         let tenant = self.dispatch.lanes[lane].tenant;
         if self.dispatch.gates.may_refuse() {
             self.follow_gate(CLUSTER, stood.cluster_closed);
-            if let Some(gate) = self.tenants[tenant as usize].gate {
+            if let Some(gate) = self.tenants[tenant].gate {
                 self.follow_gate(gate, stood.tenant_closed);
             }
         }
@@ -38,7 +39,7 @@ impl Core {
     }
 
     /// Counts the job under its state, and puts it into its lane if it may start.
-    pub(crate) fn enter_state(&mut self, number: u32) {
+    pub(crate) fn enter_state(&mut self, number: JobRef) {
         let job = &self.jobs[number];
         let (state, lane) = (job.state, job.lane);
         if state == JobState::Available {
@@ -51,7 +52,7 @@ impl Core {
     }
 
     /// The other way round.
-    pub(crate) fn leave_state(&mut self, number: u32) {
+    pub(crate) fn leave_state(&mut self, number: JobRef) {
         let job = &self.jobs[number];
         let (state, lane) = (job.state, job.lane);
         if state == JobState::Available {
@@ -61,10 +62,10 @@ impl Core {
         self.count(lane, state, -1);
     }
 
-    fn count(&mut self, lane: u32, state: JobState, change: i64) {
+    fn count(&mut self, lane: LaneRef, state: JobState, change: i64) {
         let lane = &mut self.dispatch.lanes[lane];
         let (tenant, slots) = (lane.tenant, i64::from(lane.slots));
-        let owner = &mut self.tenants[tenant as usize];
+        let owner = &mut self.tenants[tenant];
         for counts in [&mut self.live, &mut owner.live, &mut self.queues[lane.queue].live] {
             let count = counts.of(state);
             *count = count.saturating_add_signed(change);
@@ -92,7 +93,7 @@ impl Core {
     }
 
     /// An available job has another priority than `before`.
-    pub(crate) fn priority_changed(&mut self, number: u32, before: Priority) {
+    pub(crate) fn priority_changed(&mut self, number: JobRef, before: Priority) {
         let job = &self.jobs[number];
         let (id, lane, place, priority) = (job.spec.id, job.lane, job.place(number), job.spec.priority);
         self.dispatch.lanes[lane].remove(before, place);
@@ -107,7 +108,7 @@ impl Core {
 
     /// An attempt of a job of this lane has ended: its session has its slots back, and its tenant is charged what it used.
     /// `learn`: its time tells how long the kind runs.
-    pub(crate) fn attempt_ended(&mut self, lane: u32, run: &Run, started_at: Timestamp, learn: bool) {
+    pub(crate) fn attempt_ended(&mut self, lane: LaneRef, run: &Run, started_at: Timestamp, learn: bool) {
         let class = self.sessions[run.session].class;
         let session = &mut self.sessions[run.session];
         session.held -= u64::from(self.dispatch.lanes[lane].slots);
@@ -128,7 +129,7 @@ impl Core {
     }
 
     /// A waiting job has another place in its lane, or came from one to another. `waited`: it was available.
-    pub(crate) fn lane_changed(&mut self, id: JobId, from: u32, to: u32, waited: bool) {
+    pub(crate) fn lane_changed(&mut self, id: JobId, from: LaneRef, to: LaneRef, waited: bool) {
         if from != to {
             self.refresh_lane(to);
             self.job_gone(id, from, waited);
@@ -138,7 +139,7 @@ impl Core {
     }
 
     /// A job has left its lane for good. `waited`: it was available.
-    pub(crate) fn job_gone(&mut self, id: JobId, lane: u32, waited: bool) {
+    pub(crate) fn job_gone(&mut self, id: JobId, lane: LaneRef, waited: bool) {
         if waited && self.dispatch.gates.may_refuse() {
             self.unshut_for(id, lane);
         }

@@ -3,6 +3,9 @@
 use smallvec::SmallVec;
 
 use crate::collections::fifo::{Fifo, FifoKey};
+use crate::collections::refs::{
+    ClassRef, GateRef, JobRef, KindRef, LaneRef, LineRef, Position, QueueRef, RouteRef, TenantRef,
+};
 use crate::collections::shared::Shared;
 use crate::jobs::job::{JobOptions, Priority};
 use crate::protocol::ids::{LogIndex, Millis, Timestamp};
@@ -14,7 +17,7 @@ use crate::tenants::limit::JobLimits;
 pub(crate) type Turn = (u64, u64);
 
 /// The line of the queues without weights.
-pub(crate) const COMMON: u32 = u32::MAX;
+pub(crate) const COMMON: LineRef = LineRef::LAST;
 
 /// Where a lane stands that could start a job.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -23,9 +26,9 @@ pub(crate) enum LaneState {
     #[default]
     Ready,
     /// In the room of this gate.
-    Parked(u32),
+    Parked(GateRef),
     /// In the room of this gate, whose burst is smaller than what its jobs cost.
-    Never(u32),
+    Never(GateRef),
 }
 
 /// The jobs of one tenant, route, cost, set of limit keys and canary mark. Made with the first live job, gone with the last.
@@ -34,23 +37,23 @@ pub(crate) enum LaneState {
 /// job per level and not all of them.
 #[derive(Debug)]
 pub(crate) struct Lane {
-    pub(crate) tenant: u32,
-    pub(crate) queue: u32,
-    pub(crate) route: u32,
+    pub(crate) tenant: TenantRef,
+    pub(crate) queue: QueueRef,
+    pub(crate) route: RouteRef,
     /// Number of the kind within the tenant.
-    pub(crate) kind: u32,
+    pub(crate) kind: KindRef,
     /// Slots of a worker that each of its jobs takes.
     pub(crate) slots: u32,
     /// The line within its tenant: the number of its queue if that has a weight, else `COMMON`.
-    pub(crate) line: u32,
+    pub(crate) line: LineRef,
     /// What its jobs take of limits.
     pub(crate) limits: JobLimits,
     /// Options of the job that came last: most of its jobs have the same, and share them.
     pub(crate) options: Option<Shared<JobOptions>>,
     /// Gates of the limit keys, in their order.
-    pub(crate) key_gates: Box<[u32]>,
+    pub(crate) key_gates: Box<[GateRef]>,
     /// The next lane with the same hash.
-    pub(crate) next: Option<u32>,
+    pub(crate) next: Option<LaneRef>,
     /// Position among the queue's lanes.
     pub(crate) held: u32,
     /// Live jobs, whether they may start or not.
@@ -66,7 +69,7 @@ pub(crate) struct Lane {
     /// When an attempt ended last whose worker had fetched it, for views alone. It is not stored.
     pub(crate) fetcher_seen_at: Timestamp,
     /// Classes that serve it.
-    pub(crate) classes: SmallVec<[u32; 4]>,
+    pub(crate) classes: SmallVec<[ClassRef; 4]>,
     /// The turn of its next job; `None` while it has none that is available.
     pub(crate) head: Option<Turn>,
     pub(crate) stand: LaneState,
@@ -75,12 +78,12 @@ pub(crate) struct Lane {
 }
 
 impl Lane {
-    pub(crate) fn new(tenant: u32, queue: u32, route: u32, limits: JobLimits) -> Self {
+    pub(crate) fn new(tenant: TenantRef, queue: QueueRef, route: RouteRef, limits: JobLimits) -> Self {
         Self {
             tenant,
             queue,
             route,
-            kind: 0,
+            kind: KindRef::FIRST,
             slots: 1,
             line: COMMON,
             limits,
@@ -122,7 +125,7 @@ impl Lane {
     }
 
     /// The next job: its turn and number.
-    pub(crate) fn first(&self, aging: Millis) -> Option<(Turn, u32)> {
+    pub(crate) fn first(&self, aging: Millis) -> Option<(Turn, JobRef)> {
         let firsts = self.levels.iter().filter_map(|(priority, jobs)| {
             let (at, sequence, job) = jobs.first()?;
             Some((
@@ -134,7 +137,7 @@ impl Lane {
     }
 
     /// The next few jobs: their turns and numbers, in no order.
-    pub(crate) fn first_few(&self, aging: Millis, few: usize) -> Vec<(Turn, u32)> {
+    pub(crate) fn first_few(&self, aging: Millis, few: usize) -> Vec<(Turn, JobRef)> {
         let levels = self.levels.iter().flat_map(|(priority, jobs)| {
             let turn = move |(at, sequence, job): FifoKey| {
                 (
@@ -151,7 +154,7 @@ impl Lane {
     pub(crate) fn before(&self, turn: Turn, aging: Millis) -> u64 {
         let of_level = |(priority, jobs): &(Priority, Fifo)| {
             let at = turn.0.checked_sub(priority.level().saturating_mul(aging))?;
-            Some(jobs.before((at, turn.1, 0)))
+            Some(jobs.before((at, turn.1, JobRef::FIRST)))
         };
         self.levels.iter().filter_map(of_level).sum()
     }
@@ -180,18 +183,19 @@ mod tests {
 
     #[test]
     fn levels_age() {
-        let mut lane = Lane::new(0, 0, 0, JobLimits::default());
-        lane.insert(Priority::Bulk, (0, 1, 1));
-        lane.insert(Priority::Normal, (15, 2, 2));
-        lane.insert(Priority::Critical, (45, 3, 3));
+        let job = JobRef::from_raw;
+        let mut lane = Lane::new(TenantRef::FIRST, QueueRef::FIRST, RouteRef::FIRST, JobLimits::default());
+        lane.insert(Priority::Bulk, (0, 1, job(1)));
+        lane.insert(Priority::Normal, (15, 2, job(2)));
+        lane.insert(Priority::Critical, (45, 3, job(3)));
         for (aging, expected) in [(0, 1), (1, 1), (10, 2), (30, 3)] {
-            assert_eq!(lane.first(aging).unwrap().1, expected, "aging {aging}");
+            assert_eq!(lane.first(aging).unwrap().1, job(expected), "aging {aging}");
         }
         assert_eq!((lane.oldest(), lane.available()), (Some(0), 3));
         for (aging, expected) in [(0, [0, 1, 2]), (10, [1, 0, 2]), (30, [2, 1, 0])] {
             let turns = [(4 * aging, 1), (15 + 2 * aging, 2), (45, 3)];
             assert_eq!(turns.map(|turn| lane.before(turn, aging)), expected);
         }
-        assert_eq!(lane.first(u64::MAX).unwrap().1, 3);
+        assert_eq!(lane.first(u64::MAX).unwrap().1, job(3));
     }
 }

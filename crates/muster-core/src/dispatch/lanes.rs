@@ -2,6 +2,7 @@
 
 use super::lane::Lane;
 use super::route::matches;
+use crate::collections::refs::{KindRef, LaneRef, Position, QueueRef, RouteRef, TenantRef};
 use crate::collections::shared::Shared;
 use crate::core::Core;
 use crate::jobs::job::{JobOptions, JobSpec};
@@ -11,8 +12,8 @@ use crate::tenants::limit::{JobLimits, LimitLevel};
 use crate::tenants::tenant::Queue;
 
 /// Where to look for a lane. What hashes alike is told apart by comparison.
-fn lane_hash(tenant: u32, route: u32, limits: &JobLimits) -> u64 {
-    let mut hash = u64::from(tenant) << 32 | u64::from(route);
+fn lane_hash(tenant: TenantRef, route: RouteRef, limits: &JobLimits) -> u64 {
+    let mut hash = u64::from(tenant.raw()) << 32 | u64::from(route.raw());
     hash ^= u64::from(limits.cost - 1).rotate_left(17);
     for key in &limits.keys {
         hash = (hash ^ text(&key.key) ^ u64::from(key.cost)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -22,8 +23,8 @@ fn lane_hash(tenant: u32, route: u32, limits: &JobLimits) -> u64 {
 
 impl Core {
     /// The queue's number; made if it is not there.
-    pub(crate) fn queue_number(&mut self, tenant: u32, name: &Name) -> u32 {
-        if let Some(number) = self.tenants[tenant as usize].queues.get(name) {
+    pub(crate) fn queue_number(&mut self, tenant: TenantRef, name: &Name) -> QueueRef {
+        if let Some(number) = self.tenants[tenant].queues.get(name) {
             return *number;
         }
         let number = self.queues.insert(Queue {
@@ -37,13 +38,13 @@ impl Core {
             gate: None,
             held_orders: Default::default(),
         });
-        self.tenants[tenant as usize].queues.insert(name.clone(), number);
+        self.tenants[tenant].queues.insert(name.clone(), number);
         self.find_gate(LimitLevel::Queue, tenant, name);
         number
     }
 
     /// Frees a queue that has neither jobs nor anything else to remember.
-    pub(crate) fn release_queue(&mut self, number: u32) {
+    pub(crate) fn release_queue(&mut self, number: QueueRef) {
         let queue = &self.queues[number];
         if !queue.lanes.is_empty() || queue.kept() {
             return;
@@ -52,13 +53,13 @@ impl Core {
             self.leave_gate(gate);
         }
         if let Some(queue) = self.queues.remove(number) {
-            self.tenants[queue.tenant as usize].queues.remove(&queue.name);
+            self.tenants[queue.tenant].queues.remove(&queue.name);
         }
     }
 
     /// Number of a kind within its tenant, for one more lane.
-    fn hold_kind(&mut self, tenant: u32, name: &Name) -> u32 {
-        let kinds = &mut self.tenants[tenant as usize].kinds;
+    fn hold_kind(&mut self, tenant: TenantRef, name: &Name) -> KindRef {
+        let kinds = &mut self.tenants[tenant].kinds;
         let number = kinds.hold(name);
         if kinds[number].lanes == 1 {
             self.find_gate(LimitLevel::Kind, tenant, name);
@@ -66,17 +67,24 @@ impl Core {
         number
     }
 
-    fn release_kind(&mut self, tenant: u32, number: u32) {
-        let kind = &mut self.tenants[tenant as usize].kinds[number];
+    fn release_kind(&mut self, tenant: TenantRef, number: KindRef) {
+        let kind = &mut self.tenants[tenant].kinds[number];
         if kind.lanes == 1
             && let Some(gate) = kind.gate.take()
         {
             self.leave_gate(gate);
         }
-        self.tenants[tenant as usize].kinds.release(number);
+        self.tenants[tenant].kinds.release(number);
     }
 
-    fn find_lane(&self, hash: u64, tenant: u32, route: u32, limits: &JobLimits, canary: LogIndex) -> Option<u32> {
+    fn find_lane(
+        &self,
+        hash: u64,
+        tenant: TenantRef,
+        route: RouteRef,
+        limits: &JobLimits,
+        canary: LogIndex,
+    ) -> Option<LaneRef> {
         let mut next = self.dispatch.lane_of.get(&hash).copied();
         while let Some(number) = next {
             let lane = &self.dispatch.lanes[number];
@@ -89,14 +97,14 @@ impl Core {
     }
 
     /// The lane that is found for jobs like those of this one.
-    pub(super) fn lane_like(&self, number: u32) -> Option<u32> {
+    pub(super) fn lane_like(&self, number: LaneRef) -> Option<LaneRef> {
         let lane = &self.dispatch.lanes[number];
         let hash = lane_hash(lane.tenant, lane.route, &lane.limits);
         self.find_lane(hash, lane.tenant, lane.route, &lane.limits, lane.canary)
     }
 
     /// Number of the lane for a job; made if it is not there.
-    pub(crate) fn lane_number(&mut self, tenant: u32, spec: &JobSpec, canary: LogIndex) -> u32 {
+    pub(crate) fn lane_number(&mut self, tenant: TenantRef, spec: &JobSpec, canary: LogIndex) -> LaneRef {
         let (route, new) = self.dispatch.routes.intern(spec);
         if new {
             for number in self.dispatch.class_of.values() {
@@ -132,7 +140,7 @@ impl Core {
         }
         lane.key_gates = gates.into();
         lane.next = self.dispatch.lane_of.get(&hash).copied();
-        let (owner, memory) = (self.tenants[tenant as usize].row.id, self.memory_of_lane(&lane));
+        let (owner, memory) = (self.tenants[tenant].row.id, self.memory_of_lane(&lane));
         self.lane_memory.add(owner, memory);
         let number = self.dispatch.lanes.insert(lane);
         self.dispatch.lane_of.insert(hash, number);
@@ -143,11 +151,11 @@ impl Core {
     }
 
     /// Replaces the job's own copies of names by shared ones.
-    pub(crate) fn share_names(&mut self, tenant: u32, lane: u32, spec: &mut JobSpec) {
+    pub(crate) fn share_names(&mut self, tenant: TenantRef, lane: LaneRef, spec: &mut JobSpec) {
         let lane = &mut self.dispatch.lanes[lane];
         let route = self.dispatch.routes.get_mut(lane.route);
         let key = &route.key;
-        spec.tenant.clone_from(&self.tenants[tenant as usize].row.name);
+        spec.tenant.clone_from(&self.tenants[tenant].row.name);
         spec.queue.clone_from(&key.queue);
         spec.kind.clone_from(&key.kind);
         let same = |options: &&Shared<JobOptions>| **options == spec.options;
@@ -172,12 +180,12 @@ impl Core {
     }
 
     /// One live job more in a lane.
-    pub(crate) fn hold_lane(&mut self, number: u32) {
+    pub(crate) fn hold_lane(&mut self, number: LaneRef) {
         self.dispatch.lanes[number].jobs += 1;
     }
 
     /// One live job less in a lane; the last one takes the lane with it, and perhaps the queue and its gates.
-    pub(super) fn release_lane(&mut self, number: u32) {
+    pub(super) fn release_lane(&mut self, number: LaneRef) {
         let lane = &mut self.dispatch.lanes[number];
         lane.jobs -= 1;
         if lane.jobs > 0 {
@@ -187,7 +195,7 @@ impl Core {
         let Some(lane) = self.dispatch.lanes.remove(number) else {
             return;
         };
-        let (owner, memory) = (self.tenants[lane.tenant as usize].row.id, self.memory_of_lane(&lane));
+        let (owner, memory) = (self.tenants[lane.tenant].row.id, self.memory_of_lane(&lane));
         self.lane_memory.remove(owner, memory);
         self.dispatch.routes.release(lane.route);
         self.release_kind(lane.tenant, lane.kind);
@@ -203,7 +211,7 @@ impl Core {
     }
 
     /// Takes a lane out of the list of those that hash alike.
-    fn unlink_lane(&mut self, number: u32) {
+    fn unlink_lane(&mut self, number: LaneRef) {
         let lane = &self.dispatch.lanes[number];
         let (hash, next) = (lane_hash(lane.tenant, lane.route, &lane.limits), lane.next);
         if self.dispatch.lane_of.get(&hash) == Some(&number) {

@@ -10,6 +10,7 @@ use super::fair::share_of;
 use super::fleets::FleetId;
 use super::lane::COMMON;
 use super::tags;
+use crate::collections::refs::{ClassRef, LaneRef, LineRef, QueueRef, TenantRef};
 use crate::core::Core;
 use crate::protocol::ids::{Millis, Name};
 use crate::protocol::query::LiveCounts;
@@ -20,25 +21,26 @@ pub(crate) const COMMON_WEIGHT: u32 = 100;
 
 impl Core {
     /// The line in which the jobs of a queue stand.
-    pub(crate) fn line_of(&self, queue: u32) -> u32 {
-        if self.queues[queue].weight == 0 { COMMON } else { queue }
+    pub(crate) fn line_of(&self, queue: QueueRef) -> LineRef {
+        if self.queues[queue].weight == 0 {
+            COMMON
+        } else {
+            queue.into()
+        }
     }
 
     /// Empty for the common line.
-    fn line_name(&self, line: u32) -> &str {
-        if line == COMMON { "" } else { &self.queues[line].name }
+    fn line_name(&self, line: LineRef) -> &str {
+        line.queue().map_or("", |queue| &self.queues[queue].name)
     }
 
-    pub(crate) fn line_weight(&self, line: u32) -> u32 {
-        if line == COMMON {
-            return COMMON_WEIGHT;
-        }
-        self.queues[line].weight
+    pub(crate) fn line_weight(&self, line: LineRef) -> u32 {
+        line.queue().map_or(COMMON_WEIGHT, |queue| self.queues[queue].weight)
     }
 
     /// The tag with which the line's next job starts.
-    fn line_tag(&self, tenant: u32, line: u32, fleet: FleetId) -> u64 {
-        let shares = &self.tenants[tenant as usize].shares;
+    fn line_tag(&self, tenant: TenantRef, line: LineRef, fleet: FleetId) -> u64 {
+        let shares = &self.tenants[tenant].shares;
         let Ok(at) = shares.binary_search_by_key(&fleet, |share| share.row.fleet) else {
             return 0;
         };
@@ -51,8 +53,8 @@ impl Core {
     }
 
     /// The tenant's lane that is served next by the class, of those whose jobs take at most this many slots.
-    pub(super) fn next_lane(&self, class: u32, tenant: u32, slots: u64) -> Option<u32> {
-        let (owner, state) = (&self.tenants[tenant as usize], &self.dispatch.classes[class]);
+    pub(super) fn next_lane(&self, class: ClassRef, tenant: TenantRef, slots: u64) -> Option<LaneRef> {
+        let (owner, state) = (&self.tenants[tenant], &self.dispatch.classes[class]);
         let own = owner.places.iter();
         let own = own.filter(|shown| shown.place.0 == class && u64::from(shown.place.1) <= slots);
         let firsts = own.filter_map(|shown| {
@@ -70,14 +72,14 @@ impl Core {
     }
 
     /// Charges a start to its line.
-    pub(super) fn charge_line(&mut self, tenant: u32, line: u32, fleet: FleetId, cost: Millis) {
-        if self.tenants[tenant as usize].weighted.is_empty() {
+    pub(super) fn charge_line(&mut self, tenant: TenantRef, line: LineRef, fleet: FleetId, cost: Millis) {
+        if self.tenants[tenant].weighted.is_empty() {
             return;
         }
         let charge = share_of(cost, self.line_weight(line));
         let name: Name = self.line_name(line).into();
         let at = self.share_at(tenant, fleet);
-        let share = &mut self.tenants[tenant as usize].shares[at].row;
+        let share = &mut self.tenants[tenant].shares[at].row;
         let at = match share.lines.binary_search_by(|own| own.queue.cmp(&name)) {
             Ok(at) => at,
             Err(at) => {
@@ -95,15 +97,21 @@ impl Core {
     }
 
     /// Replaces what was charged to a line for an attempt by what it used, if the line is remembered.
-    pub(super) fn settle_line(&mut self, (tenant, line): (u32, u32), fleet: FleetId, charged: Millis, used: Millis) {
-        if self.tenants[tenant as usize].weighted.is_empty() {
+    pub(super) fn settle_line(
+        &mut self,
+        (tenant, line): (TenantRef, LineRef),
+        fleet: FleetId,
+        charged: Millis,
+        used: Millis,
+    ) {
+        if self.tenants[tenant].weighted.is_empty() {
             return;
         }
         let weight = self.line_weight(line);
         let (charge, use_) = (share_of(charged, weight), share_of(used, weight));
         let waits = self.waiting_in(tenant, line) > 0;
         let name: Name = self.line_name(line).into();
-        let mut shares = self.tenants[tenant as usize].shares.iter_mut();
+        let mut shares = self.tenants[tenant].shares.iter_mut();
         let lines = shares
             .find(|share| share.row.fleet == fleet)
             .map(|share| &mut share.row.lines);
@@ -114,11 +122,11 @@ impl Core {
     }
 
     /// Available jobs of a line.
-    pub(crate) fn waiting_in(&self, tenant: u32, line: u32) -> u64 {
-        if line != COMMON {
-            return self.queues[line].live.available;
+    pub(crate) fn waiting_in(&self, tenant: TenantRef, line: LineRef) -> u64 {
+        if let Some(queue) = line.queue() {
+            return self.queues[queue].live.available;
         }
-        let owner = &self.tenants[tenant as usize];
+        let owner = &self.tenants[tenant];
         let available = |live: &LiveCounts| live.available;
         let weighted = owner.weighted.values();
         let theirs: u64 = weighted.map(|queue| available(&self.queues[*queue].live)).sum();
@@ -126,8 +134,8 @@ impl Core {
     }
 
     /// The queue has no weight any more.
-    pub(super) fn forget_line(&mut self, tenant: u32, queue: &Name) {
-        let owner = &mut self.tenants[tenant as usize];
+    pub(super) fn forget_line(&mut self, tenant: TenantRef, queue: &Name) {
+        let owner = &mut self.tenants[tenant];
         let last = owner.weighted.is_empty();
         for share in &mut owner.shares {
             share.row.lines.retain(|line| line.queue != *queue && !last);

@@ -46,6 +46,7 @@ mod tags;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::collections::refs::{ClassRef, LaneRef};
 use crate::collections::slab::Slab;
 use crate::collections::table::Table;
 use crate::core::Core;
@@ -71,18 +72,18 @@ pub(crate) use self::rule_set::fits;
 /// What is known of lanes, workers and limits. All of it but fleets, rules and gates follows from jobs, sessions and settings.
 #[derive(Debug, Default)]
 pub(crate) struct Dispatch {
-    lanes: Slab<Lane>,
+    lanes: Slab<LaneRef, Lane>,
     /// First lane by hash of tenant, route and limits.
-    lane_of: Table<u64, u32>,
+    lane_of: Table<u64, LaneRef>,
     /// Lanes that are parked at gates.
     parked: u32,
     routes: Routes,
-    classes: Slab<Class>,
-    class_of: BTreeMap<Arc<WorkerClass>, u32>,
+    classes: Slab<ClassRef, Class>,
+    class_of: BTreeMap<Arc<WorkerClass>, ClassRef>,
     /// Classes that may have something to assign.
-    hot: Vec<u32>,
+    hot: Vec<ClassRef>,
     /// Classes with a session that gathers free slots.
-    gathering: Vec<u32>,
+    gathering: Vec<ClassRef>,
     fleets: Fleets,
     gates: Gates,
     book: RuleSet,
@@ -109,7 +110,7 @@ impl Dispatch {
         self.gates.compact_marks();
     }
 
-    pub(crate) fn cache_stats_slot(&mut self, lane: u32, slot: StatsSlot) {
+    pub(crate) fn cache_stats_slot(&mut self, lane: LaneRef, slot: StatsSlot) {
         self.lanes[lane].stats = slot;
     }
 
@@ -129,7 +130,7 @@ impl Core {
 
 /// For those who only look.
 impl Dispatch {
-    pub(crate) fn lanes(&self) -> &Slab<Lane> {
+    pub(crate) fn lanes(&self) -> &Slab<LaneRef, Lane> {
         &self.lanes
     }
 
@@ -137,7 +138,7 @@ impl Dispatch {
         &self.routes
     }
 
-    pub(crate) fn classes(&self) -> &Slab<Class> {
+    pub(crate) fn classes(&self) -> &Slab<ClassRef, Class> {
         &self.classes
     }
 

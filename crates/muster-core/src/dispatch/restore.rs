@@ -2,6 +2,7 @@
 //! jobs.
 
 use super::gates::CLUSTER;
+use crate::collections::refs::{JobRef, LaneRef};
 use crate::core::Core;
 use crate::storage::restore::{RestoreError, wrong};
 use crate::storage::row::FleetRow;
@@ -25,7 +26,7 @@ impl Core {
     }
 
     /// A running job is in its lane, and its lease with its session.
-    pub(crate) fn restore_lease(&mut self, number: u32) {
+    pub(crate) fn restore_lease(&mut self, number: JobRef) {
         let job = &mut self.jobs[number];
         let Some(run) = &mut job.run else { return };
         run.held = self.sessions[run.session].leases.len() as u32;
@@ -37,13 +38,13 @@ impl Core {
         session.held += u64::from(slots);
         let fleet = self.dispatch.classes[session.class].fleet;
         let at = self.share_at(tenant, fleet);
-        let running = &mut self.tenants[tenant as usize].shares[at].running;
+        let running = &mut self.tenants[tenant].shares[at].running;
         running.add(slots, started_at, charged);
     }
 
     /// All jobs are there: lanes take their places, and what can start is known.
     pub(crate) fn restore_heads(&mut self) {
-        let lanes: Vec<u32> = self.dispatch.lanes.iter().map(|(lane, _)| lane).collect();
+        let lanes: Vec<LaneRef> = self.dispatch.lanes.iter().map(|(lane, _)| lane).collect();
         for lane in lanes {
             // Without joining: tags are as they were.
             let head = self.next_head(lane);

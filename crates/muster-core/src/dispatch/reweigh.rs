@@ -9,6 +9,7 @@
 //! weight and then cancelling its long jobs can therefore let about as many jobs start ahead of their turn.
 
 use super::fair::share_of;
+use crate::collections::refs::{QueueRef, TenantRef};
 use crate::core::Core;
 use crate::protocol::ids::Millis;
 
@@ -33,13 +34,13 @@ fn converted_tag(tag: u64, now: u64, coming: Millis, weights: Weights) -> u64 {
 
 impl Core {
     /// Call before the tenant gets another weight.
-    pub(super) fn reweigh_tenant(&mut self, number: u32, new: u32) {
-        let weights = (self.tenants[number as usize].row.settings.weight, new);
+    pub(super) fn reweigh_tenant(&mut self, number: TenantRef, new: u32) {
+        let weights = (self.tenants[number].row.settings.weight, new);
         if weights.0 == new {
             return;
         }
-        for at in 0..self.tenants[number as usize].shares.len() {
-            let share = &self.tenants[number as usize].shares[at];
+        for at in 0..self.tenants[number].shares.len() {
+            let share = &self.tenants[number].shares[at];
             let (fleet, coming) = (share.row.fleet, share.running.coming(self.meta.now));
             let (now, guarantee_now) = (
                 self.dispatch.fleets.virtual_time(fleet),
@@ -54,13 +55,13 @@ impl Core {
     }
 
     /// Call before a queue gets another weight.
-    pub(super) fn reweigh_line(&mut self, queue: u32, new: u32) {
+    pub(super) fn reweigh_line(&mut self, queue: QueueRef, new: u32) {
         let (tenant, weights) = (self.queues[queue].tenant, (self.queues[queue].weight, new));
         if weights.0 == 0 || new == 0 || weights.0 == new {
             return;
         }
         let name = &self.queues[queue].name;
-        for share in &mut self.tenants[tenant as usize].shares {
+        for share in &mut self.tenants[tenant].shares {
             let row = &mut share.row;
             if let Some(line) = row.lines.iter_mut().find(|line| line.queue == *name) {
                 line.tag = converted_tag(line.tag, row.line_time, 0, weights);

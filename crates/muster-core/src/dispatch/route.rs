@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use super::rule_set::fits;
+use crate::collections::refs::{ClassRef, RouteRef};
 use crate::collections::shared::Shared;
 use crate::collections::slab::Slab;
 use crate::jobs::job::{JobOptions, JobSpec};
@@ -31,20 +32,20 @@ pub(crate) struct Route {
     /// Lanes that have it.
     pub(crate) lanes: u32,
     /// Classes that match it, tenants aside.
-    pub(crate) classes: Vec<u32>,
+    pub(crate) classes: Vec<ClassRef>,
     /// Options of the job that came last with others than those before: tenants whose jobs have the same share them.
     pub(crate) options: Option<Shared<JobOptions>>,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Routes {
-    slab: Slab<Route>,
-    by_key: HashMap<RouteKey, u32, FixedState>,
+    slab: Slab<RouteRef, Route>,
+    by_key: HashMap<RouteKey, RouteRef, FixedState>,
 }
 
 impl Routes {
     /// Number of the job's route, and whether it is new: its classes are then to be set.
-    pub(super) fn intern(&mut self, spec: &JobSpec) -> (u32, bool) {
+    pub(super) fn intern(&mut self, spec: &JobSpec) -> (RouteRef, bool) {
         let key = RouteKey {
             queue: spec.queue.clone(),
             kind: spec.kind.clone(),
@@ -66,16 +67,16 @@ impl Routes {
         (number, true)
     }
 
-    pub(crate) fn get(&self, number: u32) -> &Route {
+    pub(crate) fn get(&self, number: RouteRef) -> &Route {
         &self.slab[number]
     }
 
-    pub(crate) fn get_mut(&mut self, number: u32) -> &mut Route {
+    pub(crate) fn get_mut(&mut self, number: RouteRef) -> &mut Route {
         &mut self.slab[number]
     }
 
     /// A lane of it is gone.
-    pub(crate) fn release(&mut self, number: u32) {
+    pub(crate) fn release(&mut self, number: RouteRef) {
         let kept = self.slab.len() < KEPT;
         let route = &mut self.slab[number];
         route.lanes -= 1;
@@ -85,7 +86,7 @@ impl Routes {
         }
     }
 
-    pub(super) fn add_class(&mut self, class: u32, what: &WorkerClass) {
+    pub(super) fn add_class(&mut self, class: ClassRef, what: &WorkerClass) {
         for number in self.by_key.values() {
             let route = &mut self.slab[*number];
             if matches(what, &route.key) {
@@ -94,13 +95,13 @@ impl Routes {
         }
     }
 
-    pub(super) fn drop_class(&mut self, class: u32) {
+    pub(super) fn drop_class(&mut self, class: ClassRef) {
         for number in self.by_key.values() {
             self.slab[*number].classes.retain(|other| *other != class);
         }
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, &Route)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (RouteRef, &Route)> {
         self.slab.iter()
     }
 }
@@ -222,7 +223,7 @@ mod tests {
             routes.get_mut(number).lanes += 1;
             (number, new)
         };
-        let numbers: Vec<u32> = (0..KEPT as u32).map(|version| intern(&mut routes, version).0).collect();
+        let numbers: Vec<RouteRef> = (0..KEPT as u32).map(|version| intern(&mut routes, version).0).collect();
         intern(&mut routes, 0);
         routes.release(numbers[0]);
         assert_eq!(intern(&mut routes, 0), (numbers[0], false), "another lane has it");

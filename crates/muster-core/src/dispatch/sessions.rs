@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::class::Class;
 use super::gates::CLUSTER;
 use super::lane::LaneState;
+use crate::collections::refs::{ClassRef, JobRef, LaneRef, SessionRef};
 use crate::core::Core;
 use crate::level::Feature;
 use crate::protocol::command::WorkerClass;
@@ -14,7 +15,7 @@ use crate::storage::row::{FleetKey, SessionRow};
 
 impl Core {
     /// Puts a new or restored session into the indexes, and its class if it is the first of it.
-    pub(crate) fn add_session(&mut self, row: SessionRow, written: bool) -> u32 {
+    pub(crate) fn add_session(&mut self, row: SessionRow, written: bool) -> SessionRef {
         let class = self.class_number(&row.spec.class);
         let id = row.spec.session;
         self.long.pollers.add(&row);
@@ -46,7 +47,7 @@ impl Core {
     }
 
     /// Counts a session that is now detached under its worker's name.
-    pub(crate) fn count_as_polling(&mut self, number: u32) {
+    pub(crate) fn count_as_polling(&mut self, number: SessionRef) {
         let session = &self.sessions[number];
         let class = &mut self.dispatch.classes[session.class];
         class.detached += 1;
@@ -55,13 +56,13 @@ impl Core {
 
     /// A lower bound on the available jobs that are next in line for the class and take at most this many slots. Some of them may
     /// still be held back by a limit.
-    pub(crate) fn startable(&self, class: u32, slots: u32) -> u64 {
+    pub(crate) fn startable(&self, class: ClassRef, slots: u32) -> u64 {
         const LANES_MAX: usize = 128;
         let tenant = self.dispatch.classes[class].next_tenant(slots.into());
         let Some(tenant) = tenant.filter(|_| !self.is_closed(CLUSTER)) else {
             return 0;
         };
-        let places = self.tenants[tenant as usize].places.iter();
+        let places = self.tenants[tenant].places.iter();
         let fitting = places.filter(|shown| shown.place.0 == class && shown.place.1 <= slots);
         let lanes = fitting.flat_map(|shown| shown.lanes.keys()).take(LANES_MAX);
         lanes
@@ -70,7 +71,7 @@ impl Core {
     }
 
     /// The class's number; one that is new is matched with every route and lane.
-    fn class_number(&mut self, what: &WorkerClass) -> u32 {
+    fn class_number(&mut self, what: &WorkerClass) -> ClassRef {
         if let Some(number) = self.dispatch.class_of.get(what) {
             return *number;
         }
@@ -89,7 +90,7 @@ impl Core {
     }
 
     /// The class serves this lane from now on.
-    pub(super) fn serve_lane(&mut self, class: u32, number: u32) {
+    pub(super) fn serve_lane(&mut self, class: ClassRef, number: LaneRef) {
         let lane = &mut self.dispatch.lanes[number];
         lane.classes.push(class);
         let (tenant, stand, slots, line) = (lane.tenant, lane.stand, lane.slots, lane.line);
@@ -132,7 +133,7 @@ impl Core {
         }
         self.dispatch.hot.retain(|hot| *hot != number);
         self.dispatch.routes.drop_class(number);
-        let lanes: Vec<u32> = self.dispatch.lanes.iter().map(|(lane, _)| lane).collect();
+        let lanes: Vec<LaneRef> = self.dispatch.lanes.iter().map(|(lane, _)| lane).collect();
         for lane in lanes {
             self.leave_lane(number, lane);
         }
@@ -154,7 +155,7 @@ impl Core {
     }
 
     /// The class no longer serves this lane.
-    pub(super) fn leave_lane(&mut self, class: u32, number: u32) {
+    pub(super) fn leave_lane(&mut self, class: ClassRef, number: LaneRef) {
         let lane = &mut self.dispatch.lanes[number];
         let Some(at) = lane.classes.iter().position(|own| *own == class) else {
             return;
@@ -177,7 +178,7 @@ impl Core {
     }
 
     /// Changes what decides a session's place among the ready ones.
-    pub(crate) fn change_session(&mut self, number: u32, change: impl FnOnce(&mut Session)) {
+    pub(crate) fn change_session(&mut self, number: SessionRef, change: impl FnOnce(&mut Session)) {
         let session = &mut self.sessions[number];
         let class = session.class;
         let (before, was_draining) = (session.ready(number), session.is_draining());
@@ -199,7 +200,7 @@ impl Core {
         self.mark_session(number);
     }
 
-    fn count_draining(&mut self, number: u32, change: i32) {
+    fn count_draining(&mut self, number: ClassRef, change: i32) {
         let class = &mut self.dispatch.classes[number];
         let was_draining = class.is_draining();
         class.draining = class.draining.saturating_add_signed(change);
@@ -207,7 +208,7 @@ impl Core {
     }
 
     /// A lease is granted: its slots are free no longer. Returns the session's id and the lease's position with it.
-    pub(super) fn use_credit(&mut self, number: u32, job: u32, slots: u32) -> (SessionId, u32) {
+    pub(super) fn use_credit(&mut self, number: SessionRef, job: JobRef, slots: u32) -> (SessionId, u32) {
         self.change_session(number, |session| {
             session.row.granted_total += u64::from(slots);
             session.held += u64::from(slots);

@@ -2,6 +2,7 @@
 
 use super::lane::LaneState;
 use super::rule_set::is_for;
+use crate::collections::refs::{GateRef, LaneRef, LineRef, Position, QueueRef, TenantRef};
 use crate::core::Core;
 use crate::protocol::command::TenantSettings;
 use crate::protocol::ids::Name;
@@ -9,14 +10,14 @@ use crate::tenants::limit::{LimitLevel, LimitRule, LimitSelector};
 
 impl Core {
     /// Pauses a queue, or lets it go on. A paused queue is a closed gate: its lanes are parked as they are refused.
-    pub(crate) fn set_queue_paused(&mut self, number: u32, paused: bool, note: Name) {
+    pub(crate) fn set_queue_paused(&mut self, number: QueueRef, paused: bool, note: Name) {
         let (tenant, name) = (self.queues[number].tenant, self.queues[number].name.clone());
         let gate = self.gate_number(LimitLevel::Queue, tenant, &name);
         let was_closed = self.is_closed(gate);
         let queue = &mut self.queues[number];
         let was_paused = std::mem::replace(&mut queue.paused, paused);
         queue.note = note;
-        let count = &mut self.tenants[tenant as usize].paused_queues;
+        let count = &mut self.tenants[tenant].paused_queues;
         *count = *count + u32::from(paused) - u32::from(was_paused);
         self.dispatch.gates.count_paused(paused, was_paused);
         self.follow_gate(gate, was_closed);
@@ -24,7 +25,7 @@ impl Core {
     }
 
     /// Pauses a kind for the reason given, or lets it go on. The same is true of it.
-    pub(crate) fn set_kind_paused(&mut self, tenant: u32, kind: &Name, note: Option<Name>) {
+    pub(crate) fn set_kind_paused(&mut self, tenant: TenantRef, kind: &Name, note: Option<Name>) {
         let gate = self.gate_number(LimitLevel::Kind, tenant, kind);
         self.change_gate(gate, |gate| gate.paused = note);
         self.drop_gate_if_new(gate);
@@ -32,8 +33,8 @@ impl Core {
     }
 
     /// Suspends a tenant for the reason given, or lets it go on. Its gate is closed as that of a paused kind is.
-    pub(crate) fn pause_tenant(&mut self, tenant: u32, note: Option<Name>) {
-        if note.is_none() && self.tenants[tenant as usize].gate.is_none() {
+    pub(crate) fn pause_tenant(&mut self, tenant: TenantRef, note: Option<Name>) {
+        if note.is_none() && self.tenants[tenant].gate.is_none() {
             return;
         }
         let gate = self.gate_number(LimitLevel::Tenant, tenant, &"".into());
@@ -42,12 +43,12 @@ impl Core {
     }
 
     /// Gives a queue a weight, or takes it away with 0: it has a line of its own within its tenant, or stands in the common one.
-    pub(crate) fn weigh_queue(&mut self, number: u32, weight: u32) {
+    pub(crate) fn weigh_queue(&mut self, number: QueueRef, weight: u32) {
         self.reweigh_line(number, weight);
         let queue = &mut self.queues[number];
         queue.weight = weight;
         let (tenant, name) = (queue.tenant, queue.name.clone());
-        let weighted = &mut self.tenants[tenant as usize].weighted;
+        let weighted = &mut self.tenants[tenant].weighted;
         if weight == 0 {
             weighted.remove(&name);
             self.forget_line(tenant, &name);
@@ -61,7 +62,7 @@ impl Core {
     }
 
     /// Puts a lane into another line of its tenant.
-    fn move_line(&mut self, number: u32, line: u32) {
+    fn move_line(&mut self, number: LaneRef, line: LineRef) {
         let lane = &self.dispatch.lanes[number];
         let (before, slots, stand) = (lane.line, lane.slots, lane.stand);
         if before == line {
@@ -97,16 +98,16 @@ impl Core {
     }
 
     /// Gives a tenant other settings. Its shares, its guarantee and the order of its jobs follow.
-    pub(crate) fn set_tenant_settings(&mut self, number: u32, settings: TenantSettings) {
+    pub(crate) fn set_tenant_settings(&mut self, number: TenantRef, settings: TenantSettings) {
         self.reweigh_tenant(number, settings.weight);
         let was_below = self.is_below_guarantee(number);
-        let tenant = &mut self.tenants[number as usize];
+        let tenant = &mut self.tenants[number];
         let reordered = tenant.row.settings.aging != settings.aging;
         tenant.row.settings = settings;
         self.guarantee_changed(number, was_below);
         self.mark_tenant(number);
         if reordered {
-            let queues: Vec<u32> = self.tenants[number as usize].queues.values().copied().collect();
+            let queues: Vec<QueueRef> = self.tenants[number].queues.values().copied().collect();
             for queue in queues {
                 for i in 0..self.queues[queue].lanes.len() {
                     self.refresh_lane(self.queues[queue].lanes[i]);
@@ -134,11 +135,11 @@ impl Core {
 
     /// Lets all gates of a rule's level and patterns look at the book again; looks at every gate once.
     fn refresh_limits(&mut self, selector: &LimitSelector) {
-        let gates = self.dispatch.gates.iter_from(0);
+        let gates = self.dispatch.gates.iter_from(GateRef::FIRST);
         let concerned = gates.filter(|(_, gate)| {
             let tenant = match gate.key.level {
                 LimitLevel::Cluster => "",
-                _ => &self.tenants[gate.key.tenant as usize].row.name,
+                _ => &self.tenants[gate.key.tenant].row.name,
             };
             is_for(selector, gate.key.level, tenant, &gate.key.name)
         });

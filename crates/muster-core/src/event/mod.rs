@@ -51,7 +51,7 @@ impl Core {
             Err(Refusal::Conflict { .. }) => return Err(Refusal::EventConflict(event.id)),
             Err(other) => return Err(other),
         };
-        let tenant = self.tenants[owner as usize].row.id;
+        let tenant = self.tenants[owner].row.id;
         let (rules, jobs) = self.jobs_of_event(tenant, &event);
         let waiters = self.waits.count(tenant, &event.call.kind, &event.key);
         check_size(&event, jobs.len() + waiters)?;

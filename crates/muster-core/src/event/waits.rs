@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::{KeptEventRow, NewEvent, ReceivedEvent};
 use crate::apply::out_of_range;
 use crate::check::{holds, same};
+use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobSpec, JobState};
 use crate::jobs::live::Job;
@@ -29,7 +30,7 @@ pub(crate) struct Waits {
     pub(crate) kept: Rows<KeptEventRow>,
     index: KeptIndex,
     /// Sequence and number of each job. It follows from the live jobs.
-    jobs: BTreeMap<Topic, BTreeSet<(u64, u32)>>,
+    jobs: BTreeMap<Topic, BTreeSet<(u64, JobRef)>>,
 }
 
 /// What follows from the kept events.
@@ -126,14 +127,14 @@ impl Waits {
     }
 
     /// A job is there that may wait.
-    pub(crate) fn add(&mut self, tenant: TenantId, job: &Job, number: u32) {
+    pub(crate) fn add(&mut self, tenant: TenantId, job: &Job, number: JobRef) {
         if let Some(topic) = topic(tenant, &job.spec) {
             self.jobs.entry(topic).or_default().insert((job.sequence, number));
         }
     }
 
     /// It goes, or is about to stop waiting.
-    pub(crate) fn remove(&mut self, tenant: TenantId, job: &Job, number: u32) {
+    pub(crate) fn remove(&mut self, tenant: TenantId, job: &Job, number: JobRef) {
         if let Some(topic) = topic(tenant, &job.spec)
             && let Some(jobs) = self.jobs.get_mut(&topic)
         {
@@ -232,11 +233,11 @@ impl Core {
     }
 
     /// A job has waited as long as it wants to.
-    pub(crate) fn event_timed_out(&mut self, number: u32) {
+    pub(crate) fn event_timed_out(&mut self, number: JobRef) {
         let job = &self.jobs[number];
         let Some(wait) = job.spec.awaited() else { return };
         if wait.run_on_timeout {
-            let tenant = self.tenants[self.dispatch.lanes()[job.lane].tenant as usize].row.id;
+            let tenant = self.tenants[self.dispatch.lanes()[job.lane].tenant].row.id;
             self.waits.remove(tenant, job, number);
             return self.end_event_wait(number, None);
         }
@@ -257,7 +258,7 @@ impl Core {
     }
 
     /// The job goes on, unless it waits for something else too.
-    fn end_event_wait(&mut self, number: u32, event: Option<Arc<ReceivedEvent>>) {
+    fn end_event_wait(&mut self, number: JobRef, event: Option<Arc<ReceivedEvent>>) {
         let (job, now) = (&self.jobs[number], self.meta.now);
         let (tenant, before) = (self.dispatch.lanes()[job.lane].tenant, job.spec.bytes());
         let is_due = job.state == JobState::Blocked && !job.awaits_parents();
@@ -277,18 +278,14 @@ impl Core {
         let more = self.jobs[number].spec.bytes() - before;
         self.job_bytes += more;
         self.charge_copies(more);
-        self.tenants[tenant as usize].bytes += more;
+        self.tenants[tenant].bytes += more;
     }
 
     /// The jobs that wait are found by what they wait for, and none of them may start.
     pub(crate) fn check_waits(&self) -> Result<(), String> {
         let mut again = Waits::default();
         for (number, job) in self.jobs.iter().filter(|(_, job)| job.awaits_event()) {
-            again.add(
-                self.tenants[self.dispatch.lanes()[job.lane].tenant as usize].row.id,
-                job,
-                number,
-            );
+            again.add(self.tenants[self.dispatch.lanes()[job.lane].tenant].row.id, job, number);
             let waits = matches!(job.state, JobState::Scheduled | JobState::Blocked);
             holds(waits, || {
                 format!("job {} is {:?} without its event", job.spec.id, job.state)

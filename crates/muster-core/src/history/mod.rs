@@ -16,6 +16,7 @@ pub use row::{HELD, HistoryRow, KEPT_IDS, KEPT_KEYS, Keep};
 use std::sync::Arc;
 
 use crate::apply::out_of_range;
+use crate::collections::refs::{QueueRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::debug::DEBUG_RETENTION;
 use crate::jobs::job::{JobSpec, JobState};
@@ -87,8 +88,8 @@ impl Core {
     }
 
     /// When a job of this tenant that ends now in this state leaves the history; 0: never.
-    pub(crate) fn leaves_at(&self, tenant: u32, job: &JobSpec, state: JobState) -> Timestamp {
-        let own = &self.tenants[tenant as usize].row.settings.retention;
+    pub(crate) fn leaves_at(&self, tenant: TenantRef, job: &JobSpec, state: JobState) -> Timestamp {
+        let own = &self.tenants[tenant].row.settings.retention;
         let is_debug = job.is_debug() && self.has(Feature::DebugMode);
         let as_if = |state| match leaves_at(own, &self.history.row.retention, job, state, self.meta.now) {
             time if time != 0 && is_debug => time.max(self.meta.now.saturating_add(DEBUG_RETENTION)),
@@ -108,7 +109,7 @@ impl Core {
 
     /// How long the rules retain a job that finishes in this state; [`Millis::MAX`] means forever.
     pub(crate) fn retention_of(&self, tenant: TenantId, job: &JobSpec, state: JobState) -> Millis {
-        let own = &self.tenants[(tenant.0 - 1) as usize].row.settings.retention;
+        let own = &self.tenants[TenantRef::of(tenant)].row.settings.retention;
         let time = keep(own, job, state).or_else(|| keep(&self.history.row.retention, job, state));
         time.filter(|time| *time != 0).unwrap_or(Millis::MAX)
     }
@@ -121,8 +122,8 @@ impl Core {
     }
 
     /// Others do not wait any more for a dead job, so it leaves like others from now on.
-    pub(crate) fn let_leave(&mut self, tenant: u32, job: JobId) {
-        let own = &self.tenants[tenant as usize].row.settings.retention;
+    pub(crate) fn let_leave(&mut self, tenant: TenantRef, job: JobId) {
+        let own = &self.tenants[tenant].row.settings.retention;
         let rules = [own.clone(), self.history.row.retention.clone()];
         if rules.iter().any(|rules| !rules.is_empty()) {
             let at = self.meta.now;
@@ -137,7 +138,7 @@ impl Core {
             HistoryCommand::Purge { tenant, filter } => {
                 let number = self.tenant_number(&tenant)?;
                 let purge = Purge {
-                    tenant: self.tenants[number as usize].row.id,
+                    tenant: self.tenants[number].row.id,
                     filter,
                     except: self.holders_of_orders(number),
                     only: Vec::new(),
@@ -154,7 +155,7 @@ impl Core {
                 jobs.dedup();
                 if !jobs.is_empty() {
                     let purge = Purge {
-                        tenant: self.tenants[number as usize].row.id,
+                        tenant: self.tenants[number].row.id,
                         filter: JobFilter::default(),
                         except: self.holders_of_orders(number),
                         only: jobs,
@@ -177,10 +178,10 @@ impl Core {
     }
 
     /// The same by the tenant's number.
-    fn holders_of_orders(&self, tenant: u32) -> Vec<JobId> {
-        let queues = self.tenants[tenant as usize].queues.values();
+    fn holders_of_orders(&self, tenant: TenantRef) -> Vec<JobId> {
+        let queues = self.tenants[tenant].queues.values();
         let keys = queues.flat_map(|queue| self.queues[*queue].held_orders.iter().map(|key| (*queue, key.clone())));
-        let holder = |key: (u32, Name)| Some(self.orders.get(*self.order_of.get(&key)?)?.held?.0);
+        let holder = |key: (QueueRef, Name)| Some(self.orders.get(*self.order_of.get(&key)?)?.held?.0);
         keys.filter_map(holder).collect()
     }
 

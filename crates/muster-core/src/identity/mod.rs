@@ -90,14 +90,13 @@ impl Core {
 
     /// What a tenant is called.
     pub fn tenant_name(&self, id: TenantId) -> Option<&Name> {
-        let number = usize::try_from(id.0.checked_sub(1)?).ok()?;
-        self.tenants.get(number).map(|tenant| &tenant.row.name)
+        self.tenant_by_id(id).map(|tenant| &tenant.row.name)
     }
 
     /// The tenant of a live job.
     pub fn owner_of(&self, job: JobId) -> Option<TenantId> {
         let job = &self.jobs[self.live_number(job)?];
-        Some(self.tenants[self.dispatch.lanes()[job.lane].tenant as usize].row.id)
+        Some(self.tenants[self.dispatch.lanes()[job.lane].tenant].row.id)
     }
 
     pub(crate) fn check_identity(&self) -> Result<(), String> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::apply::out_of_range;
+use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::job::JobSpec;
 use crate::level::Feature;
@@ -79,7 +80,7 @@ impl Core {
         match command {
             DebugCommand::Job { tenant, job } => {
                 let tenant = self.tenant_number(&tenant)?;
-                let is_own = |number: &u32| self.dispatch.lanes()[self.jobs[*number].lane].tenant == tenant;
+                let is_own = |number: &JobRef| self.dispatch.lanes()[self.jobs[*number].lane].tenant == tenant;
                 let number = self.live_number(job).filter(is_own).ok_or(Refusal::UnknownJob(job))?;
                 self.enable_debug(tenant, number);
             }
@@ -110,20 +111,17 @@ impl Core {
     }
 
     /// Puts a job that is about to start into debug mode if its kind is.
-    pub(crate) fn debug_if_selected(&mut self, tenant: u32, number: u32) {
+    pub(crate) fn debug_if_selected(&mut self, tenant: TenantRef, number: JobRef) {
         if self.debug.len() == 0 {
             return;
         }
-        let key = (
-            self.tenants[tenant as usize].row.id,
-            self.jobs[number].spec.kind.clone(),
-        );
+        let key = (self.tenants[tenant].row.id, self.jobs[number].spec.kind.clone());
         if self.debug.get(&key).is_some_and(|row| row.until > self.meta.now) {
             self.enable_debug(tenant, number);
         }
     }
 
-    fn enable_debug(&mut self, tenant: u32, number: u32) {
+    fn enable_debug(&mut self, tenant: TenantRef, number: JobRef) {
         if !self.jobs[number].spec.is_debug() {
             self.forget_bytes(tenant, number);
             Arc::make_mut(&mut self.jobs[number].spec).add_metadata([(DEBUG_KEY.into(), "true".into())]);

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use crate::collections::refs::{EndedRef, Position};
 use crate::protocol::ids::{LogIndex, Millis, Timestamp};
 use crate::storage::row::{EndedJob, EndedRow};
 
@@ -41,14 +42,19 @@ struct Head {
 pub(crate) struct Forgotten {
     pub(crate) index: LogIndex,
     /// Jobs with their numbers.
-    pub(crate) jobs: Vec<(u32, EndedJob)>,
+    pub(crate) jobs: Vec<(EndedRef, EndedJob)>,
     /// It had been taken for writing.
     pub(crate) written: bool,
 }
 
+/// Returns the position of the job that is `offset` jobs after the oldest one.
+fn position(base: u32, offset: usize) -> EndedRef {
+    EndedRef::from_raw(base.wrapping_add(offset as u32) & NUMBERS)
+}
+
 impl Ring {
     /// Remembers a job; returns its number.
-    pub(crate) fn push(&mut self, index: LogIndex, at: Timestamp, job: EndedJob) -> u32 {
+    pub(crate) fn push(&mut self, index: LogIndex, at: Timestamp, job: EndedJob) -> EndedRef {
         match self.rows.back_mut() {
             Some(row) if row.index == index => row.jobs += 1,
             _ => {
@@ -56,7 +62,7 @@ impl Ring {
                 self.fresh += 1;
             }
         }
-        let number = self.base.wrapping_add(self.jobs.len() as u32) & NUMBERS;
+        let number = position(self.base, self.jobs.len());
         if self.jobs.len() == FEW {
             // Room for all at once. Growing step by step, it would copy a hundred thousand in the middle of an entry.
             self.jobs.reserve(KEPT_MAX + KEPT_MAX / 4);
@@ -66,8 +72,8 @@ impl Ring {
         number
     }
 
-    pub(crate) fn get(&self, number: u32) -> Option<&EndedJob> {
-        self.jobs.get((number.wrapping_sub(self.base) & NUMBERS) as usize)
+    pub(crate) fn get(&self, number: EndedRef) -> Option<&EndedJob> {
+        self.jobs.get((number.raw().wrapping_sub(self.base) & NUMBERS) as usize)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -85,7 +91,7 @@ impl Ring {
 
     pub(crate) fn forget_oldest(&mut self) -> Option<Forgotten> {
         let row = self.rows.pop_front()?;
-        let numbers = (0..).map(|i| self.base.wrapping_add(i) & NUMBERS);
+        let numbers = (0..).map(|i| position(self.base, i));
         let jobs: Vec<_> = numbers.zip(self.jobs.drain(..row.jobs.min(self.jobs.len()))).collect();
         self.base = self.base.wrapping_add(jobs.len() as u32) & NUMBERS;
         let written = row.index <= self.taken;
@@ -144,11 +150,11 @@ impl Ring {
     }
 
     /// All jobs with their numbers.
-    pub(crate) fn numbered(&self) -> impl Iterator<Item = (u32, &EndedJob)> {
+    pub(crate) fn numbered(&self) -> impl Iterator<Item = (EndedRef, &EndedJob)> {
         self.jobs
             .iter()
             .enumerate()
-            .map(|(i, job)| (self.base.wrapping_add(i as u32) & NUMBERS, job))
+            .map(|(i, job)| (position(self.base, i), job))
     }
 }
 

@@ -5,14 +5,15 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::collections::refs::KnownRef;
 use crate::collections::table::Table;
-use crate::core::{Core, ENDED};
+use crate::core::Core;
 use crate::protocol::ids::JobId;
 
 /// Numbers of jobs by the hashes of their ids.
 #[derive(Debug, Default)]
 pub(crate) struct JobIndex {
-    numbers: Table<(), u32>,
+    numbers: Table<(), KnownRef>,
 }
 
 fn hash(id: JobId) -> u64 {
@@ -21,28 +22,28 @@ fn hash(id: JobId) -> u64 {
 
 impl JobIndex {
     /// The number of a job. `is`: whether a number is that of this id, asked of few others.
-    fn find(&self, id: JobId, is: impl Fn(u32) -> bool) -> Option<u32> {
+    fn find(&self, id: JobId, is: impl Fn(KnownRef) -> bool) -> Option<KnownRef> {
         self.numbers.find(hash(id), |(), number| is(*number)).copied()
     }
 
     /// The number that is most likely that of this id; nobody is asked whether it is.
-    pub(crate) fn guess(&self, id: JobId) -> Option<u32> {
+    pub(crate) fn guess(&self, id: JobId) -> Option<KnownRef> {
         self.find(id, |_| true)
     }
 
     /// Adds an id that is not here.
-    pub(crate) fn insert(&mut self, id: JobId, number: u32) {
+    pub(crate) fn insert(&mut self, id: JobId, number: KnownRef) {
         self.numbers.add(hash(id), (), number);
     }
 
     /// A known id has another number from now on.
-    pub(crate) fn renumber(&mut self, id: JobId, from: u32, to: u32) {
+    pub(crate) fn renumber(&mut self, id: JobId, from: KnownRef, to: KnownRef) {
         if let Some(number) = self.numbers.find_mut(hash(id), |(), number| *number == from) {
             *number = to;
         }
     }
 
-    pub(crate) fn remove(&mut self, id: JobId, number: u32) {
+    pub(crate) fn remove(&mut self, id: JobId, number: KnownRef) {
         self.numbers.take(hash(id), |(), own| *own == number);
     }
 
@@ -52,13 +53,16 @@ impl JobIndex {
 }
 
 impl Core {
-    /// The number of a live job, or that of a lately ended one with the mark `ENDED`.
-    pub(crate) fn known_number(&self, id: JobId) -> Option<u32> {
+    /// Returns the position of a live or recently finished job.
+    pub(crate) fn known_number(&self, id: JobId) -> Option<KnownRef> {
         self.known.find(id, |number| {
-            let found = if number & ENDED == 0 {
+            let found = if let Some(number) = number.live() {
                 self.jobs.get(number).map(|job| job.spec.id)
             } else {
-                self.ended.get(number & !ENDED).map(|ended| ended.job)
+                number
+                    .ended()
+                    .and_then(|number| self.ended.get(number))
+                    .map(|ended| ended.job)
             };
             found == Some(id)
         })
@@ -68,25 +72,28 @@ impl Core {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::collections::refs::Position;
 
     #[test]
     fn ids_whose_hashes_begin_alike_are_told_apart() {
         let mut known = JobIndex::default();
         let ids: Vec<JobId> = (0..100_000_u128).map(|i| JobId(i << 80 | i)).collect();
-        for (id, number) in ids.iter().zip(0..) {
+        for (id, number) in ids.iter().zip((0..).map(KnownRef::from_raw)) {
             known.insert(*id, number);
         }
         assert_eq!(known.len(), ids.len());
-        let number = |known: &JobIndex, id: JobId| known.find(id, |number| ids[number as usize % ids.len()] == id);
-        for (id, expected) in ids.iter().zip(0..) {
+        let number =
+            |known: &JobIndex, id: JobId| known.find(id, |number| ids[number.raw() as usize % ids.len()] == id);
+        for (id, expected) in ids.iter().zip((0..).map(KnownRef::from_raw)) {
             assert_eq!(number(&known, *id), Some(expected));
         }
         assert_eq!(known.find(ids[5], |_| false), None);
-        known.renumber(ids[5], 5, 100_005);
-        assert_eq!(number(&known, ids[5]), Some(100_005));
-        known.remove(ids[5], 5);
+        let [old, new] = [5, 100_005].map(KnownRef::from_raw);
+        known.renumber(ids[5], old, new);
+        assert_eq!(number(&known, ids[5]), Some(new));
+        known.remove(ids[5], old);
         assert_eq!(known.len(), ids.len(), "it has another number");
-        known.remove(ids[5], 100_005);
+        known.remove(ids[5], new);
         assert_eq!((known.len(), number(&known, ids[5])), (ids.len() - 1, None));
     }
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::attempt::SoleWorker;
-use crate::core::{Core, ENDED};
+use crate::collections::refs::{JobRef, TenantRef};
+use crate::core::Core;
 use crate::jobs::job::{JobError, JobState, Origin};
 use crate::jobs::live::{ColdFields, Job, Persistence};
 use crate::jobs::order::{NO_ORDER, place};
@@ -23,25 +24,24 @@ pub(crate) struct LastReport {
 
 impl Core {
     /// A live job's number.
-    pub(crate) fn live_number(&self, id: JobId) -> Option<u32> {
-        self.known_number(id).filter(|number| number & ENDED == 0)
+    pub(crate) fn live_number(&self, id: JobId) -> Option<JobRef> {
+        self.known_number(id)?.live()
     }
 
     /// A lately ended job.
     pub(crate) fn lately_ended(&self, id: JobId) -> Option<&EndedJob> {
-        let number = self.known_number(id).filter(|number| number & ENDED != 0)?;
-        self.ended.get(number & !ENDED)
+        self.ended.get(self.known_number(id)?.ended()?)
     }
 
     /// Stores a new job and adds it to every index.
-    pub(crate) fn place_job(&mut self, tenant: u32, job: Job) -> u32 {
+    pub(crate) fn place_job(&mut self, tenant: TenantRef, job: Job) -> JobRef {
         let number = self.jobs.insert(job);
         self.enter_job(tenant, number);
         number
     }
 
     /// Adds a new or restored job to every index.
-    pub(crate) fn enter_job(&mut self, tenant: u32, number: u32) {
+    pub(crate) fn enter_job(&mut self, tenant: TenantRef, number: JobRef) {
         let job = &self.jobs[number];
         let (id, lane) = (job.spec.id, job.lane);
         if let Some(key) = &job.spec.idempotency_key {
@@ -50,10 +50,10 @@ impl Core {
         if job.order != NO_ORDER {
             self.orders[job.order].line.insert(place(job, number));
         }
-        self.known.insert(id, number);
+        self.known.insert(id, number.into());
         let (bytes, accepted) = (self.jobs[number].spec.bytes(), self.jobs[number].accepted());
         self.job_bytes += self.jobs[number].memory();
-        let owner = &mut self.tenants[tenant as usize];
+        let owner = &mut self.tenants[tenant];
         owner.jobs.insert(accepted, number);
         owner.bytes += bytes;
         self.waits.add(owner.row.id, &self.jobs[number], number);
@@ -63,7 +63,7 @@ impl Core {
     }
 
     /// Counts the job under its state and sets what waits for it.
-    pub(crate) fn index(&mut self, number: u32) {
+    pub(crate) fn index(&mut self, number: JobRef) {
         let job = &self.jobs[number];
         if let Some(timer) = job.timer(number) {
             self.timers.insert(timer);
@@ -72,7 +72,7 @@ impl Core {
     }
 
     /// The other way round. What comes of it for others is done once the job is in its next state, or gone.
-    pub(crate) fn unindex(&mut self, number: u32) {
+    pub(crate) fn unindex(&mut self, number: JobRef) {
         let job = &self.jobs[number];
         if let Some(timer) = job.timer(number) {
             self.timers.remove(&timer);
@@ -81,7 +81,7 @@ impl Core {
     }
 
     /// Moves a live job to another live state; `change` sets the fields that go with it.
-    pub(crate) fn move_job(&mut self, number: u32, state: JobState, change: impl FnOnce(&mut Job)) {
+    pub(crate) fn move_job(&mut self, number: JobRef, state: JobState, change: impl FnOnce(&mut Job)) {
         let lane = self.jobs[number].lane;
         let tenant = self.dispatch.lanes()[lane].tenant;
         let stood = self.before_change(lane);
@@ -99,7 +99,7 @@ impl Core {
         self.index(number);
         self.after_change(lane, stood);
         self.mark_job(number);
-        let tenant = self.tenants[tenant as usize].row.id;
+        let tenant = self.tenants[tenant].row.id;
         self.entry.events.push(Event::JobChanged {
             tenant,
             job: id,
@@ -110,7 +110,7 @@ impl Core {
 
     /// Takes the attempt in progress off the job and off its session, and charges what it used.
     /// The job is still counted as running until it moves or ends.
-    pub(crate) fn stop_attempt(&mut self, number: u32, learn: bool) {
+    pub(crate) fn stop_attempt(&mut self, number: JobRef, learn: bool) {
         if let Some(timer) = self.jobs[number].timer(number) {
             self.timers.remove(&timer);
         }
@@ -122,7 +122,7 @@ impl Core {
     }
 
     /// Ends a job: out of every index, into the memory of ended ones, and off to history.
-    pub(crate) fn end_job(&mut self, number: u32, state: JobState, result: Bytes, report: Option<LastReport>) {
+    pub(crate) fn end_job(&mut self, number: JobRef, state: JobState, result: Bytes, report: Option<LastReport>) {
         let lane = self.jobs[number].lane;
         let tenant_number = self.dispatch.lanes()[lane].tenant;
         let stood = self.before_change(lane);
@@ -144,7 +144,7 @@ impl Core {
         if job.kept == Persistence::Paged {
             self.paged -= job.spec.payload.data.len() as u64;
         }
-        let tenant = &mut self.tenants[tenant_number as usize];
+        let tenant = &mut self.tenants[tenant_number];
         tenant.jobs.remove(&job.accepted());
         tenant.bytes -= job.spec.bytes();
         self.job_bytes -= job.memory();
@@ -164,7 +164,7 @@ impl Core {
         if state == JobState::Cancelled {
             self.follow_cancel(&job);
         }
-        let mut row = job.row(self.tenants[tenant_number as usize].row.id);
+        let mut row = job.row(self.tenants[tenant_number].row.id);
         if let Some(said) = job.rare.as_ref().and_then(|_| self.notes.forget(id)) {
             said.tell(&mut row);
         }
@@ -208,7 +208,7 @@ impl Core {
             merged_into: None,
         };
         let ended = self.ended.push(self.entry.index, self.meta.now, remembered);
-        self.known.renumber(id, number, ended | ENDED);
+        self.known.renumber(id, number.into(), ended.into());
         self.entry.ended += 1;
         self.after_change(lane, stood);
         self.mark_tenant(tenant_number);
@@ -232,12 +232,12 @@ impl Core {
     }
 
     /// Keeps the last failure with the job.
-    pub(crate) fn set_error(&mut self, number: u32, error: JobError) {
+    pub(crate) fn set_error(&mut self, number: JobRef, error: JobError) {
         self.change_rare(number, |rare| rare.error = Some(error));
     }
 
     /// Changes what few jobs have, and counts its memory anew.
-    pub(crate) fn change_rare(&mut self, number: u32, change: impl FnOnce(&mut ColdFields)) {
+    pub(crate) fn change_rare(&mut self, number: JobRef, change: impl FnOnce(&mut ColdFields)) {
         let job = &mut self.jobs[number];
         self.job_bytes -= job.memory();
         change(job.rare());

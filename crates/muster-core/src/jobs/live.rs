@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use crate::attempt::Attempts;
 use crate::collections::fifo::FifoKey;
+use crate::collections::refs::{JobRef, LaneRef, OrderRef, SessionRef};
 use crate::jobs::job::{JobError, JobRow, JobSpec, JobState, Lease, Returned, Start};
 use crate::jobs::timer::{Timer, What};
 use crate::protocol::ids::{JobId, LeaseId, LogIndex, Millis, SessionId, TenantId, Timestamp};
@@ -24,9 +25,9 @@ pub(crate) struct Job {
     pub(crate) started_at: Timestamp,
     pub(crate) run: Option<Box<Run>>,
     pub(crate) rare: Option<Box<ColdFields>>,
-    pub(crate) lane: u32,
+    pub(crate) lane: LaneRef,
     /// Number of its ordering key, or `NO_ORDER`.
-    pub(crate) order: u32,
+    pub(crate) order: OrderRef,
     pub(crate) attempts: u32,
     pub(crate) failures: u32,
     pub(crate) crashes: u32,
@@ -56,7 +57,7 @@ pub(crate) struct Run {
     /// It began below the guarantee.
     pub(crate) guaranteed: bool,
     pub(crate) holder: SessionId,
-    pub(crate) session: u32,
+    pub(crate) session: SessionRef,
     /// Position among the session's leases.
     pub(crate) held: u32,
     /// When the lease ends without a sign of life; 0: never for that.
@@ -94,7 +95,7 @@ impl Run {
 }
 
 impl Job {
-    pub(crate) fn place(&self, number: u32) -> FifoKey {
+    pub(crate) fn place(&self, number: JobRef) -> FifoKey {
         (self.available_at, self.sequence, number)
     }
 
@@ -131,7 +132,7 @@ impl Job {
     }
 
     /// The one timer that its state calls for.
-    pub(crate) fn timer(&self, number: u32) -> Option<Timer> {
+    pub(crate) fn timer(&self, number: JobRef) -> Option<Timer> {
         let (at, what) = match self.state {
             JobState::Scheduled | JobState::Retrying => match self.waits_for() {
                 Some(at) => (at, What::TimeOfDay),

@@ -7,6 +7,7 @@
 //! Nothing runs while a key is held, so other jobs that are redriven in that time also return to their original positions.
 
 use crate::collections::fifo::{Fifo, FifoKey};
+use crate::collections::refs::{JobRef, OrderRef, Position, QueueRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::job::{JobSpec, JobState, OrderingPolicy};
 use crate::jobs::live::Job;
@@ -15,11 +16,11 @@ use crate::protocol::reply::Event;
 use crate::storage::row::OrderRow;
 
 /// Number of the ordering key of a job that has none.
-pub(crate) const NO_ORDER: u32 = u32::MAX;
+pub(crate) const NO_ORDER: OrderRef = OrderRef::LAST;
 
 #[derive(Debug)]
 pub(crate) struct Order {
-    pub(crate) queue: u32,
+    pub(crate) queue: QueueRef,
     pub(crate) key: Name,
     /// Live jobs by sequence.
     pub(crate) line: Fifo,
@@ -28,13 +29,13 @@ pub(crate) struct Order {
 }
 
 /// Place in an order.
-pub(crate) fn place(job: &Job, number: u32) -> FifoKey {
+pub(crate) fn place(job: &Job, number: JobRef) -> FifoKey {
     (0, job.sequence, number)
 }
 
 impl Core {
     /// Number of a key of this queue; made if it is not there.
-    pub(crate) fn order_number(&mut self, queue: u32, key: &Name) -> u32 {
+    pub(crate) fn order_number(&mut self, queue: QueueRef, key: &Name) -> OrderRef {
         if let Some(number) = self.order_of.get(&(queue, key.clone())) {
             return *number;
         }
@@ -50,7 +51,7 @@ impl Core {
 
     /// Returns the sequence under which a new job enters an order, and releases the order if the job redrives (`from`) the dead job that holds
     /// it. `last` is the sequence at the end of the line.
-    pub(crate) fn sequence_in(&mut self, order: u32, spec: &JobSpec, from: Option<JobId>, last: u64) -> u64 {
+    pub(crate) fn sequence_in(&mut self, order: OrderRef, spec: &JobSpec, from: Option<JobId>, last: u64) -> u64 {
         let first = spec.first_sequence();
         let Some((_, place)) = self.orders[order].held.filter(|(holder, _)| Some(*holder) == from) else {
             return if first != 0 && self.may_return_to(order, first) {
@@ -73,9 +74,9 @@ impl Core {
     }
 
     /// Whether a redriven job can return to its original position without overtaking a job that may have started.
-    fn may_return_to(&self, order: u32, sequence: u64) -> bool {
+    fn may_return_to(&self, order: OrderRef, sequence: u64) -> bool {
         let Order { line, held, .. } = &self.orders[order];
-        let is_free = line.before((0, sequence, 0)) == line.before((0, sequence, u32::MAX));
+        let is_free = line.before((0, sequence, JobRef::FIRST)) == line.before((0, sequence, JobRef::LAST));
         is_free
             && match (held, line.first()) {
                 (Some((_, place)), _) => *place != sequence,
@@ -85,7 +86,7 @@ impl Core {
     }
 
     /// Whether a job that enters this order under this sequence has to wait for another job.
-    pub(crate) fn must_wait(&self, order: u32, sequence: u64) -> bool {
+    pub(crate) fn must_wait(&self, order: OrderRef, sequence: u64) -> bool {
         if order == NO_ORDER {
             return false;
         }
@@ -94,15 +95,15 @@ impl Core {
     }
 
     /// The number of the job's order, if a dead job holds it, and that dead job.
-    pub(crate) fn held_order_of(&self, tenant: u32, spec: &JobSpec) -> Option<(u32, JobId)> {
+    pub(crate) fn held_order_of(&self, tenant: TenantRef, spec: &JobSpec) -> Option<(OrderRef, JobId)> {
         let key = spec.ordering.as_ref()?.key.clone();
-        let queue = *self.tenants[tenant as usize].queues.get(&spec.queue)?;
+        let queue = *self.tenants[tenant].queues.get(&spec.queue)?;
         let order = *self.order_of.get(&(queue, key))?;
         Some((order, self.orders[order].held?.0))
     }
 
     /// The state of a job that is due: it may start, or not yet.
-    pub(crate) fn due_state(&self, number: u32) -> JobState {
+    pub(crate) fn due_state(&self, number: JobRef) -> JobState {
         let job = &self.jobs[number];
         if job.awaits_key() || job.awaits_parents() || job.awaits_event() {
             return JobState::Blocked;
@@ -111,7 +112,7 @@ impl Core {
     }
 
     /// The same as far as its ordering key goes.
-    pub(crate) fn order_state(&self, number: u32) -> JobState {
+    pub(crate) fn order_state(&self, number: JobRef) -> JobState {
         let order = self.jobs[number].order;
         if order == NO_ORDER {
             return JobState::Available;
@@ -126,7 +127,7 @@ impl Core {
     }
 
     /// The next job of a key goes on, if it is due and nothing holds it.
-    pub(crate) fn promote(&mut self, order: u32) {
+    pub(crate) fn promote(&mut self, order: OrderRef) {
         if let Some((_, _, first)) = self.orders[order].line.first()
             && self.jobs[first].state == JobState::Blocked
             && self.due_state(first) == JobState::Available
@@ -136,7 +137,7 @@ impl Core {
     }
 
     /// Takes an ending job out of its line. The caller promotes the next one.
-    pub(crate) fn leave_order(&mut self, job: &Job, number: u32, state: JobState) {
+    pub(crate) fn leave_order(&mut self, job: &Job, number: JobRef, state: JobState) {
         let order = &mut self.orders[job.order];
         order.line.remove(place(job, number));
         let strict = job
@@ -149,7 +150,7 @@ impl Core {
             let queue = &mut self.queues[order.queue];
             queue.held_orders.insert(order.key.clone());
             self.entry.events.push(Event::OrderHeld {
-                tenant: self.tenants[queue.tenant as usize].row.id,
+                tenant: self.tenants[queue.tenant].row.id,
                 queue: queue.name.clone(),
                 key: order.key.clone(),
                 job: job.spec.id,
@@ -159,13 +160,13 @@ impl Core {
     }
 
     /// Takes away what holds a key; returns the place of the dead job.
-    pub(crate) fn free_order(&mut self, number: u32) -> Option<u64> {
+    pub(crate) fn free_order(&mut self, number: OrderRef) -> Option<u64> {
         let order = &mut self.orders[number];
         let (job, sequence) = order.held.take()?;
         let queue = &mut self.queues[order.queue];
         queue.held_orders.remove(&order.key);
         let owner = queue.tenant;
-        let tenant = self.tenants[owner as usize].row.id;
+        let tenant = self.tenants[owner].row.id;
         self.entry.events.push(Event::OrderReleased { tenant, job });
         self.let_leave(owner, job);
         self.mark_order(number);
@@ -173,7 +174,7 @@ impl Core {
     }
 
     /// Frees a key that nothing waits for and nothing holds.
-    pub(crate) fn drop_order_if_idle(&mut self, number: u32) {
+    pub(crate) fn drop_order_if_idle(&mut self, number: OrderRef) {
         let order = &self.orders[number];
         if order.line.len() == 0 && order.held.is_none() {
             let queue = order.queue;
@@ -184,12 +185,12 @@ impl Core {
     }
 
     /// As persisted, if it is held.
-    pub(crate) fn order_row(&self, number: u32) -> Option<OrderRow> {
+    pub(crate) fn order_row(&self, number: OrderRef) -> Option<OrderRow> {
         let order = self.orders.get(number)?;
         let (held_by, sequence) = order.held?;
         let queue = &self.queues[order.queue];
         Some(OrderRow {
-            tenant: self.tenants[queue.tenant as usize].row.id,
+            tenant: self.tenants[queue.tenant].row.id,
             queue: queue.name.clone(),
             key: order.key.clone(),
             held_by,

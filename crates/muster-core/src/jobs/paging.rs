@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::jobs::job::JobSpec;
 use crate::jobs::live::Persistence;
@@ -51,7 +52,7 @@ impl Core {
     /// After a restore: notes which payloads do not lie in memory.
     pub fn note_paged(&mut self, is_paged: impl Fn(&Bytes) -> bool) {
         let paged = self.jobs.iter().filter(|(_, job)| is_paged(&job.spec.payload.data));
-        let paged: Vec<u32> = paged.map(|(number, _)| number).collect();
+        let paged: Vec<JobRef> = paged.map(|(number, _)| number).collect();
         for number in paged {
             let job = &mut self.jobs[number];
             job.kept = Persistence::Paged;
@@ -63,6 +64,7 @@ impl Core {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::collections::refs::Position;
     use crate::jobs::job::Priority;
     use crate::protocol::command::Command;
     use crate::protocol::ids::JobId;
@@ -79,7 +81,7 @@ mod tests {
     fn a_payload_that_moved_counts_no_more_until_it_is_gone() {
         let mut bed = Harness::new();
         bed.enqueue(with_payload(1));
-        let spec = Arc::clone(&bed.core.jobs[0].spec);
+        let spec = Arc::clone(&bed.core.jobs[JobRef::FIRST].spec);
         let elsewhere = || Arc::new(spec.with_payload_at(Bytes::from(vec![7; 1_000])));
         assert!(!bed.core.page(&spec, elsewhere()), "no row of it was taken");
         let rows = bed.core.take_changes().put;
@@ -89,7 +91,7 @@ mod tests {
         assert!(bed.core.page(&spec, moved.clone()));
         assert!(!bed.core.page(&spec, elsewhere()), "it moved already");
         assert_eq!(
-            bed.core.jobs[0].spec.payload.data.as_ptr(),
+            bed.core.jobs[JobRef::FIRST].spec.payload.data.as_ptr(),
             moved.payload.data.as_ptr(),
             "nothing of it stays in memory"
         );
@@ -109,7 +111,7 @@ mod tests {
         bed.enqueue(with_payload(1));
         bed.enqueue(with_payload(2));
         let mut core = Core::restore(bed.core.rows()).unwrap();
-        let first = core.jobs[0].spec.payload.data.as_ptr();
+        let first = core.jobs[JobRef::FIRST].spec.payload.data.as_ptr();
         core.note_paged(|bytes| bytes.as_ptr() == first);
         assert_eq!(core.in_memory(), 1_000);
         core.check_invariants().unwrap();
@@ -119,7 +121,7 @@ mod tests {
     fn a_payload_moves_only_while_its_job_is_as_it_was() {
         let mut bed = Harness::new();
         bed.enqueue(with_payload(1));
-        let spec = Arc::clone(&bed.core.jobs[0].spec);
+        let spec = Arc::clone(&bed.core.jobs[JobRef::FIRST].spec);
         bed.core.take_changes();
         bed.one(Command::SetPriority {
             tenant: "default".into(),
@@ -131,7 +133,7 @@ mod tests {
         assert_eq!(bed.row(1).spec.priority, Priority::Critical);
         bed.open(1, 1);
         bed.core.take_changes();
-        let spec = Arc::clone(&bed.core.jobs[0].spec);
+        let spec = Arc::clone(&bed.core.jobs[JobRef::FIRST].spec);
         let moved = Arc::new(spec.with_payload_at(Bytes::from(vec![7; 1_000])));
         assert!(!bed.core.page(&spec, moved), "it runs");
     }

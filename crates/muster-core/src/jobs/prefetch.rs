@@ -8,6 +8,7 @@
 use std::cmp::Reverse;
 use std::hint::black_box;
 
+use crate::collections::refs::{ClassRef, JobRef, LaneRef, Position, TenantRef};
 use crate::core::Core;
 use crate::dispatch::COMMON;
 use crate::jobs::job::JobSpec;
@@ -34,7 +35,7 @@ impl Core {
 
     /// For jobs that are accepted next.
     pub(crate) fn prefetch_specs<'a>(&self, specs: impl Iterator<Item = &'a JobSpec>) {
-        let tenants: Vec<u32> = specs
+        let tenants: Vec<TenantRef> = specs
             .take(GROUP)
             .filter_map(|spec| {
                 black_box(self.known.guess(spec.id));
@@ -52,14 +53,16 @@ impl Core {
             return;
         }
         let guessed = reports.iter().take(GROUP);
-        let jobs: Vec<u32> = guessed.filter_map(|report| self.known.guess(report.job)).collect();
+        let jobs: Vec<JobRef> = guessed
+            .filter_map(|report| self.known.guess(report.job)?.live())
+            .collect();
         let lanes = self.read_jobs(&jobs);
         let tenants = self.read_lanes(&lanes);
         self.read_tenants(&tenants);
     }
 
     /// For the next starts of a class: those of tenants that come first, each with its first job.
-    pub(crate) fn prefetch_starts(&self, class: u32) {
+    pub(crate) fn prefetch_starts(&self, class: ClassRef) {
         let number = class;
         let class = &self.dispatch.classes()[class];
         let free = class.ready.iter().take(GROUP).map(|(Reverse(free), ..)| *free);
@@ -67,17 +70,17 @@ impl Core {
         let Some(shelf) = class.shelf(1).filter(|shelf| shelf.runnable.len().min(starts) >= WORTH) else {
             return;
         };
-        let tenants: Vec<u32> = shelf.runnable.iter().take(starts).map(|(.., tenant)| *tenant).collect();
+        let tenants: Vec<TenantRef> = shelf.runnable.iter().take(starts).map(|(.., tenant)| *tenant).collect();
         self.read_tenants(&tenants);
-        let first = |tenant: &u32| self.tenants[*tenant as usize].first_lane((number, 1, COMMON));
-        let lanes: Vec<u32> = tenants.iter().filter_map(first).map(|(_, lane)| lane).collect();
+        let first = |tenant: &TenantRef| self.tenants[*tenant].first_lane((number, 1, COMMON));
+        let lanes: Vec<LaneRef> = tenants.iter().filter_map(first).map(|(_, lane)| lane).collect();
         self.read_lanes(&lanes);
         let jobs = lanes.iter().filter_map(|lane| self.dispatch.lanes()[*lane].first(0));
         self.read_jobs(&jobs.map(|(_, job)| job).collect::<Vec<_>>());
     }
 
     /// Reads jobs; returns their lanes.
-    fn read_jobs(&self, jobs: &[u32]) -> Vec<u32> {
+    fn read_jobs(&self, jobs: &[JobRef]) -> Vec<LaneRef> {
         let found: Vec<_> = jobs.iter().filter_map(|number| self.jobs.get(*number)).collect();
         let mut read = 0;
         for job in &found {
@@ -93,7 +96,7 @@ impl Core {
     }
 
     /// Reads lanes and their queues; returns their tenants.
-    fn read_lanes(&self, lanes: &[u32]) -> Vec<u32> {
+    fn read_lanes(&self, lanes: &[LaneRef]) -> Vec<TenantRef> {
         let found: Vec<_> = lanes
             .iter()
             .filter_map(|number| self.dispatch.lanes().get(*number))
@@ -101,7 +104,7 @@ impl Core {
         let mut read = 0;
         for lane in &found {
             read ^= (lane.classes.len() ^ lane.available() ^ lane.key_gates.len()) as u64;
-            read ^= u64::from(lane.queue ^ lane.held ^ lane.limits.cost);
+            read ^= u64::from(lane.queue.raw() ^ lane.held ^ lane.limits.cost);
         }
         for lane in &found {
             let queue = &self.queues[lane.queue];
@@ -111,8 +114,8 @@ impl Core {
         found.iter().map(|lane| lane.tenant).collect()
     }
 
-    fn read_tenants(&self, tenants: &[u32]) {
-        let found = || tenants.iter().filter_map(|number| self.tenants.get(*number as usize));
+    fn read_tenants(&self, tenants: &[TenantRef]) {
+        let found = || tenants.iter().filter_map(|number| self.tenants.get(*number));
         let mut read = 0;
         for tenant in found() {
             let row = &tenant.row;
@@ -123,7 +126,11 @@ impl Core {
         for tenant in found() {
             let share = tenant.shares.first();
             read ^= share.map_or(0, |share| share.row.tag ^ share.running.slots);
-            read ^= tenant.kinds.iter().next().map_or(0, |kind| kind.mean ^ kind.available);
+            read ^= tenant
+                .kinds
+                .iter()
+                .next()
+                .map_or(0, |(_, kind)| kind.mean ^ kind.available);
             read ^= u64::from(tenant.row.name.as_bytes().first().copied().unwrap_or(0));
         }
         black_box(read);

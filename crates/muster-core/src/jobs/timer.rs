@@ -9,6 +9,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::collections::refs::{JobRef, Position};
 use crate::dispatch::FleetId;
 use crate::protocol::ids::Timestamp;
 
@@ -36,7 +37,7 @@ pub(crate) struct Timer {
     pub(crate) at: Timestamp,
     pub(crate) what: What,
     pub(crate) order: u64,
-    pub(crate) target: u32,
+    pub(crate) target: JobRef,
 }
 
 impl Timer {
@@ -45,7 +46,7 @@ impl Timer {
             at,
             what: What::Fleet,
             order: fleet,
-            target: 0,
+            target: JobRef::FIRST,
         }
     }
 }

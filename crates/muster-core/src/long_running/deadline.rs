@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::row::LeaseRow;
 use crate::apply::out_of_range;
+use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobSpec, JobState};
 use crate::jobs::live::Job;
@@ -40,7 +41,7 @@ impl Core {
     }
 
     /// A job came that may have a deadline.
-    pub(crate) fn add_deadline(&mut self, number: u32) {
+    pub(crate) fn add_deadline(&mut self, number: JobRef) {
         let job = &self.jobs[number];
         if let Some(at) = job.ends_by() {
             self.long.deadlines.insert((at, job.sequence, number));
@@ -48,7 +49,7 @@ impl Core {
     }
 
     /// It goes, or is to stop. Returns until when it may run at the latest, if its deadline has not passed.
-    pub(crate) fn take_deadline(&mut self, number: u32) -> Option<Timestamp> {
+    pub(crate) fn take_deadline(&mut self, number: JobRef) -> Option<Timestamp> {
         let job = &self.jobs[number];
         let at = job.ends_by()?;
         let was_there = self.long.deadlines.remove(&(at, job.sequence, number));
@@ -92,7 +93,7 @@ impl Core {
     }
 
     /// How a job ends that was told to stop and did not succeed: as expired if its deadline told it, else as cancelled.
-    pub(crate) fn stopped_state(&mut self, number: u32) -> JobState {
+    pub(crate) fn stopped_state(&mut self, number: JobRef) -> JobState {
         let spec = &self.jobs[number].spec;
         if !self.is_overdue(spec.id) {
             return JobState::Cancelled;

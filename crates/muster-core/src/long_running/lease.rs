@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::row::LeaseRow;
 use crate::apply::out_of_range;
+use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobState};
 use crate::level::Feature;
@@ -29,9 +30,9 @@ pub struct Detachment {
 
 impl Core {
     /// The number of the tenant's job that runs under `lease`. Another tenant's job is reported as a lost lease.
-    pub(crate) fn leased_job(&self, tenant: &Name, job: JobId, lease: LeaseId) -> Result<u32, Refusal> {
+    pub(crate) fn leased_job(&self, tenant: &Name, job: JobId, lease: LeaseId) -> Result<JobRef, Refusal> {
         let owner = self.tenant_number(tenant)?;
-        let is_held = |number: &u32| {
+        let is_held = |number: &JobRef| {
             let job = &self.jobs[*number];
             job.run.as_ref().is_some_and(|run| run.lease == lease) && self.dispatch.lanes()[job.lane].tenant == owner
         };
@@ -40,7 +41,7 @@ impl Core {
     }
 
     /// The lease of an attempt that begins.
-    pub(crate) fn begin_lease(&mut self, number: u32) {
+    pub(crate) fn begin_lease(&mut self, number: JobRef) {
         let silence = self.jobs[number].spec.heartbeat_timeout();
         if silence != 0 {
             self.hold_for(number, silence);
@@ -48,7 +49,7 @@ impl Core {
     }
 
     /// The lease of a running job ends after so long without a sign of life.
-    fn hold_for(&mut self, number: u32, silence: Millis) {
+    fn hold_for(&mut self, number: JobRef, silence: Millis) {
         let until = self.meta.now.saturating_add(silence);
         let job = self.jobs[number].spec.id;
         let overdue = self.is_overdue(job);
@@ -63,7 +64,7 @@ impl Core {
     }
 
     /// Sets when the lease of a running job ends without a sign of life.
-    pub(crate) fn set_lease_end(&mut self, number: u32, until: Timestamp) {
+    pub(crate) fn set_lease_end(&mut self, number: JobRef, until: Timestamp) {
         if let Some(timer) = self.jobs[number].timer(number) {
             self.timers.remove(&timer);
         }
@@ -76,7 +77,7 @@ impl Core {
     }
 
     /// A running job gave a sign of life.
-    pub(crate) fn extend_lease(&mut self, number: u32) {
+    pub(crate) fn extend_lease(&mut self, number: JobRef) {
         let job = &self.jobs[number];
         if job.run.as_ref().is_none_or(|run| run.until == 0) {
             return;
@@ -148,7 +149,7 @@ impl Core {
         Ok(Reply::Done)
     }
 
-    fn keep_without_session(&mut self, number: u32, lease_for: Millis) {
+    fn keep_without_session(&mut self, number: JobRef, lease_for: Millis) {
         let job = &self.jobs[number];
         let deadline = job.run.as_ref().map_or(0, |run| run.deadline);
         let bounds = [lease_for, job.spec.heartbeat_timeout()];
@@ -160,14 +161,14 @@ impl Core {
         }
     }
 
-    pub(super) fn revoke_undelivered(&mut self, session: SessionId, lease: LeaseId, number: u32) {
+    pub(super) fn revoke_undelivered(&mut self, session: SessionId, lease: LeaseId, number: JobRef) {
         let job = self.jobs[number].spec.id;
         self.entry.events.push(Event::LeaseRevoked { session, job, lease });
         self.take_back(number);
     }
 
     /// No worker ever heard of this attempt: the job waits again in its old place.
-    fn take_back(&mut self, number: u32) {
+    fn take_back(&mut self, number: JobRef) {
         let id = self.jobs[number].spec.id;
         self.stop_attempt(number, false);
         if self.jobs[number].cancel_asked {

@@ -29,6 +29,7 @@ pub use row::LeaseRow;
 
 use crate::apply::End;
 use crate::check::same;
+use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::jobs::job::JobSpec;
 use crate::jobs::live::Job;
@@ -44,7 +45,7 @@ pub(crate) struct Long {
     /// Of running jobs with more to their leases than a session and a timeout.
     pub(crate) leases: Rows<LeaseRow>,
     /// When jobs end whatever becomes of them; with their place and their number. Without those that are to stop already.
-    deadlines: BTreeSet<(Timestamp, u64, u32)>,
+    deadlines: BTreeSet<(Timestamp, u64, JobRef)>,
     pub(crate) pollers: Pollers,
 }
 
@@ -106,7 +107,7 @@ impl Core {
     }
 
     pub(crate) fn check_long(&self) -> Result<(), String> {
-        let ends = |(number, job): (u32, &Job)| Some((job.ends_by()?, job.sequence, number));
+        let ends = |(number, job): (JobRef, &Job)| Some((job.ends_by()?, job.sequence, number));
         let deadlines: BTreeSet<_> = self.jobs.iter().filter_map(ends).collect();
         same("deadlines", &self.long.deadlines, &deadlines)?;
         let running = self.jobs.iter().filter_map(|(_, job)| Some((job, job.run.as_ref()?)));

@@ -1,5 +1,6 @@
 //! After an outage, workers get time to send the heartbeats and reports that the cluster could not receive.
 
+use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::protocol::hash::Effect;
 use crate::protocol::ids::Millis;
@@ -10,7 +11,7 @@ pub const OUTAGE_GRACE: Millis = 10_000;
 impl Core {
     /// Restarts every heartbeat timeout, and postpones the attempt timeouts and cancellation graces that the outage used up.
     pub(super) fn extend_after_outage(&mut self) {
-        let mut running: Vec<u32> = self.running_jobs().collect();
+        let mut running: Vec<JobRef> = self.running_jobs().collect();
         // Job numbers differ between replicas, and effects are hashed in order.
         running.sort_by_cached_key(|number| self.jobs[*number].spec.id);
         for number in running {
@@ -22,7 +23,7 @@ impl Core {
     }
 
     /// Gives a running attempt at least `time_left` before it times out.
-    pub(crate) fn postpone_timeout(&mut self, number: u32, time_left: Millis) {
+    pub(crate) fn postpone_timeout(&mut self, number: JobRef, time_left: Millis) {
         let job = &mut self.jobs[number];
         let earliest = self.meta.now.saturating_add(time_left);
         let timer = job.timer(number);
@@ -39,7 +40,7 @@ impl Core {
     }
 
     /// The numbers of all running jobs, in an order that differs between replicas.
-    pub(crate) fn running_jobs(&self) -> impl Iterator<Item = u32> {
+    pub(crate) fn running_jobs(&self) -> impl Iterator<Item = JobRef> {
         self.sessions
             .iter()
             .flat_map(|(_, session)| session.leases.iter().copied())

@@ -1,5 +1,6 @@
 //! Detects attempts that run much longer than is usual for their kind.
 
+use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::protocol::ids::{JobId, Millis, Timestamp};
 
@@ -15,13 +16,13 @@ impl Core {
             .is_some_and(|number| self.may_be_stuck(number, now))
     }
 
-    pub(crate) fn may_be_stuck(&self, number: u32, now: Timestamp) -> bool {
+    pub(crate) fn may_be_stuck(&self, number: JobRef, now: Timestamp) -> bool {
         let job = &self.jobs[number];
         if job.run.is_none() {
             return false;
         }
         let lane = &self.dispatch.lanes()[job.lane];
-        let mean = self.tenants[lane.tenant as usize].kinds.mean_run(lane.kind);
+        let mean = self.tenants[lane.tenant].kinds.mean_run(lane.kind);
         let usual = |mean: Millis| mean.saturating_mul(TIMES).max(LEAST);
         mean.is_some_and(|mean| now.saturating_sub(job.started_at) > usual(mean))
     }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 pub use command::OperateCommand;
 
 use crate::apply::out_of_range;
+use crate::collections::refs::{JobRef, SessionRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::job::JobState;
 use crate::level::Feature;
@@ -36,7 +37,7 @@ impl Core {
     }
 
     /// Returns the state in which the job was met. `None`: the tenant has no such job, or it ended long ago.
-    fn run_now(&mut self, tenant: u32, id: JobId) -> Option<JobState> {
+    fn run_now(&mut self, tenant: TenantRef, id: JobId) -> Option<JobState> {
         let (owner, met, _) = self.known(id)?;
         if owner != tenant || self.merged_into(id).is_some() {
             return None;
@@ -50,7 +51,7 @@ impl Core {
     }
 
     /// The time of a job has come, whatever it waited for.
-    fn end_wait(&mut self, number: u32) {
+    fn end_wait(&mut self, number: JobRef) {
         let (now, state) = (self.meta.now, self.due_state(number));
         self.move_job(number, state, |job| {
             job.available_at = now;
@@ -64,7 +65,7 @@ impl Core {
 
     /// Drains the workers that name a tenant: their right to its jobs was not one to those of the next tenant of that name.
     pub(crate) fn drain_workers_of(&mut self, tenant: &Name) {
-        let names = |number: &u32| self.sessions[*number].row.spec.class.tenants.contains(tenant);
+        let names = |number: &SessionRef| self.sessions[*number].row.spec.class.tenants.contains(tenant);
         let named = self.session_of.iter().filter(|(_, number)| names(number));
         for id in named.map(|(id, _)| *id).collect::<Vec<_>>() {
             // It is open, so this cannot be refused.

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::command::{Note, NoteReply, Progress};
 use super::row::{JobCheckpointRow, SaidRow};
+use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::protocol::hash::{Effect, text};
 use crate::protocol::ids::{JobId, LeaseId, Timestamp};
@@ -34,13 +35,13 @@ impl Core {
     }
 
     /// The number of a job that runs under this lease.
-    fn number_under(&self, job: JobId, lease: LeaseId) -> Option<u32> {
+    fn number_under(&self, job: JobId, lease: LeaseId) -> Option<JobRef> {
         let number = self.live_number(job)?;
         let run = self.jobs[number].run.as_ref()?;
         (run.lease == lease).then_some(number)
     }
 
-    fn note_answer(&self, number: u32) -> NoteReply {
+    fn note_answer(&self, number: JobRef) -> NoteReply {
         let job = &self.jobs[number];
         NoteReply::Taken {
             cancel_asked: job.cancel_asked,
@@ -55,7 +56,7 @@ impl Core {
         (note.is_heartbeat() && !changes).then(|| self.note_answer(number))
     }
 
-    fn keep_checkpoint(&mut self, number: u32, said_at: Timestamp, data: Bytes) {
+    fn keep_checkpoint(&mut self, number: JobRef, said_at: Timestamp, data: Bytes) {
         let job = self.jobs[number].spec.id;
         let before = self.notes.checkpoints.get(&job);
         let grows = data.len() > before.map_or(0, |before| before.data.len());
@@ -69,7 +70,7 @@ impl Core {
         self.notes.set_checkpoint(JobCheckpointRow { job, said_at, data });
     }
 
-    fn keep_progress(&mut self, number: u32, said_at: Timestamp, progress: Progress) {
+    fn keep_progress(&mut self, number: JobRef, said_at: Timestamp, progress: Progress) {
         let (now, job) = (self.meta.now, self.jobs[number].spec.id);
         let before = self.notes.said.get(&job);
         if before.is_some_and(|before| before.said_at > said_at || before.progress.done > progress.done) {

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Notes;
+use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::jobs::job::JobRow;
 use crate::protocol::hash::{Effect, digest};
@@ -210,7 +211,7 @@ impl From<JobLogRow> for AttemptLog {
 }
 
 impl Core {
-    pub(super) fn keep_lines(&mut self, number: u32, lease: LeaseId, said_at: Timestamp, lines: NewLines) {
+    pub(super) fn keep_lines(&mut self, number: JobRef, lease: LeaseId, said_at: Timestamp, lines: NewLines) {
         let job = self.jobs[number].spec.id;
         let before = self.notes.logs.get(&(job, lease.fence()));
         let repeats = before.is_some_and(|before| before.said_at == said_at) && !lines.counted;
@@ -239,7 +240,7 @@ impl Core {
     }
 
     /// Adds to a row that is shown what its attempts logged.
-    pub(crate) fn show_logs(&self, number: u32, row: &mut JobRow) {
+    pub(crate) fn show_logs(&self, number: JobRef, row: &mut JobRow) {
         if self.jobs[number].rare.is_some() {
             for log in self.notes.logs_of(row.spec.id) {
                 row.changed_index = row.changed_index.max(log.changed_index);

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::jobs::job::JobRow;
 use crate::protocol::ids::{JobId, Timestamp};
@@ -15,7 +16,7 @@ impl Core {
     }
 
     /// Adds to a row that is shown what its job said, and when it is expected to end.
-    pub(crate) fn show_notes(&self, number: u32, row: &mut JobRow) {
+    pub(crate) fn show_notes(&self, number: JobRef, row: &mut JobRow) {
         let job = &self.jobs[number];
         let said = job.rare.as_ref().and_then(|_| self.notes.said.get(&row.spec.id));
         if let Some(said) = said {
@@ -23,7 +24,7 @@ impl Core {
         }
         if job.run.is_some() {
             let lane = &self.dispatch.lanes()[job.lane];
-            let mean = self.tenants[lane.tenant as usize].kinds.mean_run(lane.kind);
+            let mean = self.tenants[lane.tenant].kinds.mean_run(lane.kind);
             // One that is late already tells nothing.
             let usual = mean.map(|mean| job.started_at.saturating_add(mean));
             let usual = usual.filter(|at| *at > self.meta.now);

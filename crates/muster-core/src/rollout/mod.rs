@@ -21,6 +21,7 @@ pub use row::{BUILD_LABEL, BuildResults, RolloutKey, RolloutRow, RolloutState};
 
 use crate::apply::out_of_range;
 use crate::attempt::AttemptEnd;
+use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::level::Feature;
 use crate::protocol::command::WorkerClass;
@@ -336,7 +337,7 @@ impl Core {
     }
 
     /// Counts the running attempt of a job for its rollout, and rolls back a build that fails too often.
-    pub(crate) fn count_for_rollout(&mut self, number: u32, end: AttemptEnd) {
+    pub(crate) fn count_for_rollout(&mut self, number: JobRef, end: AttemptEnd) {
         let job = &self.jobs[number];
         let (Some(key), Some(run)) = (&self.dispatch.lanes()[job.lane].rollout, &job.run) else {
             return;

@@ -7,6 +7,7 @@ use super::row::{CalendarRow, Cause, Day, ScheduleId, ScheduleRow, ScheduleSpec,
 use super::tick::record;
 use super::{NEVER, Overlap, ScheduleCommand, Timing, scheduled_job};
 use crate::apply::out_of_range;
+use crate::collections::refs::TenantRef;
 use crate::core::Core;
 use crate::level::Feature;
 use crate::memory::Demand;
@@ -54,7 +55,7 @@ impl Core {
     /// The owner's identity.
     pub(crate) fn owner(&self, tenant: &Name) -> Result<TenantId, Refusal> {
         let number = self.tenant_number(tenant)?;
-        Ok(self.tenants[number as usize].row.id)
+        Ok(self.tenants[number].row.id)
     }
 
     fn schedule_id(&self, tenant: &Name, name: &Name) -> Result<ScheduleId, Refusal> {
@@ -122,7 +123,7 @@ impl Core {
 
     fn check_schedules_quota(&self, tenant: TenantId) -> Result<(), Refusal> {
         let used = self.schedules.owned.count_of(tenant);
-        let owner = &self.tenants[(tenant.0 - 1) as usize].row;
+        let owner = &self.tenants[TenantRef::of(tenant)].row;
         let limit = match owner.settings.quota.schedules_max {
             0 => SCHEDULES_DEFAULT,
             set => set,

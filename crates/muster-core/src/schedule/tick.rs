@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::row::{CatchUp, Cause, LATE, NEVER, Overlap, ScheduleId, ScheduleRow, ScheduledRun};
 use super::row::{TickOutcome, TickRecord, instant_text};
 use super::{Advance, marks, scheduled_job};
+use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::job::{JobSpec, JobState, Origin};
 use crate::level::Feature;
@@ -305,9 +306,9 @@ impl Core {
     }
 
     /// Makes the overlap policy of a schedule count the redrive of one of its runs.
-    pub(crate) fn track_redriven_run(&mut self, tenant: u32, number: u32) {
+    pub(crate) fn track_redriven_run(&mut self, tenant: TenantRef, number: JobRef) {
         let name = self.jobs[number].spec.run_of().map(|(name, _)| Name::from(name));
-        let id = name.and_then(|name| self.schedules.id(self.tenants[tenant as usize].row.id, &name));
+        let id = name.and_then(|name| self.schedules.id(self.tenants[tenant].row.id, &name));
         let row = id.and_then(|id| self.schedules.rows.get(&id));
         if let Some(row) =
             row.filter(|row| self.has(Feature::ScheduleTracksAllRuns) && row.spec.overlap != Overlap::Allow)
@@ -325,9 +326,9 @@ impl Core {
             at: row.created_at,
             sequence: 0,
         };
-        let jobs = self.tenants[(row.tenant.0 - 1) as usize].jobs.range(since..);
-        let is_run = |number: &u32| (self.jobs[*number].spec.run_of()).is_some_and(|(name, _)| name == &*row.name);
-        let runs: Vec<u32> = jobs
+        let jobs = self.tenants[TenantRef::of(row.tenant)].jobs.range(since..);
+        let is_run = |number: &JobRef| (self.jobs[*number].spec.run_of()).is_some_and(|(name, _)| name == &*row.name);
+        let runs: Vec<JobRef> = jobs
             .rev()
             .map(|(_, number)| *number)
             .filter(is_run)
@@ -338,7 +339,7 @@ impl Core {
         }
     }
 
-    fn track_run(&mut self, id: ScheduleId, number: u32) {
+    fn track_run(&mut self, id: ScheduleId, number: JobRef) {
         let job = &self.jobs[number];
         let run = ScheduledRun {
             instant: job.enqueued_at.saturating_add_signed(self.meta.clock_offset),

@@ -2,6 +2,7 @@
 
 use super::{Counts, DAY, LastFailure, MINUTE, OVERSIZED_BYTES, Resolution};
 use crate::attempt::AttemptEnd;
+use crate::collections::refs::{JobRef, LaneRef};
 use crate::core::{Core, SYSTEM_TENANT};
 use crate::history::HELD;
 use crate::jobs::job::{JobRow, JobSpec, JobState};
@@ -19,7 +20,7 @@ fn payload_bytes(spec: &JobSpec) -> u64 {
 }
 
 impl Core {
-    fn count_in_lane(&mut self, number: u32, add: impl FnOnce(&mut Counts)) {
+    fn count_in_lane(&mut self, number: LaneRef, add: impl FnOnce(&mut Counts)) {
         if !self.has(Feature::Statistics) {
             return;
         }
@@ -27,7 +28,7 @@ impl Core {
         let mut slot = lane.stats;
         if !self.stats.is_current(slot) {
             let route = &self.dispatch.routes().get(lane.route).key;
-            let key = (self.tenants[lane.tenant as usize].row.id, &route.queue, &route.kind);
+            let key = (self.tenants[lane.tenant].row.id, &route.queue, &route.kind);
             slot = self
                 .stats
                 .slot(key, Resolution::Minute.floor(self.time_of_day()), self.entry.index);
@@ -36,7 +37,7 @@ impl Core {
         add(self.stats.counts(slot));
     }
 
-    pub(crate) fn count_enqueued(&mut self, job: u32) {
+    pub(crate) fn count_enqueued(&mut self, job: JobRef) {
         let (lane, bytes) = (self.jobs[job].lane, payload_bytes(&self.jobs[job].spec));
         self.count_in_lane(lane, |counts| {
             counts.enqueued += 1;
@@ -46,7 +47,7 @@ impl Core {
         });
     }
 
-    pub(crate) fn count_started(&mut self, lane: u32, waited: Millis) {
+    pub(crate) fn count_started(&mut self, lane: LaneRef, waited: Millis) {
         self.count_in_lane(lane, |counts| {
             counts.started += 1;
             counts.wait.record(waited);
@@ -54,7 +55,7 @@ impl Core {
     }
 
     /// Counts the running attempt of a job, which is about to end.
-    pub(crate) fn count_attempt(&mut self, number: u32, end: AttemptEnd, class: &Name) {
+    pub(crate) fn count_attempt(&mut self, number: JobRef, end: AttemptEnd, class: &Name) {
         let job = &self.jobs[number];
         let run = self.meta.now.saturating_sub(job.started_at);
         let slot_ms = run.saturating_mul(job.spec.options.slots.into());
@@ -90,7 +91,7 @@ impl Core {
     }
 
     /// Counts a finished job, and meters its storage until the end of its retention.
-    pub(crate) fn count_finished(&mut self, lane: u32, row: &JobRow) {
+    pub(crate) fn count_finished(&mut self, lane: LaneRef, row: &JobRow) {
         // A dead job that holds an ordering key has no expiry yet.
         let leaves_at = match row.leaves_at {
             0 => self.leaves_at(self.dispatch.lanes()[lane].tenant, &row.spec, row.state),
@@ -146,7 +147,7 @@ impl Core {
             };
             let is_streaming = !session.row.detached && !session.row.poller;
             if let Some(tenant) = self.tenant_of.get(owner).filter(|_| idle > 0 && is_streaming) {
-                let key = (self.tenants[*tenant as usize].row.id, &unnamed, &unnamed);
+                let key = (self.tenants[*tenant].row.id, &unnamed, &unnamed);
                 let slot = self.stats.slot(key, current, self.entry.index);
                 self.stats.counts(slot).idle_slot_ms += idle * MINUTE;
             }

@@ -28,10 +28,7 @@ impl Core {
         check_steps(steps, &report.step)?;
         // Steps help jobs to finish, so a tenant may store them beyond its share, but not beyond the limit.
         if self.is_memory_exhausted() {
-            self.check_memory(
-                self.tenants[owner as usize].row.id,
-                Demand::carried(report.step.memory() as u64),
-            )?;
+            self.check_memory(self.tenants[owner].row.id, Demand::carried(report.step.memory() as u64))?;
         }
         let id = report.job.0;
         self.effects

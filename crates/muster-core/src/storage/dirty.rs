@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::collections::refs::{JobRef, KindRef, OrderRef, SessionRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::live::Persistence;
 use crate::protocol::ids::{JobId, LogIndex, Name, SessionId};
@@ -11,15 +12,15 @@ use crate::tenants::limit::LimitSelector;
 
 /// Marks of numbered things that may be gone, or their number reused, when rows are taken.
 #[derive(Debug)]
-pub(crate) struct DirtySlots<I> {
-    list: Vec<(u32, I)>,
+pub(crate) struct DirtySlots<P, I> {
+    list: Vec<(P, I)>,
     /// Things marked and still there.
     pub(crate) count: usize,
     /// Rows to delete.
     pub(crate) deleted: BTreeSet<I>,
 }
 
-impl<I> Default for DirtySlots<I> {
+impl<P, I> Default for DirtySlots<P, I> {
     fn default() -> Self {
         Self {
             list: Vec::new(),
@@ -29,8 +30,8 @@ impl<I> Default for DirtySlots<I> {
     }
 }
 
-impl<I: Copy + Ord> DirtySlots<I> {
-    pub(crate) fn mark(&mut self, number: u32, id: I, dirty: &mut bool) {
+impl<P: Copy, I: Copy + Ord> DirtySlots<P, I> {
+    pub(crate) fn mark(&mut self, number: P, id: I, dirty: &mut bool) {
         if !std::mem::replace(dirty, true) {
             self.list.push((number, id));
             self.count += 1;
@@ -48,7 +49,7 @@ impl<I: Copy + Ord> DirtySlots<I> {
     }
 
     /// Drops stale marks when they are in the majority.
-    pub(crate) fn compact(&mut self, there: impl Fn(u32, I) -> bool) {
+    pub(crate) fn compact(&mut self, there: impl Fn(P, I) -> bool) {
         if self.list.len() > 2 * self.count + 4096 {
             self.list.retain(|(number, id)| there(*number, *id));
         }
@@ -58,13 +59,13 @@ impl<I: Copy + Ord> DirtySlots<I> {
         self.count + self.deleted.len()
     }
 
-    fn take(&mut self) -> Vec<(u32, I)> {
+    fn take(&mut self) -> Vec<(P, I)> {
         self.count = 0;
         std::mem::take(&mut self.list)
     }
 
     /// The last `max` marks; some may be stale. The count is left to the caller, who sees which.
-    fn take_last(&mut self, max: usize) -> Vec<(u32, I)> {
+    fn take_last(&mut self, max: usize) -> Vec<(P, I)> {
         self.list.split_off(self.list.len().saturating_sub(max))
     }
 }
@@ -127,16 +128,16 @@ pub(crate) struct Dirty {
     pub(crate) meta: bool,
     /// Payload bytes that `apply` has copied into jobs since the last checkpoint.
     pub(crate) copied: u64,
-    pub(crate) jobs: DirtySlots<JobId>,
-    pub(crate) sessions: DirtySlots<SessionId>,
-    pub(crate) tenants: Vec<u32>,
+    pub(crate) jobs: DirtySlots<JobRef, JobId>,
+    pub(crate) sessions: DirtySlots<SessionRef, SessionId>,
+    pub(crate) tenants: Vec<TenantRef>,
     /// (tenant, kind).
-    pub(crate) costs: Vec<(u32, u32)>,
+    pub(crate) costs: Vec<(TenantRef, KindRef)>,
     /// By tenant and name.
-    pub(crate) queues: DirtyKeys<(u32, Name)>,
+    pub(crate) queues: DirtyKeys<(TenantRef, Name)>,
     pub(crate) limits: DirtyKeys<LimitSelector>,
     /// By tenant, queue and key.
-    pub(crate) orders: DirtyKeys<(u32, Name, Name)>,
+    pub(crate) orders: DirtyKeys<(TenantRef, Name, Name)>,
     pub(crate) ended_deleted: Vec<LogIndex>,
 }
 
@@ -185,21 +186,21 @@ parts_with_rows! {
 }
 
 impl Core {
-    pub(crate) fn mark_job(&mut self, number: u32) {
+    pub(crate) fn mark_job(&mut self, number: JobRef) {
         let job = &mut self.jobs[number];
         job.changed_index = self.entry.index;
         self.dirty.jobs.mark(number, job.spec.id, &mut job.dirty);
     }
 
-    pub(crate) fn mark_tenant(&mut self, number: u32) {
-        if let Some(tenant) = self.tenants.get_mut(number as usize)
+    pub(crate) fn mark_tenant(&mut self, number: TenantRef) {
+        if let Some(tenant) = self.tenants.get_mut(number)
             && !std::mem::replace(&mut tenant.dirty, true)
         {
             self.dirty.tenants.push(number);
         }
     }
 
-    pub(crate) fn mark_session(&mut self, number: u32) {
+    pub(crate) fn mark_session(&mut self, number: SessionRef) {
         let session = &mut self.sessions[number];
         self.dirty
             .sessions
@@ -207,7 +208,7 @@ impl Core {
     }
 
     /// An ordering key is held, or not any more.
-    pub(crate) fn mark_order(&mut self, number: u32) {
+    pub(crate) fn mark_order(&mut self, number: OrderRef) {
         let order = &self.orders[number];
         let queue = &self.queues[order.queue];
         let key = (queue.tenant, queue.name.clone(), order.key.clone());
@@ -280,7 +281,7 @@ impl Core {
         let marked = &mut self.dirty.tenants;
         let numbers = marked.split_off(marked.len().saturating_sub(max));
         let rows = numbers.into_iter().map(|number| {
-            let tenant = &mut self.tenants[number as usize];
+            let tenant = &mut self.tenants[number];
             tenant.dirty = false;
             Row::Tenant(tenant.row())
         });
@@ -298,7 +299,7 @@ impl Core {
         self.take_sessions(&mut changes);
         changes.put.extend(self.take_tenants(usize::MAX));
         for (number, kind) in std::mem::take(&mut self.dirty.costs) {
-            let tenant = &mut self.tenants[number as usize];
+            let tenant = &mut self.tenants[number];
             tenant.kinds[kind].dirty = false;
             let row = tenant.kinds.cost_row(tenant.row.id, kind);
             let key = || RowKey::KindCost(tenant.row.id, tenant.kinds[kind].name.clone());
@@ -328,17 +329,17 @@ impl Core {
     }
 
     /// The mark is of a job that is there, and whose changes were not taken yet.
-    fn job_marked(&self, number: u32, id: JobId) -> bool {
+    fn job_marked(&self, number: JobRef, id: JobId) -> bool {
         self.jobs.get(number).is_some_and(|job| job.spec.id == id && job.dirty)
     }
 
-    fn take_job(&mut self, number: u32) -> Row {
+    fn take_job(&mut self, number: JobRef) -> Row {
         let job = &mut self.jobs[number];
         job.dirty = false;
         if job.kept == Persistence::Nothing {
             job.kept = Persistence::Row;
         }
-        let tenant = self.tenants[self.dispatch.lanes()[job.lane].tenant as usize].row.id;
+        let tenant = self.tenants[self.dispatch.lanes()[job.lane].tenant].row.id;
         Row::Job(std::sync::Arc::new(job.row(tenant)))
     }
 
@@ -366,7 +367,7 @@ impl Core {
     fn take_rare(&mut self, changes: &mut Changes) {
         let mut queues = std::mem::take(&mut self.dirty.queues);
         for ((tenant, name), row) in queues.take(|(tenant, name)| self.queue_row(*tenant, name)) {
-            let owner = self.tenants[tenant as usize].row.id;
+            let owner = self.tenants[tenant].row.id;
             put_or_delete(changes, row.map(Row::Queue), || RowKey::Queue(owner, name));
         }
         self.dirty.queues = queues;
@@ -377,17 +378,17 @@ impl Core {
         self.dirty.limits = limits;
         let mut orders = std::mem::take(&mut self.dirty.orders);
         for ((tenant, queue, key), row) in orders.take(|(tenant, queue, key)| {
-            let number = self.tenants[*tenant as usize].queues.get(queue)?;
+            let number = self.tenants[*tenant].queues.get(queue)?;
             self.order_row(*self.order_of.get(&(*number, key.clone()))?)
         }) {
-            let owner = self.tenants[tenant as usize].row.id;
+            let owner = self.tenants[tenant].row.id;
             put_or_delete(changes, row.map(Row::Order), || RowKey::Order(owner, queue, key));
         }
         self.dirty.orders = orders;
     }
 
-    fn queue_row(&self, tenant: u32, name: &Name) -> Option<crate::storage::row::QueueRow> {
-        let tenant = &self.tenants[tenant as usize];
+    fn queue_row(&self, tenant: TenantRef, name: &Name) -> Option<crate::storage::row::QueueRow> {
+        let tenant = &self.tenants[tenant];
         let queue = &self.queues[*tenant.queues.get(name)?];
         queue.has_row().then(|| queue.row(tenant.row.id))
     }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use crate::audit::Audit;
-use crate::core::{Core, ENDED};
+use crate::collections::refs::{JobRef, TenantRef};
+use crate::core::Core;
 use crate::history::History;
 use crate::jobs::job::{JobRow, JobState};
 use crate::jobs::live::{ColdFields, Job, Persistence, Run};
@@ -162,9 +163,9 @@ impl Core {
         Ok(core)
     }
 
-    pub(crate) fn number_of(&self, id: TenantId, what: &str) -> Result<u32, RestoreError> {
+    pub(crate) fn number_of(&self, id: TenantId, what: &str) -> Result<TenantRef, RestoreError> {
         match self.tenant_by_id(id) {
-            Some(_) => Ok((id.0 - 1) as u32),
+            Some(_) => Ok(TenantRef::of(id)),
             None => wrong(format!("{what} of tenant {}, which does not exist", id.0)),
         }
     }
@@ -179,11 +180,12 @@ impl Core {
                     number + 1
                 ));
             }
-            if self.tenant_of.insert(row.name.clone(), number as u32).is_some() {
+            let number = TenantRef::of(row.id);
+            if self.tenant_of.insert(row.name.clone(), number).is_some() {
                 return wrong(format!("two tenants are named {:?}", row.name));
             }
             self.tenants.push(Tenant::new(row));
-            self.find_gate(LimitLevel::Tenant, number as u32, &"".into());
+            self.find_gate(LimitLevel::Tenant, number, &"".into());
         }
         if self.meta.next_tenant != self.tenants.len() as u64 + 1 {
             return wrong(format!(
@@ -198,7 +200,7 @@ impl Core {
     fn restore_costs(&mut self, rows: Vec<KindCostRow>) -> Result<(), RestoreError> {
         for row in rows {
             let tenant = self.number_of(row.tenant, "a run time")?;
-            self.tenants[tenant as usize].kinds.restore_mean(&row.kind, row.mean);
+            self.tenants[tenant].kinds.restore_mean(&row.kind, row.mean);
         }
         Ok(())
     }
@@ -267,7 +269,7 @@ impl Core {
                 if self.known_number(id).is_some() {
                     return wrong(format!("job {id} finished twice"));
                 }
-                self.known.insert(id, number | ENDED);
+                self.known.insert(id, number.into());
             }
         }
         self.ended.take_fresh(usize::MAX);
@@ -275,7 +277,7 @@ impl Core {
     }
 
     /// Stores a job without indexing it, and returns its number.
-    fn restore_job(&mut self, row: JobRow) -> Result<u32, RestoreError> {
+    fn restore_job(&mut self, row: JobRow) -> Result<JobRef, RestoreError> {
         let id = row.spec.id;
         let tenant = self.number_of(row.tenant, "a job")?;
 
@@ -359,7 +361,7 @@ impl Core {
                 .map(Row::Order),
         );
         rows.extend(self.dispatch.fleets().rows().into_iter().map(Row::Fleet));
-        for tenant in &self.tenants {
+        for tenant in self.tenants.values() {
             rows.push(Row::Tenant(tenant.row()));
             rows.extend(tenant.kinds.cost_rows(tenant.row.id).map(Row::KindCost));
             let queues = tenant

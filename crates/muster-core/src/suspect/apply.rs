@@ -1,6 +1,7 @@
 //! Marks suspects and records their confirmed starts.
 
 use super::{Precaution, Suspect};
+use crate::collections::refs::{JobRef, SessionRef};
 use crate::core::Core;
 use crate::jobs::live::Job;
 use crate::level::Feature;
@@ -27,7 +28,7 @@ impl Job {
 
 impl Core {
     /// Marks a job as a suspect. `worker_lost` is false if only its handler's process was lost.
-    pub(crate) fn mark_suspect(&mut self, number: u32, worker_lost: bool) {
+    pub(crate) fn mark_suspect(&mut self, number: JobRef, worker_lost: bool) {
         if self.has(Feature::Suspects) {
             let suspect = self.jobs[number].rare().suspect.get_or_insert_default();
             suspect.worker_lost |= worker_lost;
@@ -36,14 +37,14 @@ impl Core {
     }
 
     /// Whether a running job is known not to have started, because its worker would have confirmed the start first.
-    pub(crate) fn has_not_started(&self, number: u32) -> bool {
+    pub(crate) fn has_not_started(&self, number: JobRef) -> bool {
         let job = &self.jobs[number];
-        let confirms = |session: u32| self.sessions[session].row.spec.confirms_starts;
+        let confirms = |session: SessionRef| self.sessions[session].row.spec.confirms_starts;
         job.is_unconfirmed() && job.run.as_ref().is_some_and(|run| confirms(run.session))
     }
 
     /// Whether a running job's worker has confirmed its start and runs no other job.
-    pub(crate) fn runs_alone(&self, number: u32) -> bool {
+    pub(crate) fn runs_alone(&self, number: JobRef) -> bool {
         let job = &self.jobs[number];
         job.precaution() == Some(Precaution::Alone) && !job.is_unconfirmed()
     }

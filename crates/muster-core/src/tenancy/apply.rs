@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::command::{PurgeReceipt, TenancyCommand};
 use crate::apply::out_of_range;
 use crate::attempt::AttemptEnd;
+use crate::collections::refs::{JobRef, Position, TenantRef};
 use crate::core::{Core, DEFAULT_TENANT, SYSTEM_TENANT};
 use crate::history::{Purge, Removed};
 use crate::jobs::job::JobState;
@@ -36,18 +37,18 @@ impl Core {
     }
 
     /// Why a tenant is suspended, if it is.
-    pub(crate) fn suspension(&self, tenant: u32) -> Option<&Name> {
-        let gate = self.tenants[tenant as usize].gate?;
+    pub(crate) fn suspension(&self, tenant: TenantRef) -> Option<&Name> {
+        let gate = self.tenants[tenant].gate?;
         self.dispatch.gates()[gate].paused.as_ref()
     }
 
     /// Refuses what is new for a suspended tenant.
-    pub(crate) fn check_not_suspended(&self, tenant: u32) -> Result<(), Refusal> {
+    pub(crate) fn check_not_suspended(&self, tenant: TenantRef) -> Result<(), Refusal> {
         let Some(note) = self.suspension(tenant) else {
             return Ok(());
         };
         Err(Refusal::TenantSuspended {
-            tenant: self.tenants[tenant as usize].row.name.clone(),
+            tenant: self.tenants[tenant].row.name.clone(),
             note: note.clone(),
         })
     }
@@ -66,12 +67,13 @@ impl Core {
             ));
         }
         let digest = note.as_ref().map_or(0, |note| text(note) | 1);
-        self.effects.note(Effect::TenantSuspended, u64::from(tenant), digest);
+        self.effects
+            .note(Effect::TenantSuspended, u64::from(tenant.raw()), digest);
         if note.is_none() && self.has(Feature::BackfillSurvivesSuspension) {
-            self.wake_schedules_of(self.tenants[tenant as usize].row.id);
+            self.wake_schedules_of(self.tenants[tenant].row.id);
         }
         self.note_pause(
-            self.tenants[tenant as usize].row.id,
+            self.tenants[tenant].row.id,
             PauseTarget::Tenant,
             &"".into(),
             note.is_some(),
@@ -81,7 +83,7 @@ impl Core {
     }
 
     /// The number of a tenant that may be purged.
-    fn tenant_to_purge(&self, name: &Name) -> Result<u32, Refusal> {
+    fn tenant_to_purge(&self, name: &Name) -> Result<TenantRef, Refusal> {
         if [DEFAULT_TENANT, SYSTEM_TENANT].contains(&&**name) {
             return Err(out_of_range(
                 "name",
@@ -119,12 +121,7 @@ impl Core {
 
     fn empty_tenant(&mut self, name: &Name) -> Result<Reply, Refusal> {
         let tenant = self.tenant_to_purge(name)?;
-        let jobs: Vec<u32> = self.tenants[tenant as usize]
-            .jobs
-            .values()
-            .copied()
-            .take(STEP)
-            .collect();
+        let jobs: Vec<JobRef> = self.tenants[tenant].jobs.values().copied().take(STEP).collect();
         let ended = jobs.len();
         for job in jobs {
             if let Some(run) = &self.jobs[job].run {
@@ -139,7 +136,7 @@ impl Core {
             }
             self.end_job(job, JobState::Cancelled, Bytes::new(), None);
         }
-        self.tenants[tenant as usize].row.purged_jobs += ended as u64;
+        self.tenants[tenant].row.purged_jobs += ended as u64;
         self.mark_tenant(tenant);
         let held = self.held_orders_of(tenant);
         for (queue, key) in held.iter().take(STEP - ended).cloned() {
@@ -147,17 +144,14 @@ impl Core {
         }
         // What these ends bring is among what is left.
         self.settle_batches();
-        let owner = &self.tenants[tenant as usize];
+        let owner = &self.tenants[tenant];
         let events = usize::from(self.waits.forget_of(owner.row.id, STEP));
         let left = owner.jobs.len() + held.len().saturating_sub(STEP - ended) + events;
         Ok(Reply::Left { count: left as u64 })
     }
 
-    fn held_orders_of(&self, tenant: u32) -> Vec<(Name, Name)> {
-        let queues = self.tenants[tenant as usize]
-            .queues
-            .values()
-            .map(|queue| &self.queues[*queue]);
+    fn held_orders_of(&self, tenant: TenantRef) -> Vec<(Name, Name)> {
+        let queues = self.tenants[tenant].queues.values().map(|queue| &self.queues[*queue]);
         let held = queues.flat_map(|queue| {
             queue
                 .held_orders
@@ -169,11 +163,11 @@ impl Core {
 
     fn remove_tenant(&mut self, name: Name, ended_jobs: u64) -> Result<Reply, Refusal> {
         let tenant = self.tenant_to_purge(&name)?;
-        let left = self.tenants[tenant as usize].jobs.len() + self.held_orders_of(tenant).len();
+        let left = self.tenants[tenant].jobs.len() + self.held_orders_of(tenant).len();
         if left > 0 {
             return Ok(Reply::Left { count: left as u64 });
         }
-        let row = &self.tenants[tenant as usize].row;
+        let row = &self.tenants[tenant].row;
         let mut receipt = PurgeReceipt {
             tenant: row.id.0,
             live_jobs: row.purged_jobs,
@@ -215,21 +209,21 @@ impl Core {
         own.len() as u64
     }
 
-    fn forget_settings_of(&mut self, tenant: u32, name: &Name) -> Result<(), Refusal> {
-        let queues: Vec<Name> = self.tenants[tenant as usize].queues.keys().cloned().collect();
+    fn forget_settings_of(&mut self, tenant: TenantRef, name: &Name) -> Result<(), Refusal> {
+        let queues: Vec<Name> = self.tenants[tenant].queues.keys().cloned().collect();
         for queue in queues {
             self.set_queue_weight(name.clone(), queue.clone(), 0)?;
             self.pause_queue(name.clone(), queue, false, "".into())?;
         }
-        for kind in self.tenants[tenant as usize].paused_kinds.clone() {
+        for kind in self.tenants[tenant].paused_kinds.clone() {
             self.pause_kind(name.clone(), kind, false, "".into())?;
         }
-        for kind in self.tenants[tenant as usize].kinds.forget_run_times() {
-            if !std::mem::replace(&mut self.tenants[tenant as usize].kinds[kind].dirty, true) {
+        for kind in self.tenants[tenant].kinds.forget_run_times() {
+            if !std::mem::replace(&mut self.tenants[tenant].kinds[kind].dirty, true) {
                 self.dirty.costs.push((tenant, kind));
             }
         }
-        let owner = self.tenants[tenant as usize].row.id;
+        let owner = self.tenants[tenant].row.id;
         self.remove_unindexed_rows_of(owner);
         self.forget_unique_keys_of(owner);
         self.forget_schedules_of(owner, name)?;
@@ -251,8 +245,8 @@ impl Core {
         self.history_quotas.remove_owned_by(tenant);
     }
 
-    fn free_name(&mut self, tenant: u32, name: &Name) {
-        let row = &mut self.tenants[tenant as usize].row;
+    fn free_name(&mut self, tenant: TenantRef, name: &Name) {
+        let row = &mut self.tenants[tenant].row;
         row.name = format!("{name}{GONE}{}", row.id.0).into();
         row.purged_at = self.meta.now.max(1);
         let shell = row.name.clone();
@@ -263,7 +257,7 @@ impl Core {
 
     /// A tenant that was purged has nothing.
     pub(crate) fn check_purged(&self) -> Result<(), String> {
-        for (number, tenant) in (0..).zip(&self.tenants) {
+        for (number, tenant) in self.tenants.iter() {
             let row = &tenant.row;
             if self.tenant_of.get(&row.name) != Some(&number) {
                 return Err(format!("tenant {:?} is missing from the name index", row.name));

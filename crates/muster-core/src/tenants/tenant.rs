@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use smallvec::SmallVec;
 
 use crate::charts;
+use crate::collections::refs::{GateRef, JobRef, LaneRef, QueueRef, TenantRef};
 use crate::collections::small_map::SmallMap;
 use crate::dispatch::{ReadyKey, Turn};
 use crate::jobs::job::JobState;
@@ -28,7 +29,7 @@ pub(crate) struct Tenant {
     pub(crate) row: TenantRow,
     pub(crate) shares: SmallVec<[Share; 1]>,
     /// Its gate, if it has one.
-    pub(crate) gate: Option<u32>,
+    pub(crate) gate: Option<GateRef>,
     /// Slots that its running jobs take.
     pub(crate) running_slots: u64,
     /// Live jobs.
@@ -36,17 +37,17 @@ pub(crate) struct Tenant {
     /// Their bytes, as `JobSpec::bytes` counts them.
     pub(crate) bytes: u64,
     /// Queues with jobs or settings.
-    pub(crate) queues: SmallMap<Name, u32>,
+    pub(crate) queues: SmallMap<Name, QueueRef>,
 
     /// Live jobs as they were accepted, for lists.
-    pub(crate) jobs: SmallMap<Acceptance, u32>,
+    pub(crate) jobs: SmallMap<Acceptance, JobRef>,
     /// Where its lanes are shown, by place.
     pub(crate) places: SmallVec<[ReadyLanes; 1]>,
     pub(crate) kinds: Kinds,
     pub(crate) paused_kinds: BTreeSet<Name>,
     pub(crate) paused_queues: u32,
     /// Numbers of queues with weights, by name.
-    pub(crate) weighted: BTreeMap<Name, u32>,
+    pub(crate) weighted: BTreeMap<Name, QueueRef>,
     pub(crate) dirty: bool,
     /// Where it is counted.
     pub(crate) chart: charts::ChartSlot,
@@ -57,7 +58,7 @@ pub(crate) struct Tenant {
 pub(crate) struct ReadyLanes {
     pub(crate) place: ReadyKey,
     /// In their turn. Never none.
-    pub(crate) lanes: SmallMap<(Turn, u32), ()>,
+    pub(crate) lanes: SmallMap<(Turn, LaneRef), ()>,
 }
 
 /// A tenant's place in the fair sharing of one fleet.
@@ -168,7 +169,7 @@ impl Tenant {
     }
 
     /// The first of its lanes that are shown at a place.
-    pub(crate) fn first_lane(&self, place: ReadyKey) -> Option<(Turn, u32)> {
+    pub(crate) fn first_lane(&self, place: ReadyKey) -> Option<(Turn, LaneRef)> {
         let at = self.places.binary_search_by_key(&place, |shown| shown.place).ok()?;
         self.places[at].lanes.first().map(|(first, ())| *first)
     }
@@ -185,16 +186,16 @@ impl Tenant {
 
 #[derive(Debug)]
 pub(crate) struct Queue {
-    pub(crate) tenant: u32,
+    pub(crate) tenant: TenantRef,
     pub(crate) name: Name,
     pub(crate) paused: bool,
     pub(crate) note: Name,
     /// 0: none.
     pub(crate) weight: u32,
     pub(crate) live: LiveCounts,
-    pub(crate) lanes: SmallVec<[u32; 4]>,
+    pub(crate) lanes: SmallVec<[LaneRef; 4]>,
     /// Its gate, if it has one.
-    pub(crate) gate: Option<u32>,
+    pub(crate) gate: Option<GateRef>,
     /// Ordering keys whose jobs wait for a dead one.
     pub(crate) held_orders: BTreeSet<Name>,
 }

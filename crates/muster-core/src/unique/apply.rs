@@ -7,7 +7,8 @@ use bytes::Bytes;
 use super::{Key, OnConflict, Taken, key_of, row_key};
 use crate::apply::out_of_range;
 use crate::attempt::Attempts;
-use crate::core::{Core, ENDED};
+use crate::collections::refs::{JobRef, TenantRef};
+use crate::core::Core;
 use crate::jobs::job::{JobRow, JobSpec, JobState, Start};
 use crate::jobs::live::Persistence;
 use crate::level::Feature;
@@ -20,16 +21,21 @@ use crate::storage::row::EndedJob;
 /// What a job with a unique key is to do.
 pub(crate) enum UniqueDecision {
     /// It is accepted. `instead_of`: a waiting job that is cancelled for it.
-    Accept { instead_of: Option<u32> },
+    Accept { instead_of: Option<JobRef> },
     /// It changes this waiting job.
-    Change(u32),
+    Change(JobRef),
     /// Nothing: this one is there.
     Existed(Enqueued),
 }
 
 impl Core {
     /// Decides without changing anything. `redriven`: it must not change what was enqueued after the dead job.
-    pub(crate) fn meet_holder(&self, tenant: u32, spec: &JobSpec, redriven: bool) -> Result<UniqueDecision, Refusal> {
+    pub(crate) fn meet_holder(
+        &self,
+        tenant: TenantRef,
+        spec: &JobSpec,
+        redriven: bool,
+    ) -> Result<UniqueDecision, Refusal> {
         let accepted = Ok(UniqueDecision::Accept { instead_of: None });
         let (Some(unique), Some(key)) = (spec.unique(), key_of(tenant, spec)) else {
             return accepted;
@@ -70,7 +76,7 @@ impl Core {
 
     /// Removes the unique key from the redrive of `dead` if a job that is blocked behind `dead` holds that key. Otherwise each would wait for
     /// the other. Their ordering key keeps the two from running at the same time.
-    pub(crate) fn yield_unique_key(&self, tenant: u32, spec: &mut JobSpec, dead: JobId) {
+    pub(crate) fn yield_unique_key(&self, tenant: TenantRef, spec: &mut JobSpec, dead: JobId) {
         let taken = key_of(tenant, spec).and_then(|key| self.holder_now(&key));
         if self.has(Feature::RedriveKeepsOrder)
             && let Some(successor) = taken.and_then(|taken| self.live_number(taken.holder))
@@ -104,8 +110,8 @@ impl Core {
     }
 
     /// The job that later calls change: the one that is to have the key next, or the holder if it waits.
-    fn waiting_for_key(&self, taken: Taken) -> Option<u32> {
-        let waits = |number: &u32| self.jobs[*number].run.is_none();
+    fn waiting_for_key(&self, taken: Taken) -> Option<JobRef> {
+        let waits = |number: &JobRef| self.jobs[*number].run.is_none();
         taken.next.or_else(|| self.live_number(taken.holder).filter(waits))
     }
 
@@ -120,7 +126,7 @@ impl Core {
     }
 
     /// Makes room for a job that is about to be accepted: cancels the jobs that it displaces, and frees a key whose time is over.
-    pub(crate) fn make_way(&mut self, tenant: u32, spec: &JobSpec) {
+    pub(crate) fn make_way(&mut self, tenant: TenantRef, spec: &JobSpec) {
         let Some(key) = key_of(tenant, spec) else { return };
         if self.holder_now(&key).is_none() {
             if self.unique.taken.get(&key).is_some() {
@@ -147,7 +153,13 @@ impl Core {
     }
 
     /// A waiting job takes the payload of a call, and its time if the call says so. The call's own id stands for that job from now on.
-    pub(crate) fn change_waiting(&mut self, tenant: u32, number: u32, spec: JobSpec, fingerprint: u64) -> Enqueued {
+    pub(crate) fn change_waiting(
+        &mut self,
+        tenant: TenantRef,
+        number: JobRef,
+        spec: JobSpec,
+        fingerprint: u64,
+    ) -> Enqueued {
         let renews = self.has(Feature::ReplaceRestartsTimeLimits);
         let restart = self.restart_at(number, &spec);
         let job = &self.jobs[number];
@@ -221,7 +233,7 @@ impl Core {
     }
 
     /// The new start time of a waiting job whose payload `call` replaces; `None` if the job keeps its time.
-    fn restart_at(&self, number: u32, call: &JobSpec) -> Option<(Start, Timestamp)> {
+    fn restart_at(&self, number: JobRef, call: &JobSpec) -> Option<(Start, Timestamp)> {
         let (job, unique, requested) = (&self.jobs[number], call.unique()?, self.start_of(call));
         if unique.on_conflict == OnConflict::Debounce {
             let latest = job.enqueued_at.saturating_add(unique.max_wait);
@@ -238,7 +250,7 @@ impl Core {
     }
 
     /// Gives a waiting job all its attempts again, because the earlier ones ran another payload. The job must not be indexed.
-    fn reset_attempts(&mut self, number: u32) {
+    fn reset_attempts(&mut self, number: JobRef) {
         let job = &mut self.jobs[number];
         (job.attempts, job.failures, job.crashes) = (0, 0, 0);
         if job.rare.is_some() {
@@ -249,7 +261,7 @@ impl Core {
     }
 
     /// Replaces the `deadline` and `expires_in` of a waiting job with those of `call`, counted from now. The job must not be indexed.
-    fn restart_time_limits(&mut self, number: u32, call: &JobSpec) {
+    fn restart_time_limits(&mut self, number: JobRef, call: &JobSpec) {
         self.take_deadline(number);
         let (now, deadline, expires_in) = (self.meta.now, call.deadline(), call.options.expires_in);
         let own = Arc::make_mut(&mut self.jobs[number].spec);
@@ -265,30 +277,30 @@ impl Core {
     }
 
     /// Takes what a job came with out of the sums, since it changes.
-    pub(crate) fn forget_bytes(&mut self, tenant: u32, number: u32) {
+    pub(crate) fn forget_bytes(&mut self, tenant: TenantRef, number: JobRef) {
         let job = &mut self.jobs[number];
         if job.kept == Persistence::Paged {
             self.paged -= job.spec.payload.data.len() as u64;
             job.kept = Persistence::Row;
         }
         self.job_bytes -= job.memory();
-        self.tenants[tenant as usize].bytes -= job.spec.bytes();
+        self.tenants[tenant].bytes -= job.spec.bytes();
     }
 
-    pub(crate) fn count_bytes(&mut self, tenant: u32, number: u32) {
+    pub(crate) fn count_bytes(&mut self, tenant: TenantRef, number: JobRef) {
         let job = &self.jobs[number];
         self.job_bytes += job.memory();
-        self.tenants[tenant as usize].bytes += job.spec.bytes();
+        self.tenants[tenant].bytes += job.spec.bytes();
     }
 
-    fn note_changed(&mut self, tenant: u32, number: u32, fingerprint: u64, previous: JobState) {
+    fn note_changed(&mut self, tenant: TenantRef, number: JobRef, fingerprint: u64, previous: JobState) {
         let job = &self.jobs[number];
         let (id, state, attempts) = (job.spec.id, job.state, job.attempts);
         let detail = fingerprint ^ job.available_at;
         self.effects
             .note(Effect::JobReplaced, (id.0 >> 64) as u64 ^ id.0 as u64, detail);
         self.entry.events.push(Event::JobReplaced {
-            tenant: self.tenants[tenant as usize].row.id,
+            tenant: self.tenants[tenant].row.id,
             job: id,
             previous,
             state,
@@ -308,8 +320,8 @@ impl Core {
     }
 
     /// Remembers a call that another job stands for, as if its own had ended: a repeat under its id or idempotency key finds that job.
-    pub(crate) fn remember_merged(&mut self, tenant: u32, mut spec: JobSpec, fingerprint: u64, into: JobId) {
-        let owner = self.tenants[tenant as usize].row.id;
+    pub(crate) fn remember_merged(&mut self, tenant: TenantRef, mut spec: JobSpec, fingerprint: u64, into: JobId) {
+        let owner = self.tenants[tenant].row.id;
         let (id, now, index) = (spec.id, self.meta.now, self.entry.index);
         let sequence = (index << 24).wrapping_add(self.entry.accepted);
         self.entry.accepted += 1;
@@ -327,7 +339,7 @@ impl Core {
             merged_into: Some(Box::new(into)),
         };
         let number = self.ended.push(index, now, remembered);
-        self.known.insert(id, number | ENDED);
+        self.known.insert(id, number.into());
         self.entry.ended += 1;
         // Nobody reads them again.
         spec.payload.data = Bytes::new();

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Key, Taken, key_of, row_key};
 use crate::check::{holds, same};
+use crate::collections::refs::TenantRef;
 use crate::core::Core;
 use crate::jobs::job::JobState;
 use crate::storage::rows::Stored;
@@ -13,7 +14,7 @@ impl Core {
     pub(crate) fn check_unique_keys(&self) -> Result<(), String> {
         let mut counted: BTreeMap<Key, Taken> = BTreeMap::new();
         for row in self.unique.timed.iter() {
-            let key = ((row.tenant.0 - 1) as u32, row.kind.clone(), row.key.clone());
+            let key = (TenantRef::of(row.tenant), row.kind.clone(), row.key.clone());
             same("key of a row", &row_key(&key), &Stored::key(row))?;
             let ended = self.lately_ended(row.job).map(|ended| ended.state);
             holds(ended.is_none_or(|state| state == JobState::Succeeded), || {

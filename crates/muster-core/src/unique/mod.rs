@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 pub(crate) use apply::UniqueDecision;
 pub use row::{OnConflict, Unique, UniqueRow, Until};
 
+use crate::collections::refs::{JobRef, TenantRef};
 use crate::collections::table::Table;
 use crate::core::Core;
 use crate::jobs::job::{JobSpec, JobState};
@@ -27,7 +28,7 @@ use crate::storage::restore::{RestoreError, wrong};
 use crate::storage::rows::{Rows, Stored};
 
 /// A key with what it is unique in: number of the tenant, kind, key.
-type Key = (u32, Name, Name);
+type Key = (TenantRef, Name, Name);
 
 /// In the place of its time, for a key whose holder is superseded while it runs: it is free when that has ended, and however.
 const UNTIL_ITS_END: Timestamp = Timestamp::MAX;
@@ -38,7 +39,7 @@ struct Taken {
     /// The job that holds it; it may have ended if the key is taken for a time.
     holder: JobId,
     /// Number of the job that gets it next.
-    next: Option<u32>,
+    next: Option<JobRef>,
 }
 
 /// All keys that are taken.
@@ -75,13 +76,13 @@ impl UniqueKeys {
 }
 
 /// The key of a job, if it is to be unique.
-fn key_of(tenant: u32, spec: &JobSpec) -> Option<Key> {
+fn key_of(tenant: TenantRef, spec: &JobSpec) -> Option<Key> {
     let unique = spec.unique()?;
     Some((tenant, spec.kind.clone(), unique.key.clone()))
 }
 
 fn row_key((tenant, kind, key): &Key) -> <UniqueRow as Stored>::Key {
-    (TenantId(u64::from(*tenant) + 1), kind.clone(), key.clone())
+    (tenant.id(), kind.clone(), key.clone())
 }
 
 impl Job {
@@ -104,12 +105,12 @@ impl Job {
 
 impl Core {
     /// Whether a job of this description would find its unique key taken.
-    pub(crate) fn finds_key_taken(&self, tenant: u32, spec: &JobSpec) -> bool {
+    pub(crate) fn finds_key_taken(&self, tenant: TenantRef, spec: &JobSpec) -> bool {
         key_of(tenant, spec).is_some_and(|key| self.unique.taken.get(&key).is_some())
     }
 
     /// Whether the end of a live job leaves its unique key to whoever comes next.
-    pub(crate) fn leaves_key_free(&self, number: u32) -> bool {
+    pub(crate) fn leaves_key_free(&self, number: JobRef) -> bool {
         let job = &self.jobs[number];
         let key = key_of(self.dispatch.lanes()[job.lane].tenant, &job.spec);
         key.filter(|_| job.holds_key() || self.is_replay(number))
@@ -118,7 +119,7 @@ impl Core {
     }
 
     /// What a job waits for that is to have a unique key next.
-    pub(crate) fn key_wait(&self, number: u32) -> Option<KeyWait> {
+    pub(crate) fn key_wait(&self, number: JobRef) -> Option<KeyWait> {
         let job = &self.jobs[number];
         let key = key_of(self.dispatch.lanes()[job.lane].tenant, &job.spec).filter(|_| job.awaits_key())?;
         let holder = self.unique.taken.get(&key)?.holder;
@@ -177,7 +178,7 @@ impl Core {
     }
 
     /// A job was accepted: it takes its unique key, or waits for it.
-    pub(crate) fn join_unique_key(&mut self, tenant: u32, number: u32) {
+    pub(crate) fn join_unique_key(&mut self, tenant: TenantRef, number: JobRef) {
         let job = &self.jobs[number];
         let Some(key) = key_of(tenant, &job.spec) else {
             return;
@@ -192,7 +193,7 @@ impl Core {
         }
     }
 
-    fn take_unique_key(&mut self, key: Key, number: u32) {
+    fn take_unique_key(&mut self, key: Key, number: JobRef) {
         let job = &self.jobs[number];
         let holder = job.spec.id;
         if let Some(Until::For(time)) = job.spec.unique().map(|unique| unique.until) {
@@ -212,7 +213,7 @@ impl Core {
     }
 
     /// A job has started: its unique key is free if it was taken until then.
-    pub(crate) fn start_frees_key(&mut self, tenant: u32, number: u32) {
+    pub(crate) fn start_frees_key(&mut self, tenant: TenantRef, number: JobRef) {
         let spec = &self.jobs[number].spec;
         let until = spec.unique().map(|unique| unique.until);
         if until == Some(Until::Started) {
@@ -222,7 +223,7 @@ impl Core {
     }
 
     /// A job with this number has ended and left the live ones: its unique key is free, unless it is taken for a time and the job succeeded.
-    pub(crate) fn end_frees_key(&mut self, tenant: u32, spec: &JobSpec, number: u32, state: JobState) {
+    pub(crate) fn end_frees_key(&mut self, tenant: TenantRef, spec: &JobSpec, number: JobRef, state: JobState) {
         let Some(key) = key_of(tenant, spec) else { return };
         let Some(taken) = self.unique.taken.get(&key).copied() else {
             return;
@@ -281,7 +282,7 @@ impl Core {
             .after(Some((tenant, Name::default(), Name::default())));
         let own = rows.take_while(|row| row.tenant == tenant);
         let keys: Vec<Key> = own
-            .map(|row| ((tenant.0 - 1) as u32, row.kind.clone(), row.key.clone()))
+            .map(|row| (TenantRef::of(tenant), row.kind.clone(), row.key.clone()))
             .collect();
         for key in keys {
             self.free_unique_key(&key);
@@ -294,7 +295,7 @@ impl Core {
         let Some((_, (tenant, kind, name))) = due.cloned() else {
             return false;
         };
-        self.free_unique_key(&((tenant.0 - 1) as u32, kind, name));
+        self.free_unique_key(&(TenantRef::of(tenant), kind, name));
         true
     }
 }

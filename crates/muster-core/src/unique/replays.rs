@@ -2,6 +2,7 @@
 //! conflict policy, and a replay never changes or cancels live work.
 
 use super::{OnConflict, Taken};
+use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobSpec};
 use crate::protocol::ids::JobId;
@@ -10,7 +11,7 @@ use crate::protocol::ids::JobId;
 const REPLAY_YIELDED: &str = "ReplayYielded";
 
 impl Core {
-    pub(super) fn is_replay(&self, number: u32) -> bool {
+    pub(super) fn is_replay(&self, number: JobRef) -> bool {
         self.treats_as_replay(&self.jobs[number].spec)
     }
 
@@ -31,7 +32,7 @@ impl Core {
     }
 
     /// Whether accepting `spec` cancels a job that holds or awaits the same key. `other` is `None` for a holder that has succeeded.
-    pub(super) fn displaces(&self, spec: &JobSpec, other: Option<u32>) -> bool {
+    pub(super) fn displaces(&self, spec: &JobSpec, other: Option<JobRef>) -> bool {
         let supersedes = spec
             .unique()
             .is_some_and(|unique| unique.on_conflict == OnConflict::Supersede);
@@ -44,7 +45,7 @@ impl Core {
     }
 
     /// Records why a waiting replay is about to be cancelled. A running replay may still succeed, and so gets no error.
-    pub(super) fn explain_yield(&mut self, number: u32, to: JobId) {
+    pub(super) fn explain_yield(&mut self, number: JobRef, to: JobId) {
         if self.is_replay(number) && self.jobs[number].run.is_none() {
             let error = JobError {
                 class: REPLAY_YIELDED.into(),

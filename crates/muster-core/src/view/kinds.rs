@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 
+use crate::collections::refs::{LaneRef, Position, TenantRef};
 use crate::core::Core;
 use crate::dispatch::{Class, GateKey};
 use crate::protocol::ids::{Name, TenantId};
@@ -25,7 +26,7 @@ impl Core {
         let paused = state.paused_kinds.range::<str, _>(from).take(limit);
         let with_defaults = self.names_with_defaults(tenant, LimitLevel::Kind, after).take(limit);
         let names: BTreeSet<&Name> = known.chain(paused).chain(with_defaults).collect();
-        let number = (tenant.0 - 1) as u32;
+        let number = TenantRef::of(tenant);
         names
             .into_iter()
             .take(limit)
@@ -36,11 +37,11 @@ impl Core {
     /// One kind, whether it has had jobs or not; `None`: there is no such tenant.
     pub fn kind_named(&self, tenant: TenantId, name: &Name) -> Option<KindView> {
         self.tenant_by_id(tenant)?;
-        Some(self.kind((tenant.0 - 1) as u32, name))
+        Some(self.kind(TenantRef::of(tenant), name))
     }
 
-    fn kind(&self, number: u32, name: &Name) -> KindView {
-        let tenant = &self.tenants[number as usize];
+    fn kind(&self, number: TenantRef, name: &Name) -> KindView {
+        let tenant = &self.tenants[number];
         let key = GateKey {
             level: LimitLevel::Kind,
             tenant: number,
@@ -75,12 +76,12 @@ impl Core {
     pub fn unroutable_of(&self, tenant: TenantId, from: u32, budget: usize) -> (Vec<UnroutableView>, Option<u32>) {
         let mut groups: BTreeMap<UnroutableKey, UnroutableView> = BTreeMap::new();
         let mut left = budget;
-        for (number, lane) in self.dispatch.lanes().iter_from(from) {
+        for (number, lane) in self.dispatch.lanes().iter_from(LaneRef::from_raw(from)) {
             if left == 0 {
-                return (groups.into_values().collect(), Some(number));
+                return (groups.into_values().collect(), Some(number.raw()));
             }
             left -= 1;
-            let own = u64::from(lane.tenant) + 1 == tenant.0 && lane.classes.is_empty();
+            let own = lane.tenant.id() == tenant && lane.classes.is_empty();
             let Some(oldest) = lane.oldest().filter(|_| own) else {
                 continue;
             };

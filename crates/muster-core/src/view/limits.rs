@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::collections::refs::{GateRef, JobRef, LaneRef, Position, TenantRef};
 use crate::core::Core;
 use crate::dispatch::{Gate, GateKey, Lane, LaneState, Turn, fits};
 use crate::protocol::ids::{JobId, Name, SessionId, TenantId, Timestamp};
@@ -37,7 +38,7 @@ impl Core {
     /// What goes on behind the rules, of one tenant or of all, by a look at `budget` limiters from `from` on.
     pub fn limit_uses(&self, tenant: Option<TenantId>, from: u32, budget: usize) -> LimitUses {
         let mut uses: BTreeMap<&LimitSelector, LimitUse> = BTreeMap::new();
-        for (looked, (number, gate)) in self.dispatch.gates().iter_from(from).enumerate() {
+        for (looked, (number, gate)) in self.dispatch.gates().iter_from(GateRef::from_raw(from)).enumerate() {
             if looked >= budget {
                 let uses = uses
                     .into_iter()
@@ -45,11 +46,11 @@ impl Core {
                     .collect();
                 return LimitUses {
                     uses,
-                    next: Some(number),
+                    next: Some(number.raw()),
                 };
             }
-            let own = gate.key.level == LimitLevel::Cluster
-                || tenant.is_none_or(|tenant| u64::from(gate.key.tenant) + 1 == tenant.0);
+            let own =
+                gate.key.level == LimitLevel::Cluster || tenant.is_none_or(|tenant| gate.key.tenant.id() == tenant);
             if !own {
                 continue;
             }
@@ -73,10 +74,10 @@ impl Core {
 
     fn gate_of_name(&self, level: LimitLevel, tenant: TenantId, name: &Name) -> Option<GateKey> {
         let tenant = if level == LimitLevel::Cluster {
-            0
+            TenantRef::FIRST
         } else {
             self.tenant_by_id(tenant)?;
-            (tenant.0 - 1) as u32
+            TenantRef::of(tenant)
         };
         let name = match level {
             LimitLevel::Cluster | LimitLevel::Tenant => Name::from(""),
@@ -131,7 +132,7 @@ impl Core {
 
     /// The jobs of the lane are among those that a limit of this name counts.
     fn is_behind(&self, lane: &Lane, key: &GateKey) -> bool {
-        let tenant = &self.tenants[lane.tenant as usize];
+        let tenant = &self.tenants[lane.tenant];
         let named = match key.level {
             LimitLevel::Cluster => return true,
             LimitLevel::Tenant => true,
@@ -144,8 +145,8 @@ impl Core {
 
     /// Lanes whose jobs wait at a gate and at no other, at most `most` of them, in their turn. At those of queues, kinds and keys they are
     /// parked; a tenant's and the cluster's hold up lanes where they stand.
-    pub(super) fn lanes_at(&self, gate: &Gate, most: usize) -> Vec<u32> {
-        let with_turns = |lanes: &mut dyn Iterator<Item = u32>| -> BTreeSet<(Turn, u32)> {
+    pub(super) fn lanes_at(&self, gate: &Gate, most: usize) -> Vec<LaneRef> {
+        let with_turns = |lanes: &mut dyn Iterator<Item = LaneRef>| -> BTreeSet<(Turn, LaneRef)> {
             let lanes = lanes.take(PASSED_MAX);
             lanes
                 .filter(|lane| self.dispatch.lanes()[*lane].stand == LaneState::Ready)
@@ -156,7 +157,7 @@ impl Core {
         let lanes = match gate.key.level {
             LimitLevel::Cluster => with_turns(&mut self.dispatch.lanes().iter().map(|(lane, _)| lane)),
             LimitLevel::Tenant => {
-                let queues = self.tenants[gate.owner as usize].queues.values();
+                let queues = self.tenants[gate.key.tenant].queues.values();
                 with_turns(&mut queues.flat_map(|queue| self.queues[*queue].lanes.iter().copied()))
             }
             LimitLevel::Queue | LimitLevel::Kind | LimitLevel::Key => {
@@ -169,7 +170,7 @@ impl Core {
 
     /// Of the lanes that wait at a gate those that it refuses. Jobs of the others wait for a worker: a tenant's gate and the cluster's have no
     /// room for those that they hold up.
-    fn lanes_held_up(&self, gate: &Gate) -> Vec<u32> {
+    fn lanes_held_up(&self, gate: &Gate) -> Vec<LaneRef> {
         let mut lanes = self.lanes_at(gate, LANES_MAX);
         if let LimitLevel::Cluster | LimitLevel::Tenant = gate.key.level {
             lanes.retain(|number| {
@@ -192,7 +193,7 @@ impl Core {
             let job = &self.jobs[*job];
             let lane = &self.dispatch.lanes()[job.lane];
             if self.is_behind(lane, key) {
-                let mean = self.tenants[lane.tenant as usize].kinds.mean_run(lane.kind)?;
+                let mean = self.tenants[lane.tenant].kinds.mean_run(lane.kind)?;
                 let end = job.started_at.saturating_add(mean).max(self.meta.now);
                 first = Some(first.map_or(end, |first| first.min(end)));
             }
@@ -201,12 +202,12 @@ impl Core {
     }
 
     /// The first available jobs of some lanes, each in its turn within its tenant.
-    fn first_jobs(&self, lanes: impl Iterator<Item = u32>, limit: usize) -> Vec<JobId> {
-        let turns = |lane: &Lane| -> Vec<(Turn, u32)> {
-            let aging = self.tenants[lane.tenant as usize].row.settings.aging;
+    fn first_jobs(&self, lanes: impl Iterator<Item = LaneRef>, limit: usize) -> Vec<JobId> {
+        let turns = |lane: &Lane| -> Vec<(Turn, JobRef)> {
+            let aging = self.tenants[lane.tenant].row.settings.aging;
             lane.first_few(aging, limit)
         };
-        let mut jobs: Vec<(Turn, u32)> = lanes
+        let mut jobs: Vec<(Turn, JobRef)> = lanes
             .take(LANES_MAX)
             .flat_map(|lane| turns(&self.dispatch.lanes()[lane]))
             .collect();

@@ -1,5 +1,6 @@
 //! The current load of each lane, from which queue depths, alerts and scaling advice are computed.
 
+use crate::collections::refs::{LaneRef, Position, SessionRef};
 use crate::core::Core;
 use crate::dispatch::{Fit, Lane, fit};
 use crate::protocol::ids::{Millis, Name, TenantId, Timestamp};
@@ -61,17 +62,17 @@ impl Core {
     /// Examines at most `budget` lanes from the position `from`, and returns the loads of those that belong to `tenant`, or of all. The second
     /// value is the position at which to continue.
     pub fn lane_loads(&self, tenant: Option<TenantId>, from: u32, budget: usize) -> (Vec<LaneLoad>, Option<u32>) {
-        let mut lanes = self.dispatch.lanes().iter_from(from);
+        let mut lanes = self.dispatch.lanes().iter_from(LaneRef::from_raw(from));
         let examined = lanes.by_ref().take(budget);
-        let own = examined.filter(|(_, lane)| tenant.is_none_or(|id| self.tenants[lane.tenant as usize].row.id == id));
+        let own = examined.filter(|(_, lane)| tenant.is_none_or(|id| self.tenants[lane.tenant].row.id == id));
         let loads = own.map(|(number, lane)| self.lane_load(number, lane)).collect();
-        (loads, lanes.next().map(|(number, _)| number))
+        (loads, lanes.next().map(|(number, _)| number.raw()))
     }
 
     /// Whether a connected worker handles a lane's tenant, queue and kind, whatever its schema versions, labels, slots and build.
     pub fn has_worker_for_kind(&self, lane: u32) -> bool {
-        self.dispatch.lanes().get(lane).is_some_and(|lane| {
-            let tenant = &self.tenants[lane.tenant as usize].row.name;
+        self.dispatch.lanes().get(LaneRef::from_raw(lane)).is_some_and(|lane| {
+            let tenant = &self.tenants[lane.tenant].row.name;
             let route = &self.dispatch.routes().get(lane.route).key;
             (self.dispatch.classes().iter())
                 .any(|(_, class)| class.accepts(tenant) && fit(&class.what, route) >= Fit::Kind)
@@ -82,18 +83,18 @@ impl Core {
     /// started before the replicated time `before`. The second value is the position at which to continue.
     pub fn lanes_running_since(&self, before: Timestamp, from: u32, mut budget: usize) -> (Vec<u32>, Option<u32>) {
         let mut lanes = Vec::new();
-        for (number, session) in self.sessions.iter_from(from) {
+        for (number, session) in self.sessions.iter_from(SessionRef::from_raw(from)) {
             if budget == 0 {
-                return (lanes, Some(number));
+                return (lanes, Some(number.raw()));
             }
             budget = budget.saturating_sub(session.leases.len() + 1);
             let jobs = session.leases.iter().map(|job| &self.jobs[*job]);
-            lanes.extend(jobs.filter(|job| job.started_at < before).map(|job| job.lane));
+            lanes.extend(jobs.filter(|job| job.started_at < before).map(|job| job.lane.raw()));
         }
         (lanes, None)
     }
 
-    fn lane_load(&self, number: u32, lane: &Lane) -> LaneLoad {
+    fn lane_load(&self, number: LaneRef, lane: &Lane) -> LaneLoad {
         let route = &self.dispatch.routes().get(lane.route).key;
         let gates = || {
             self.gates_of(lane)
@@ -111,8 +112,8 @@ impl Core {
         let classes = lane.classes.iter().map(|class| &self.dispatch.classes()[*class]);
         let (available, running) = (lane.available() as u64, u64::from(lane.running));
         LaneLoad {
-            number,
-            tenant: self.tenants[lane.tenant as usize].row.id,
+            number: number.raw(),
+            tenant: self.tenants[lane.tenant].row.id,
             queue: route.queue.clone(),
             kind: route.kind.clone(),
             available,
@@ -121,7 +122,7 @@ impl Core {
             oldest: lane.oldest(),
             slots: lane.slots,
             requires_labels: !route.labels.is_empty(),
-            mean_run: self.tenants[lane.tenant as usize].kinds.mean_run(lane.kind),
+            mean_run: self.tenants[lane.tenant].kinds.mean_run(lane.kind),
             worker_slots: classes
                 .map(|class| (class.workers(), class.what.slots))
                 .max()

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
+use crate::collections::refs::{ClassRef, JobRef, LaneRef, Position, TenantRef};
 use crate::core::Core;
 
 use crate::jobs::job::{JobRow, JobSpec, JobState};
@@ -25,11 +26,11 @@ impl Core {
     /// Identity of a tenant.
     pub fn tenant_id(&self, name: &str) -> Option<TenantId> {
         let number = self.tenant_of.get(name)?;
-        Some(self.tenants[*number as usize].row.id)
+        Some(self.tenants[*number].row.id)
     }
 
     pub(crate) fn tenant_by_id(&self, id: TenantId) -> Option<&Tenant> {
-        self.tenants.get(usize::try_from(id.0.checked_sub(1)?).ok()?)
+        self.tenants.get(TenantRef::checked(id)?)
     }
 
     /// One tenant.
@@ -39,14 +40,14 @@ impl Core {
 
     /// All tenants, in the order in which they were made.
     pub fn tenants(&self) -> Vec<TenantView> {
-        let there = self.tenants.iter().filter(|tenant| tenant.row.purged_at == 0);
+        let there = self.tenants.values().filter(|tenant| tenant.row.purged_at == 0);
         there.map(|tenant| self.tenant_view(tenant)).collect()
     }
 
     /// The tenants among `count` ids after `after`, and the id to continue after if there are more.
     pub fn tenants_after(&self, after: TenantId, count: usize) -> (Vec<TenantView>, Option<TenantId>) {
-        let rest = self.tenants.get(after.0 as usize..).unwrap_or_default();
-        let there = rest.iter().take(count).filter(|tenant| tenant.row.purged_at == 0);
+        let rest = self.tenants.values().skip(after.0 as usize);
+        let there = rest.clone().take(count).filter(|tenant| tenant.row.purged_at == 0);
         let next = (rest.len() > count).then(|| TenantId(after.0 + count as u64));
         (there.map(|tenant| self.tenant_view(tenant)).collect(), next)
     }
@@ -64,7 +65,7 @@ impl Core {
                 .gate
                 .map_or(0, |gate| self.dispatch.gates()[gate].limit.concurrency),
             running_slots: tenant.running_slots,
-            suspended: self.suspension((tenant.row.id.0 - 1) as u32).cloned(),
+            suspended: self.suspension(TenantRef::of(tenant.row.id)).cloned(),
         }
     }
 
@@ -90,7 +91,7 @@ impl Core {
         let key = spec.idempotency_key.as_ref();
         self.known_number(spec.id).is_some()
             || key.is_some_and(|key| self.job_of_key(tenant, key).is_some())
-            || (spec.unique().is_some() && self.finds_key_taken((tenant.0 - 1) as u32, spec))
+            || (spec.unique().is_some() && self.finds_key_taken(TenantRef::of(tenant), spec))
     }
 
     /// Queues of a tenant that have jobs or settings, by name.
@@ -138,14 +139,14 @@ impl Core {
         Some(view)
     }
 
-    fn lanes_of_queue(&self, tenant: &Tenant, name: &Name) -> &[u32] {
+    fn lanes_of_queue(&self, tenant: &Tenant, name: &Name) -> &[LaneRef] {
         tenant
             .queues
             .get(name)
             .map_or(&[][..], |queue| &self.queues[*queue].lanes[..])
     }
 
-    fn add_lanes(&self, view: &mut QueueView, lanes: &[u32]) {
+    fn add_lanes(&self, view: &mut QueueView, lanes: &[LaneRef]) {
         for lane in lanes.iter().map(|lane| &self.dispatch.lanes()[*lane]) {
             let known = Some(view.oldest_available_at).filter(|at| *at != 0);
             view.oldest_available_at = known.into_iter().chain(lane.oldest()).min().unwrap_or(0);
@@ -193,7 +194,7 @@ impl Core {
 
     /// Workers by session id. The sessions of a polling worker are combined into one, which is its poller if it has one.
     pub fn workers(&self) -> Vec<SessionView> {
-        let mut polling: BTreeMap<(u32, &Name), (&SessionRow, u32)> = BTreeMap::new();
+        let mut polling: BTreeMap<(ClassRef, &Name), (&SessionRow, u32)> = BTreeMap::new();
         let mut workers = Vec::new();
         for session in self.session_of.values().map(|number| &self.sessions[*number]) {
             let (row, running) = (&session.row, session.leases.len() as u32);
@@ -227,17 +228,17 @@ impl Core {
     }
 
     /// As it is persisted.
-    pub(crate) fn job_row(&self, number: u32) -> JobRow {
+    pub(crate) fn job_row(&self, number: JobRef) -> JobRow {
         let job = &self.jobs[number];
-        job.row(self.tenants[self.dispatch.lanes()[job.lane].tenant as usize].row.id)
+        job.row(self.tenants[self.dispatch.lanes()[job.lane].tenant].row.id)
     }
 
     /// As it is shown: with the times of now.
-    pub(crate) fn shown(&self, number: u32) -> Arc<JobRow> {
+    pub(crate) fn shown(&self, number: JobRef) -> Arc<JobRow> {
         Arc::new(self.shown_row(number))
     }
 
-    fn shown_row(&self, number: u32) -> JobRow {
+    fn shown_row(&self, number: JobRef) -> JobRow {
         let mut row = JobRow {
             available_at: self.due_at(&self.jobs[number]),
             clock_offset: self.meta.clock_offset,
@@ -280,7 +281,7 @@ impl Core {
         (found, None)
     }
 
-    fn fits_filter(&self, number: u32, filter: &JobFilter) -> bool {
+    fn fits_filter(&self, number: JobRef, filter: &JobFilter) -> bool {
         let job = &self.jobs[number];
         (filter.stuck_at == 0 || self.may_be_stuck(number, filter.stuck_at)) && filter.fits(&job.spec, job.state)
     }
@@ -295,7 +296,7 @@ impl Core {
     ) -> (Vec<Arc<JobRow>>, Option<Acceptance>) {
         let fitting = self.running_jobs().filter_map(|number| {
             let job = &self.jobs[number];
-            let is_own = u64::from(self.dispatch.lanes()[job.lane].tenant) + 1 == tenant.row.id.0;
+            let is_own = self.dispatch.lanes()[job.lane].tenant.id() == tenant.row.id;
             let fits =
                 is_own && before.is_none_or(|before| job.accepted() < before) && self.fits_filter(number, filter);
             fits.then(|| (job.accepted(), number))
@@ -311,7 +312,7 @@ impl Core {
 
     /// The job that holds an idempotency key, live or lately ended.
     pub fn job_of_key(&self, tenant: TenantId, key: &Name) -> Option<JobId> {
-        let number = u32::try_from(tenant.0.checked_sub(1)?).ok()?;
+        let number = TenantRef::checked(tenant)?;
         self.keys.get(&(number, key.clone())).copied()
     }
 
@@ -322,10 +323,10 @@ impl Core {
 
     /// Available jobs of all tenants that no open session accepts, in up to `budget` lanes from `from` on; and where to look on if there are more.
     pub fn unroutable(&self, from: u32, budget: usize) -> (u64, Option<u32>) {
-        let mut lanes = self.dispatch.lanes().iter_from(from);
+        let mut lanes = self.dispatch.lanes().iter_from(LaneRef::from_raw(from));
         let looked_at = lanes.by_ref().take(budget);
         let unserved = looked_at.filter(|(_, lane)| lane.classes.is_empty());
         let jobs = unserved.map(|(_, lane)| lane.available() as u64).sum();
-        (jobs, lanes.next().map(|(number, _)| number))
+        (jobs, lanes.next().map(|(number, _)| number.raw()))
     }
 }

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{EndCounts, Need, ParentEnd, ParentRow, WorkflowCommand, WorkflowJob, WorkflowRow};
-use super::{Graph, KEPT_RESULTS_MAX, MemberEnd, NONE, UNKNOWN, capacity, memory, parent_memory};
+use super::{Graph, KEPT_RESULTS_MAX, MemberEnd, NO_JOB, UNKNOWN, capacity, memory, parent_memory};
 use crate::apply::out_of_range;
+use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobRow, JobSpec, JobState, Start};
 use crate::jobs::order::{NO_ORDER, place};
@@ -30,7 +31,7 @@ impl Core {
 
     fn run_workflow(&mut self, owner: &Name, id: JobId, name: Name, mut jobs: Vec<JobSpec>) -> Result<Reply, Refusal> {
         let tenant = self.tenant_number(owner)?;
-        let of = self.tenants[tenant as usize].row.id;
+        let of = self.tenants[tenant].row.id;
         check_jobs(owner, id, (jobs.len(), 0), &jobs)?;
         let own = fingerprints(&jobs);
         let fingerprint = fingerprint(&jobs, &own);
@@ -82,7 +83,7 @@ impl Core {
         own: &[u64],
         revives: &[Option<JobId>],
     ) {
-        let tenant = (row.tenant.0 - 1) as u32;
+        let tenant = TenantRef::of(row.tenant);
         let (id, of) = (row.id, row.tenant);
         let what = digest(&(row.jobs, row.ended, row.retries));
         self.effects.note(Effect::WorkflowBegun, row.fingerprint, what);
@@ -97,7 +98,7 @@ impl Core {
 
     fn cancel_workflow(&mut self, owner: &Name, id: JobId, grace: Option<Millis>) -> Result<Reply, Refusal> {
         let tenant = self.tenant_number(owner)?;
-        let of = self.tenants[tenant as usize].row.id;
+        let of = self.tenants[tenant].row.id;
         check_cancel_grace(grace)?;
         let row = self.workflow(of, id).ok_or(Refusal::UnknownWorkflow(id))?;
         let jobs = if row.ended_at == 0 { row.jobs } else { 0 };
@@ -108,8 +109,8 @@ impl Core {
                 .workflows
                 .graphs
                 .get(&id)
-                .map_or(NONE, |graph| graph.nodes[position].number);
-            if number != NONE && self.condition_of(number) != Some(Need::Finally) {
+                .map_or(NO_JOB, |graph| graph.nodes[position].number);
+            if number != NO_JOB && self.condition_of(number) != Some(Need::Finally) {
                 match self.cancel_live(tenant, number, grace) {
                     JobState::Running => running += 1,
                     _ => cancelled += 1,
@@ -119,13 +120,13 @@ impl Core {
         Ok(Reply::WorkflowCancelled { cancelled, running })
     }
 
-    fn condition_of(&self, number: u32) -> Option<Need> {
+    fn condition_of(&self, number: JobRef) -> Option<Need> {
         self.jobs[number].spec.member()?.condition()
     }
 
     /// Whether the job is a step of a workflow that updates the retention of its steps when it finishes.
-    pub(crate) fn is_step_of_tracked_workflow(&self, tenant: u32, spec: &JobSpec) -> bool {
-        let row = |member: &WorkflowJob| self.workflow(self.tenants[tenant as usize].row.id, member.workflow);
+    pub(crate) fn is_step_of_tracked_workflow(&self, tenant: TenantRef, spec: &JobSpec) -> bool {
+        let row = |member: &WorkflowJob| self.workflow(self.tenants[tenant].row.id, member.workflow);
         spec.member().and_then(row).is_some_and(WorkflowRow::tracks_runs)
     }
 
@@ -138,7 +139,7 @@ impl Core {
     }
 
     /// A job was accepted: it has its place in the graph.
-    pub(crate) fn join_workflow(&mut self, number: u32) {
+    pub(crate) fn join_workflow(&mut self, number: JobRef) {
         let spec = &self.jobs[number].spec;
         if let Some(member) = spec.member()
             && let Some(graph) = self.workflows.graphs.get_mut(&member.workflow)
@@ -153,7 +154,7 @@ impl Core {
         if let Some(member) = spec.member()
             && let Some(graph) = self.workflows.graphs.get_mut(&member.workflow)
         {
-            graph.nodes[member.position as usize].number = NONE;
+            graph.nodes[member.position as usize].number = NO_JOB;
             let failed = row.state != JobState::Succeeded;
             self.entry.member_ends.push_back(MemberEnd {
                 spec: Arc::clone(spec),
@@ -268,7 +269,7 @@ impl Core {
 
     /// Takes a step out of its ordering key if one of its dependencies died and holds that key. The step exists to react to that failure, and
     /// would otherwise wait until the failure is repaired.
-    fn bypass_held_order(&mut self, tenant: TenantId, number: u32) {
+    fn bypass_held_order(&mut self, tenant: TenantId, number: JobRef) {
         let job = &self.jobs[number];
         if job.order != NO_ORDER
             && self.has(Feature::WorkflowStepsBypassHeldOrder)
@@ -288,7 +289,7 @@ impl Core {
     }
 
     /// All parents of a job have ended as it demands. Its delay begins.
-    fn release_child(&mut self, number: u32) {
+    fn release_child(&mut self, number: JobRef) {
         let spec = &self.jobs[number].spec;
         let available_at = match spec.start {
             Start::Available => self.meta.now,

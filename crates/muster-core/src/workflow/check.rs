@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{EndedList, NONE, Workflows, capacity};
+use super::{EndedList, NO_JOB, Workflows, capacity};
 use crate::check::{holds, same};
+use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::protocol::ids::{JobId, Timestamp};
 
@@ -27,7 +28,7 @@ impl Core {
         same("finished workflows", ended, &counted)?;
         let few = ended.iter().all(|(list, ended)| ended.len() <= capacity(*list));
         holds(few, || "too many finished workflows are retained".to_owned())?;
-        let mut live: BTreeMap<JobId, Vec<(u32, u32)>> = BTreeMap::new();
+        let mut live: BTreeMap<JobId, Vec<(u32, JobRef)>> = BTreeMap::new();
         let mut children: BTreeMap<(JobId, u32), u32> = BTreeMap::new();
         for (number, job) in self.jobs.iter() {
             let Some(member) = job.spec.member() else { continue };
@@ -51,7 +52,7 @@ impl Core {
             let mut counted = live.remove(id).unwrap_or_default();
             counted.sort_unstable();
             let nodes = (0..).zip(&graph.nodes);
-            let kept = nodes.clone().filter(|(_, node)| node.number != NONE);
+            let kept = nodes.clone().filter(|(_, node)| node.number != NO_JOB);
             let kept: Vec<_> = kept.map(|(position, node)| (position, node.number)).collect();
             same("live jobs of a workflow", &kept, &counted)?;
             let row = rows.get(&(graph.tenant, *id));

@@ -23,6 +23,7 @@ use bytes::Bytes;
 pub use command::{WorkflowCommand, WorkflowRetry};
 pub use row::{EndCounts, Need, Parent, ParentEnd, ParentRow, WorkflowJob, WorkflowRow};
 
+use crate::collections::refs::{JobRef, Position};
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobRow, JobSpec, JobState};
 use crate::jobs::live::Job;
@@ -49,14 +50,16 @@ fn capacity((_, retryable): EndedList) -> usize {
 
 /// `available_at` of a job that waits for its parents.
 pub(crate) const UNKNOWN: Timestamp = Timestamp::MAX;
-/// Instead of the number of a job that has ended, and of a link.
+/// Replaces the position of a job that has finished.
+const NO_JOB: JobRef = JobRef::LAST;
+/// Marks the end of a list of links.
 const NONE: u32 = u32::MAX;
 
 /// A job in the graph.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Node {
     /// Number of the live job.
-    number: u32,
+    number: JobRef,
     /// Parents that it waits for.
     pending: u32,
     /// Children that have not ended.
@@ -88,7 +91,7 @@ struct Graph {
 impl Graph {
     fn new(tenant: TenantId, jobs: u32) -> Self {
         let node = Node {
-            number: NONE,
+            number: NO_JOB,
             pending: 0,
             children: 0,
             links: NONE,
@@ -102,7 +105,7 @@ impl Graph {
     }
 
     fn lives(&self, position: u32) -> bool {
-        self.nodes[position as usize].number != NONE
+        self.nodes[position as usize].number != NO_JOB
     }
 
     /// Lets a job wait for those of its parents that live.
@@ -110,7 +113,7 @@ impl Graph {
         for parent in &member.parents {
             let node = &mut self.nodes[parent.position as usize];
             node.children += 1;
-            if node.number != NONE {
+            if node.number != NO_JOB {
                 let link = Link {
                     child: member.position,
                     next: node.links,
@@ -230,7 +233,7 @@ impl Core {
         let live = (0..)
             .zip(nodes)
             .skip(from as usize)
-            .filter(|(_, node)| node.number != NONE);
+            .filter(|(_, node)| node.number != NO_JOB);
         live.take(max)
             .map(|(position, node)| (position, self.shown(node.number)))
             .collect()
@@ -262,7 +265,7 @@ impl Core {
     }
 
     /// The parents that a job waits for: how many, and the first ones.
-    pub(crate) fn parents_waited_for(&self, number: u32) -> Option<(u32, Vec<(JobId, JobState)>)> {
+    pub(crate) fn parents_waited_for(&self, number: JobRef) -> Option<(u32, Vec<(JobId, JobState)>)> {
         const SHOWN: usize = 20;
         let job = &self.jobs[number];
         let member = job.spec.member().filter(|_| job.awaits_parents())?;
@@ -294,7 +297,7 @@ impl Core {
         for (number, member) in members() {
             let graph = flows.graphs.get_mut(&member.workflow);
             match graph.and_then(|graph| graph.nodes.get_mut(member.position as usize)) {
-                Some(node) if node.number == NONE => node.number = number,
+                Some(node) if node.number == NO_JOB => node.number = number,
                 other => return wrong(format!("{member:?} has position {other:?}")),
             }
         }

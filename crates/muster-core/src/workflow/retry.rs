@@ -5,8 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::apply::{check_jobs, fingerprints};
-use super::{NONE, WorkflowRetry};
+use super::{NO_JOB, WorkflowRetry};
 use crate::apply::out_of_range;
+use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
 use crate::event::{KeptEventRow, NewEvent, ReceivedEvent};
 use crate::jobs::job::{JobSpec, JobState};
@@ -77,12 +78,12 @@ impl Core {
         Ok(Reply::WorkflowRetried { jobs })
     }
 
-    fn live_steps(&self, id: JobId) -> Vec<u32> {
+    fn live_steps(&self, id: JobId) -> Vec<JobRef> {
         let nodes = self.workflows.graphs.get(&id).map_or(&[][..], |graph| &graph.nodes);
         nodes
             .iter()
             .map(|node| node.number)
-            .filter(|number| *number != NONE)
+            .filter(|number| *number != NO_JOB)
             .collect()
     }
 
@@ -95,7 +96,7 @@ impl Core {
     }
 
     /// Finishes a workflow by cancelling the steps that a retry replaces. Their `on_cancel` jobs are not enqueued, because the steps still run.
-    fn withdraw(&mut self, steps: &[u32]) {
+    fn withdraw(&mut self, steps: &[JobRef]) {
         if steps.is_empty() {
             return;
         }
@@ -109,7 +110,7 @@ impl Core {
 
     /// Lets steps return to their original positions in held ordering keys, up to the first step that cannot. That step and all later ones go
     /// to the end of their keys, so that no step waits for a dependency behind it.
-    fn limit_returns(&self, tenant: u32, jobs: &mut [JobSpec]) {
+    fn limit_returns(&self, tenant: TenantRef, jobs: &mut [JobSpec]) {
         let mut previous = Some(0);
         for spec in jobs.iter_mut().filter(|spec| spec.ordering.is_some()) {
             let (first, is_held) = (spec.first_sequence(), self.held_order_of(tenant, spec).is_some());

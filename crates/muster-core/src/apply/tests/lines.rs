@@ -1,6 +1,7 @@
 //! Tests of queue weights.
 
 use super::*;
+use crate::collections::refs::{Position, TenantRef};
 
 fn set_weight(queue: &str, weight: u32) -> Command {
     Command::SetQueueWeight {
@@ -357,7 +358,10 @@ fn a_queue_without_weight_has_no_line_of_its_own() {
     bed.all([jobs_in("a", 0..50), jobs_in("b", 100..150)].concat());
     work(&mut bed, 5);
     let lines = |bed: &Harness| -> Vec<String> {
-        let lines = bed.core.tenants[0].shares.iter().flat_map(|share| &share.row.lines);
+        let lines = bed.core.tenants[TenantRef::FIRST]
+            .shares
+            .iter()
+            .flat_map(|share| &share.row.lines);
         lines.map(|line| line.queue.to_string()).collect()
     };
     assert_eq!(lines(&bed), ["a", "b"]);

@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 
 use super::{FleetId, Fleets, timer};
 use crate::check::{holds, same};
+use crate::collections::refs::ClassRef;
 use crate::collections::slab::Slab;
 use crate::dispatch::class::Class;
 use crate::jobs::timer::Timer;
 use crate::storage::row::FleetKey;
 
 impl Fleets {
-    pub(in crate::dispatch) fn check(&self, next: FleetId, classes: &Slab<Class>) -> Result<(), String> {
+    pub(in crate::dispatch) fn check(&self, next: FleetId, classes: &Slab<ClassRef, Class>) -> Result<(), String> {
         same("fleets by description", self.by_key.len(), self.by_id.len())?;
         let mut known = 0;
         let mut idle = BTreeSet::new();
@@ -27,7 +28,7 @@ impl Fleets {
                 let alike = classes
                     .get(*class)
                     .is_some_and(|class| class.fleet == *id && FleetKey::of(&class.what) == fleet.row.key);
-                holds(alike, || format!("class {class} does not belong to fleet {id}"))?;
+                holds(alike, || format!("class {class:?} does not belong to fleet {id}"))?;
             }
             known += fleet.classes.len();
             if fleet.row.idle_since != 0 {

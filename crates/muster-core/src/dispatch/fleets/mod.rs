@@ -7,6 +7,7 @@ mod check;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use crate::collections::refs::ClassRef;
 use crate::jobs::timer::{Timer, Timers};
 use crate::protocol::command::WorkerClass;
 use crate::protocol::hash::FixedState;
@@ -25,7 +26,7 @@ const KEPT_MAX: usize = 1_024;
 struct Fleet {
     row: FleetRow,
     /// Classes of it.
-    classes: BTreeSet<u32>,
+    classes: BTreeSet<ClassRef>,
     dirty: bool,
     written: bool,
 }
@@ -93,7 +94,7 @@ impl Fleets {
     }
 
     /// The fleet that a new class belongs to; made with the id `next` if it is not there.
-    pub(super) fn join(&mut self, key: FleetKey, class: u32, next: &mut FleetId, timers: &mut Timers) -> FleetId {
+    pub(super) fn join(&mut self, key: FleetKey, class: ClassRef, next: &mut FleetId, timers: &mut Timers) -> FleetId {
         let id = match self.by_key.get(&key) {
             Some(id) => *id,
             None => self.found(key, next, timers),
@@ -142,7 +143,7 @@ impl Fleets {
     }
 
     /// A class of the fleet is gone. Without any it is remembered for a while.
-    pub(super) fn leave(&mut self, id: FleetId, class: u32, now: Timestamp, timers: &mut Timers) {
+    pub(super) fn leave(&mut self, id: FleetId, class: ClassRef, now: Timestamp, timers: &mut Timers) {
         let Some(fleet) = self.by_id.get_mut(&id) else { return };
         fleet.classes.remove(&class);
         if !fleet.classes.is_empty() {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::gate::{CLUSTER, Gate, GateKey, NOBODY};
 use crate::check::{holds, same};
+use crate::collections::refs::{GateRef, KindRef, LaneRef, TenantRef};
 use crate::core::Core;
 use crate::dispatch::class::ReadyKey;
 use crate::dispatch::lane::LaneState;
@@ -18,8 +19,8 @@ fn called(gate: &Gate) -> String {
 impl Core {
     pub(in crate::dispatch) fn check_gates(&self) -> Result<(), String> {
         let (mut running, mut waiting, mut lanes) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        let mut kinds: BTreeMap<(u32, u32), (u64, u64)> = BTreeMap::new();
-        let add = |map: &mut BTreeMap<u32, u64>, gate| *map.entry(gate).or_default() += 1;
+        let mut kinds: BTreeMap<(TenantRef, KindRef), (u64, u64)> = BTreeMap::new();
+        let add = |map: &mut BTreeMap<GateRef, u64>, gate| *map.entry(gate).or_default() += 1;
         for (_, job) in self.jobs.iter() {
             let lane = &self.dispatch.lanes[job.lane];
             let kind = kinds.entry((lane.tenant, lane.kind)).or_default();
@@ -46,10 +47,10 @@ impl Core {
             })?;
             queue.gate.into_iter().for_each(|gate| add(&mut lanes, gate));
         }
-        for (number, tenant) in (0..).zip(&self.tenants) {
+        for (number, tenant) in self.tenants.iter() {
             self.check_own_gate(LimitLevel::Tenant, number, &"".into(), tenant.gate)?;
             tenant.gate.into_iter().for_each(|gate| add(&mut lanes, gate));
-            for (at, kind) in (0..).zip(tenant.kinds.iter()).filter(|(_, kind)| kind.lanes > 0) {
+            for (at, kind) in tenant.kinds.iter().filter(|(_, kind)| kind.lanes > 0) {
                 let counted = kinds.remove(&(number, at)).unwrap_or_default();
                 same(
                     &format!("running and available jobs of kind {}", kind.name),
@@ -67,7 +68,7 @@ impl Core {
             self.dispatch.gates.len(),
         )?;
         let mut timers = BTreeSet::new();
-        let mut paused: BTreeMap<u32, BTreeSet<_>> = BTreeMap::new();
+        let mut paused: BTreeMap<TenantRef, BTreeSet<_>> = BTreeMap::new();
         let mut limited = self.queues.iter().filter(|(_, queue)| queue.paused).count();
         for (number, gate) in self.dispatch.gates.slab.iter() {
             let name = called(gate);
@@ -77,7 +78,7 @@ impl Core {
                 Some(&number),
             )?;
             same(&format!("limit of {name}"), gate.limit, self.limit_of(&gate.key))?;
-            let count = |map: &BTreeMap<u32, u64>| map.get(&number).copied().unwrap_or(0);
+            let count = |map: &BTreeMap<GateRef, u64>| map.get(&number).copied().unwrap_or(0);
             same(
                 &format!("running jobs of limiter {name}"),
                 u64::from(gate.running),
@@ -125,17 +126,17 @@ impl Core {
             }
             let owner = match gate.key.level {
                 LimitLevel::Queue | LimitLevel::Kind => self.in_use(&gate.key).unwrap_or(NOBODY),
-                _ => gate.key.tenant,
+                _ => gate.key.tenant.into(),
             };
             same(&format!("owner of {name}"), gate.owner, owner)?;
         }
-        for (number, tenant) in self.tenants.iter().enumerate() {
-            let counted = paused.remove(&(number as u32)).unwrap_or_default();
+        for (number, tenant) in self.tenants.iter() {
+            let counted = paused.remove(&number).unwrap_or_default();
             same("paused kinds", &tenant.paused_kinds, &counted)?;
             let queues = tenant.queues.values().filter(|queue| self.queues[**queue].paused);
             same("paused queues", tenant.paused_queues as usize, queues.count())?;
         }
-        let of_tenants = self.tenants.iter().filter(|tenant| tenant.gate.is_some()).count();
+        let of_tenants = self.tenants.values().filter(|tenant| tenant.gate.is_some()).count();
         same(
             "limiters of tenants",
             self.dispatch.gates.of_tenants as usize,
@@ -152,7 +153,13 @@ impl Core {
     }
 
     /// A tenant, queue or kind in use knows its gate, and has one if a rule is for it.
-    fn check_own_gate(&self, level: LimitLevel, tenant: u32, name: &Name, gate: Option<u32>) -> Result<(), String> {
+    fn check_own_gate(
+        &self,
+        level: LimitLevel,
+        tenant: TenantRef,
+        name: &Name,
+        gate: Option<GateRef>,
+    ) -> Result<(), String> {
         let key = GateKey {
             level,
             tenant,
@@ -167,8 +174,8 @@ impl Core {
 
     /// Every parked lane is in the room of one of its gates, which refuses it, or another stands for it.
     pub(in crate::dispatch) fn check_rooms(&self) -> Result<(), String> {
-        let mut rooms: BTreeMap<(u32, ReadyKey), BTreeSet<_>> = BTreeMap::new();
-        let mut never: BTreeMap<u32, BTreeSet<u32>> = BTreeMap::new();
+        let mut rooms: BTreeMap<(GateRef, ReadyKey), BTreeSet<_>> = BTreeMap::new();
+        let mut never: BTreeMap<GateRef, BTreeSet<LaneRef>> = BTreeMap::new();
         for (number, lane) in self.dispatch.lanes.iter() {
             match lane.stand {
                 LaneState::Ready => {}

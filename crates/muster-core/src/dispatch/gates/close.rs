@@ -1,6 +1,7 @@
 //! Closes and reopens gates.
 
 use super::gate::{Gate, GateKey};
+use crate::collections::refs::{GateRef, LaneRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::job::JobState;
 use crate::protocol::hash::Effect;
@@ -11,7 +12,7 @@ use crate::tenants::limit::LimitLevel;
 
 impl Core {
     /// This job's start would have come too early: nothing starts here before `at`, unless the job is gone.
-    pub(crate) fn shut(&mut self, number: u32, at: Timestamp, job: JobId) {
+    pub(crate) fn shut(&mut self, number: GateRef, at: Timestamp, job: JobId) {
         let digest = self.dispatch.gates[number].digest;
         self.effects.note(Effect::Shut, digest, at);
         self.change_gate(number, |gate| {
@@ -22,7 +23,7 @@ impl Core {
     }
 
     /// A job of the lane is gone, or may not come next any more: gates that are shut for it open.
-    pub(in crate::dispatch) fn unshut_for(&mut self, job: JobId, lane: u32) {
+    pub(in crate::dispatch) fn unshut_for(&mut self, job: JobId, lane: LaneRef) {
         let mut at = 0;
         while let Some((gate, _)) = self.next_gate(&self.dispatch.lanes[lane], &mut at) {
             if self.dispatch.gates[gate].shut_for == Some(job) {
@@ -37,7 +38,7 @@ impl Core {
         if !std::mem::take(&mut self.entry.may_stick) {
             return;
         }
-        let mut stuck: Vec<u32> = self.dispatch.gates.shut.iter().copied().collect();
+        let mut stuck: Vec<GateRef> = self.dispatch.gates.shut.iter().copied().collect();
         stuck.retain(|gate| !self.is_shut_for_one_that_may_start(*gate));
         // Numbers of gates differ after a restore; their keys do not.
         stuck.sort_by(|a, b| self.dispatch.gates[*a].key.cmp(&self.dispatch.gates[*b].key));
@@ -47,7 +48,7 @@ impl Core {
     }
 
     /// Whether the gate is shut, and the job it is shut for waits and would start if there were tokens and a free slot.
-    pub(super) fn is_shut_for_one_that_may_start(&self, gate: u32) -> bool {
+    pub(super) fn is_shut_for_one_that_may_start(&self, gate: GateRef) -> bool {
         let job = self.dispatch.gates[gate].shut_for.and_then(|id| self.live_number(id));
         job.is_some_and(|job| {
             let lane = &self.dispatch.lanes[self.jobs[job].lane];
@@ -61,7 +62,7 @@ impl Core {
     }
 
     /// A worker says that nothing should start here before `at`.
-    pub(crate) fn throttle(&mut self, number: u32, at: Timestamp) {
+    pub(crate) fn throttle(&mut self, number: GateRef, at: Timestamp) {
         let digest = self.dispatch.gates[number].digest;
         self.effects.note(Effect::Throttled, digest, at);
         let until = self.dispatch.gates[number].throttled_until.max(at);
@@ -69,7 +70,7 @@ impl Core {
         self.announce_closed(number, until, true);
     }
 
-    fn announce_closed(&mut self, number: u32, until: Timestamp, throttled: bool) {
+    fn announce_closed(&mut self, number: GateRef, until: Timestamp, throttled: bool) {
         let key = &self.dispatch.gates[number].key;
         self.entry.events.push(Event::LimitClosed {
             level: key.level,
@@ -81,7 +82,7 @@ impl Core {
     }
 
     /// A worker's word that a limit key is throttled counts no longer.
-    pub(crate) fn open_key_gate(&mut self, tenant: u32, name: Name) {
+    pub(crate) fn open_key_gate(&mut self, tenant: TenantRef, name: Name) {
         let level = LimitLevel::Key;
         if let Some(number) = self.dispatch.gates.number(&GateKey { level, tenant, name })
             && self.dispatch.gates[number].throttled_until != 0
@@ -138,7 +139,7 @@ impl Core {
     }
 
     /// Changes what decides whether the gate refuses, and does what follows from it.
-    pub(in crate::dispatch) fn change_gate(&mut self, number: u32, change: impl FnOnce(&mut Gate)) {
+    pub(in crate::dispatch) fn change_gate(&mut self, number: GateRef, change: impl FnOnce(&mut Gate)) {
         let was_closed = self.is_closed(number);
         let gates = &mut self.dispatch.gates;
         let gate = &mut gates.slab[number];
@@ -170,23 +171,20 @@ impl Core {
     }
 
     /// Call after a gate may have opened or closed, with how it stood before.
-    pub(in crate::dispatch) fn follow_gate(&mut self, number: u32, was_closed: bool) {
+    pub(in crate::dispatch) fn follow_gate(&mut self, number: GateRef, was_closed: bool) {
         let closed = self.is_closed(number);
         let gate = &self.dispatch.gates[number];
         match gate.key.level {
             LimitLevel::Cluster if was_closed && !closed => self.heat_all(),
             LimitLevel::Cluster => {}
-            LimitLevel::Tenant => {
-                let owner = gate.owner;
-                self.refresh_tenant(owner, !was_closed);
-            }
+            LimitLevel::Tenant => self.refresh_tenant(gate.key.tenant, !was_closed),
             _ if !closed => self.refill(number),
             _ => {}
         }
     }
 
     /// The rule book may have another limit for the name.
-    pub(in crate::dispatch) fn refresh_limit(&mut self, number: u32) {
+    pub(in crate::dispatch) fn refresh_limit(&mut self, number: GateRef) {
         let gate = &self.dispatch.gates[number];
         let (old, new) = (gate.limit, self.limit_of(&gate.key));
         if old == new {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::collections::refs::{GateRef, LaneRef, OwnerRef, Position, TenantRef};
 use crate::dispatch::class::ReadyKey;
 use crate::dispatch::lane::Turn;
 use crate::protocol::ids::{JobId, Name, Timestamp};
@@ -9,16 +10,16 @@ use crate::tenants::gcra;
 use crate::tenants::limit::{LimitLevel, LimitRule, RateLimit};
 
 /// Owner of the gate of a queue or kind that is not in use: no number of one.
-pub(crate) const NOBODY: u32 = u32::MAX;
+pub(crate) const NOBODY: OwnerRef = OwnerRef::LAST;
 /// Number of the gate of the whole cluster.
-pub(crate) const CLUSTER: u32 = 0;
+pub(crate) const CLUSTER: GateRef = GateRef::FIRST;
 
 /// What a gate is of. Ordered so that timers of the same instant fire in the same order everywhere.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct GateKey {
     pub(crate) level: LimitLevel,
     /// Number of the tenant; 0 for the cluster.
-    pub(crate) tenant: u32,
+    pub(crate) tenant: TenantRef,
     /// Name of the queue, kind or key; empty for cluster and tenant.
     pub(crate) name: Name,
 }
@@ -50,7 +51,7 @@ impl Limit {
 pub(crate) struct Gate {
     pub(crate) key: GateKey,
     /// Number of the queue, or of the kind within its tenant, whose own it is, or `NOBODY`; of all others that of the tenant.
-    pub(crate) owner: u32,
+    pub(crate) owner: OwnerRef,
     /// Hash of the key, as it goes into the hash of effects.
     pub(crate) digest: u64,
     pub(crate) limit: Limit,
@@ -84,10 +85,10 @@ impl Gate {
     pub(crate) fn new(key: GateKey, limit: Limit) -> Self {
         let owner = match key.level {
             LimitLevel::Queue | LimitLevel::Kind => NOBODY,
-            _ => key.tenant,
+            _ => key.tenant.into(),
         };
         let name = crate::protocol::hash::text(&key.name);
-        let digest = name ^ (u64::from(key.tenant) << 8 | key.level as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let digest = name ^ (u64::from(key.tenant.raw()) << 8 | key.level as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         Self {
             key,
             owner,
@@ -161,9 +162,9 @@ impl Gate {
 pub(crate) struct WaitList {
     /// By class that serves them, slots that their jobs take and line of their tenant, so that one that waits for more slots or
     /// for its line's turn holds up no others. All are few.
-    places: Vec<(ReadyKey, BTreeSet<(Turn, u32)>)>,
+    places: Vec<(ReadyKey, BTreeSet<(Turn, LaneRef)>)>,
     /// Lanes whose jobs cost more than the burst: they wait for another rule.
-    pub(crate) never: BTreeSet<u32>,
+    pub(crate) never: BTreeSet<LaneRef>,
 }
 
 impl WaitList {
@@ -171,7 +172,7 @@ impl WaitList {
         self.places.is_empty()
     }
 
-    pub(crate) fn insert(&mut self, place: ReadyKey, turn: Turn, lane: u32) {
+    pub(crate) fn insert(&mut self, place: ReadyKey, turn: Turn, lane: LaneRef) {
         match self.places.iter_mut().find(|(own, _)| *own == place) {
             Some((_, lanes)) => {
                 lanes.insert((turn, lane));
@@ -180,7 +181,7 @@ impl WaitList {
         }
     }
 
-    pub(crate) fn remove(&mut self, place: ReadyKey, turn: Turn, lane: u32) {
+    pub(crate) fn remove(&mut self, place: ReadyKey, turn: Turn, lane: LaneRef) {
         if let Some(at) = self.places.iter().position(|(own, _)| *own == place) {
             self.places[at].1.remove(&(turn, lane));
             if self.places[at].1.is_empty() {
@@ -199,12 +200,12 @@ impl WaitList {
     }
 
     /// The first lane of the `at`-th place.
-    pub(in crate::dispatch) fn first_of(&self, at: usize) -> Option<(Turn, u32)> {
+    pub(in crate::dispatch) fn first_of(&self, at: usize) -> Option<(Turn, LaneRef)> {
         self.places.get(at)?.1.first().copied()
     }
 
     /// The lanes of one place in their turn.
-    pub(crate) fn lanes(&self, place: ReadyKey) -> impl Iterator<Item = (Turn, u32)> {
+    pub(crate) fn lanes(&self, place: ReadyKey) -> impl Iterator<Item = (Turn, LaneRef)> {
         let lanes = self.places.iter().find(|(own, _)| *own == place);
         lanes.into_iter().flat_map(|(_, lanes)| lanes.iter().copied())
     }

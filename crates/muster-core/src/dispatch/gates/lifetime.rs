@@ -1,6 +1,7 @@
 //! Creates and removes gates, and resolves the limits that apply to them.
 
 use super::gate::{CLUSTER, Gate, GateKey, Limit, NOBODY};
+use crate::collections::refs::{GateRef, OwnerRef, Position, TenantRef};
 use crate::core::Core;
 use crate::dispatch::rule_set::is_for;
 use crate::protocol::ids::Name;
@@ -10,13 +11,13 @@ use crate::tenants::limit::{LimitLevel, LimitRule, LimitSelector};
 impl Core {
     /// Makes the gate of the whole cluster, the first of all.
     pub(crate) fn make_cluster_gate(&mut self) {
-        let cluster = self.gate_number(LimitLevel::Cluster, 0, &"".into());
+        let cluster = self.gate_number(LimitLevel::Cluster, TenantRef::FIRST, &"".into());
         self.hold_gate(cluster);
         debug_assert_eq!(cluster, CLUSTER);
     }
 
     /// The gate of a name; made if it is not there.
-    pub(crate) fn gate_number(&mut self, level: LimitLevel, tenant: u32, name: &Name) -> u32 {
+    pub(crate) fn gate_number(&mut self, level: LimitLevel, tenant: TenantRef, name: &Name) -> GateRef {
         let key = GateKey {
             level,
             tenant,
@@ -29,7 +30,7 @@ impl Core {
         self.make_gate(key, limit)
     }
 
-    fn make_gate(&mut self, key: GateKey, limit: Limit) -> u32 {
+    fn make_gate(&mut self, key: GateKey, limit: Limit) -> GateRef {
         let mut gate = Gate::new(key.clone(), limit);
         let back = self.dispatch.gates.deleted.remove(&self.gate_row_key(&key));
         gate.written = back;
@@ -43,7 +44,7 @@ impl Core {
 
     /// Lets a tenant, queue or kind that comes into use find its gate. There is one only if a rule is for the name, or if something about it is
     /// remembered: most have none.
-    pub(crate) fn find_gate(&mut self, level: LimitLevel, tenant: u32, name: &Name) -> Option<u32> {
+    pub(crate) fn find_gate(&mut self, level: LimitLevel, tenant: TenantRef, name: &Name) -> Option<GateRef> {
         let key = GateKey {
             level,
             tenant,
@@ -59,13 +60,13 @@ impl Core {
     }
 
     /// Tells the tenant, queue or kind of a gate, if it is in use, where its gate is.
-    fn show_gate(&mut self, number: u32) {
+    fn show_gate(&mut self, number: GateRef) {
         let key = &self.dispatch.gates[number].key;
         let Some(owner) = self.in_use(key) else { return };
-        let tenant = &mut self.tenants[key.tenant as usize];
+        let tenant = &mut self.tenants[key.tenant];
         match key.level {
-            LimitLevel::Queue => self.queues[owner].gate = Some(number),
-            LimitLevel::Kind => tenant.kinds[owner].gate = Some(number),
+            LimitLevel::Queue => self.queues[owner.queue()].gate = Some(number),
+            LimitLevel::Kind => tenant.kinds[owner.kind()].gate = Some(number),
             _ => {
                 tenant.gate = Some(number);
                 self.dispatch.gates.of_tenants += 1;
@@ -76,14 +77,14 @@ impl Core {
     }
 
     /// Number of the tenant, queue or kind of this name, if it is in use.
-    pub(crate) fn in_use(&self, key: &GateKey) -> Option<u32> {
-        let tenant = self.tenants.get(key.tenant as usize)?;
+    pub(crate) fn in_use(&self, key: &GateKey) -> Option<OwnerRef> {
+        let tenant = self.tenants.get(key.tenant)?;
         match key.level {
-            LimitLevel::Tenant => Some(key.tenant),
-            LimitLevel::Queue => tenant.queues.get(&key.name).copied(),
+            LimitLevel::Tenant => Some(key.tenant.into()),
+            LimitLevel::Queue => tenant.queues.get(&key.name).copied().map(OwnerRef::from),
             LimitLevel::Kind => {
                 let kind = tenant.kinds.numbers().get(&key.name).copied();
-                kind.filter(|kind| tenant.kinds[*kind].lanes > 0)
+                kind.filter(|kind| tenant.kinds[*kind].lanes > 0).map(OwnerRef::from)
             }
             LimitLevel::Cluster | LimitLevel::Key => None,
         }
@@ -92,14 +93,13 @@ impl Core {
     /// Makes the gates that tenants, queues and kinds in use need for a new rule; looks at each of them once.
     pub(in crate::dispatch) fn make_missing_gates(&mut self, selector: &LimitSelector) {
         let level = selector.level;
-        let concerns = |tenant: u32, name: &Name| {
-            let owner = &self.tenants[tenant as usize].row.name;
+        let concerns = |tenant: TenantRef, name: &Name| {
+            let owner = &self.tenants[tenant].row.name;
             is_for(selector, level, owner, name).then(|| (tenant, name.clone()))
         };
-        let tenants = (0..).zip(&self.tenants);
-        let missing: Vec<(u32, Name)> = match level {
+        let missing: Vec<(TenantRef, Name)> = match level {
             LimitLevel::Tenant => {
-                let missing = tenants.filter(|(_, tenant)| tenant.gate.is_none());
+                let missing = self.tenants.iter().filter(|(_, tenant)| tenant.gate.is_none());
                 missing.filter_map(|(number, _)| concerns(number, &"".into())).collect()
             }
             LimitLevel::Queue => {
@@ -109,7 +109,9 @@ impl Core {
                     .collect()
             }
             LimitLevel::Kind => {
-                let kinds = tenants.flat_map(|(number, tenant)| tenant.kinds.iter().map(move |kind| (number, kind)));
+                let tenants = self.tenants.iter();
+                let kinds =
+                    tenants.flat_map(|(number, tenant)| tenant.kinds.iter().map(move |(_, kind)| (number, kind)));
                 let missing = kinds.filter(|(_, kind)| kind.lanes > 0 && kind.gate.is_none());
                 missing
                     .filter_map(|(tenant, kind)| concerns(tenant, &kind.name))
@@ -126,7 +128,7 @@ impl Core {
     }
 
     /// A queue or kind is no longer in use.
-    pub(in crate::dispatch) fn leave_gate(&mut self, number: u32) {
+    pub(in crate::dispatch) fn leave_gate(&mut self, number: GateRef) {
         self.release_gate(number);
         if let Some(gate) = self.dispatch.gates.slab.get_mut(number) {
             gate.owner = NOBODY;
@@ -137,7 +139,7 @@ impl Core {
     pub(crate) fn rules_of<'a>(&'a self, key: &'a GateKey) -> impl Iterator<Item = &'a LimitRule> {
         let tenant = match key.level {
             LimitLevel::Cluster => "",
-            _ => &self.tenants[key.tenant as usize].row.name,
+            _ => &self.tenants[key.tenant].row.name,
         };
         self.dispatch.book.of(key.level, tenant, &key.name)
     }
@@ -148,7 +150,7 @@ impl Core {
     }
 
     /// Something leads through the gate.
-    pub(in crate::dispatch) fn hold_gate(&mut self, number: u32) {
+    pub(in crate::dispatch) fn hold_gate(&mut self, number: GateRef) {
         if self.dispatch.gates[number].lanes == 0 {
             self.change_gate(number, |gate| gate.lanes = 1);
         } else {
@@ -157,7 +159,7 @@ impl Core {
     }
 
     /// Something leads through the gate no longer. Without any it goes, unless there is something to remember.
-    pub(in crate::dispatch) fn release_gate(&mut self, number: u32) {
+    pub(in crate::dispatch) fn release_gate(&mut self, number: GateRef) {
         if self.dispatch.gates[number].lanes > 1 {
             self.dispatch.gates[number].lanes -= 1;
             return;
@@ -177,7 +179,7 @@ impl Core {
     }
 
     /// Frees a gate that nothing leads through and that is as new.
-    pub(in crate::dispatch) fn drop_gate_if_new(&mut self, number: u32) {
+    pub(in crate::dispatch) fn drop_gate_if_new(&mut self, number: GateRef) {
         let gate = &self.dispatch.gates[number];
         if gate.lanes > 0 || gate.kept() {
             return;

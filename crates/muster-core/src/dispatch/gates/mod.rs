@@ -23,6 +23,7 @@ mod rows;
 use std::collections::BTreeSet;
 use std::ops::{Index, IndexMut};
 
+use crate::collections::refs::GateRef;
 use crate::collections::slab::Slab;
 use crate::collections::table::Table;
 use crate::protocol::ids::Timestamp;
@@ -34,39 +35,39 @@ pub(crate) use self::gate::{CLUSTER, Gate, GateKey};
 #[derive(Debug, Default)]
 pub(crate) struct Gates {
     /// The cluster's is number 0 and always there.
-    slab: Slab<Gate>,
-    by_key: Table<GateKey, u32>,
+    slab: Slab<GateRef, Gate>,
+    by_key: Table<GateKey, GateRef>,
     /// Those of tenants.
     of_tenants: u32,
     timers: BTreeSet<(Timestamp, GateKey)>,
     /// Those that are shut for a job.
-    shut: BTreeSet<u32>,
+    shut: BTreeSet<GateRef>,
     /// Those that may refuse a start, and paused queues.
     limited: u32,
     /// Those that were marked to be written; some may be gone, or their numbers reused.
-    marked: Vec<u32>,
+    marked: Vec<GateRef>,
     /// Marked and still there.
     marked_count: usize,
     /// Rows of gates that are gone.
     deleted: BTreeSet<RowKey>,
 }
 
-impl Index<u32> for Gates {
+impl Index<GateRef> for Gates {
     type Output = Gate;
 
-    fn index(&self, number: u32) -> &Gate {
+    fn index(&self, number: GateRef) -> &Gate {
         &self.slab[number]
     }
 }
 
-impl IndexMut<u32> for Gates {
-    fn index_mut(&mut self, number: u32) -> &mut Gate {
+impl IndexMut<GateRef> for Gates {
+    fn index_mut(&mut self, number: GateRef) -> &mut Gate {
         &mut self.slab[number]
     }
 }
 
 impl Gates {
-    pub(crate) fn number(&self, key: &GateKey) -> Option<u32> {
+    pub(crate) fn number(&self, key: &GateKey) -> Option<GateRef> {
         self.by_key.get(key).copied()
     }
 
@@ -80,7 +81,7 @@ impl Gates {
     }
 
     /// From a number on.
-    pub(crate) fn iter_from(&self, from: u32) -> impl Iterator<Item = (u32, &Gate)> {
+    pub(crate) fn iter_from(&self, from: GateRef) -> impl Iterator<Item = (GateRef, &Gate)> {
         self.slab.iter_from(from)
     }
 

@@ -1,11 +1,12 @@
 //! Moves lanes between their worker classes and the wait lists of gates.
 
+use crate::collections::refs::{GateRef, LaneRef};
 use crate::core::Core;
 use crate::dispatch::lane::LaneState;
 
 impl Core {
     /// Takes a shown lane away from its classes; it waits where `stand` says.
-    pub(in crate::dispatch) fn park(&mut self, number: u32, stand: LaneState) {
+    pub(in crate::dispatch) fn park(&mut self, number: LaneRef, stand: LaneState) {
         let Some(turn) = self.dispatch.lanes[number].head else {
             return;
         };
@@ -18,7 +19,7 @@ impl Core {
     }
 
     /// Notes where a lane stands; returns where it stood.
-    pub(in crate::dispatch) fn set_stand(&mut self, number: u32, stand: LaneState) -> LaneState {
+    pub(in crate::dispatch) fn set_stand(&mut self, number: LaneRef, stand: LaneState) -> LaneState {
         let before = std::mem::replace(&mut self.dispatch.lanes[number].stand, stand);
         self.dispatch.parked += u32::from(stand != LaneState::Ready);
         self.dispatch.parked -= u32::from(before != LaneState::Ready);
@@ -26,7 +27,7 @@ impl Core {
     }
 
     /// Puts a lane that is not before its classes into a room.
-    pub(in crate::dispatch) fn enter_room(&mut self, number: u32, stand: LaneState) {
+    pub(in crate::dispatch) fn enter_room(&mut self, number: LaneRef, stand: LaneState) {
         let Some(turn) = self.dispatch.lanes[number].head else {
             return;
         };
@@ -48,7 +49,7 @@ impl Core {
     }
 
     /// Lets a parked lane go, to stand before its classes.
-    pub(crate) fn show(&mut self, number: u32) {
+    pub(crate) fn show(&mut self, number: LaneRef) {
         let Some(turn) = self.dispatch.lanes[number].head else {
             return;
         };
@@ -74,7 +75,7 @@ impl Core {
     }
 
     /// If the gate is open, shows the first lane of each place that waits there.
-    pub(super) fn refill(&mut self, number: u32) {
+    pub(super) fn refill(&mut self, number: GateRef) {
         let room = &self.dispatch.gates[number].room;
         if room.is_empty() || self.is_closed(number) {
             return;
@@ -89,7 +90,7 @@ impl Core {
     }
 
     /// The same for all gates of a lane.
-    pub(in crate::dispatch) fn refill_rooms_of(&mut self, lane: u32) {
+    pub(in crate::dispatch) fn refill_rooms_of(&mut self, lane: LaneRef) {
         if self.dispatch.parked == 0 {
             return;
         }

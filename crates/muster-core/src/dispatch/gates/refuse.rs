@@ -1,6 +1,7 @@
 //! Finds the gate that rejects a start.
 
 use super::gate::{CLUSTER, Gate};
+use crate::collections::refs::{GateRef, LaneRef, TenantRef};
 use crate::core::Core;
 use crate::dispatch::lane::{Lane, LaneState};
 use crate::protocol::ids::{Name, Timestamp};
@@ -10,7 +11,7 @@ use crate::tenants::limit::LimitLevel;
 
 impl Core {
     /// Nothing starts through this gate, whatever it costs.
-    pub(crate) fn is_closed(&self, number: u32) -> bool {
+    pub(crate) fn is_closed(&self, number: GateRef) -> bool {
         let gate = &self.dispatch.gates[number];
         if gate.closed_until() != 0 {
             return true;
@@ -25,7 +26,7 @@ impl Core {
     /// Why an operator lets nothing start through this gate, if one does so.
     pub(crate) fn pause_note<'a>(&'a self, gate: &'a Gate) -> Option<&'a Name> {
         if gate.key.level == LimitLevel::Queue {
-            let queue = self.queues.get(gate.owner).filter(|queue| queue.paused);
+            let queue = self.queues.get(gate.owner.queue()).filter(|queue| queue.paused);
             return queue.map(|queue| &queue.note);
         }
         gate.paused.as_ref()
@@ -38,15 +39,18 @@ impl Core {
 
     /// The kind of a gate of that level, while it is in use.
     fn kind_at(&self, gate: &Gate) -> Option<&Kind> {
-        self.tenants[gate.key.tenant as usize].kinds.get(gate.owner)
+        self.tenants[gate.key.tenant].kinds.get(gate.owner.kind())
     }
 
     /// How many run behind this gate.
     pub(crate) fn running_at(&self, gate: &Gate) -> u64 {
         match gate.key.level {
             LimitLevel::Cluster => self.live.running,
-            LimitLevel::Tenant => self.tenants[gate.owner as usize].live.running,
-            LimitLevel::Queue => self.queues.get(gate.owner).map_or(0, |queue| queue.live.running),
+            LimitLevel::Tenant => self.tenants[gate.key.tenant].live.running,
+            LimitLevel::Queue => self
+                .queues
+                .get(gate.owner.queue())
+                .map_or(0, |queue| queue.live.running),
             LimitLevel::Kind => self.kind_at(gate).map_or(0, |kind| kind.running),
             LimitLevel::Key => u64::from(gate.running),
         }
@@ -56,31 +60,34 @@ impl Core {
     pub(crate) fn waiting_at(&self, gate: &Gate) -> u64 {
         match gate.key.level {
             LimitLevel::Cluster => self.live.available,
-            LimitLevel::Tenant => self.tenants[gate.owner as usize].live.available,
-            LimitLevel::Queue => self.queues.get(gate.owner).map_or(0, |queue| queue.live.available),
+            LimitLevel::Tenant => self.tenants[gate.key.tenant].live.available,
+            LimitLevel::Queue => self
+                .queues
+                .get(gate.owner.queue())
+                .map_or(0, |queue| queue.live.available),
             LimitLevel::Kind => self.kind_at(gate).map_or(0, |kind| kind.available),
             LimitLevel::Key => gate.waiting,
         }
     }
 
     /// The tenant's own gate is open.
-    pub(in crate::dispatch) fn tenant_is_open(&self, number: u32) -> bool {
-        let gate = self.tenants[number as usize].gate;
+    pub(in crate::dispatch) fn tenant_is_open(&self, number: TenantRef) -> bool {
+        let gate = self.tenants[number].gate;
         self.dispatch.gates.limited == 0 || gate.is_none_or(|gate| !self.is_closed(gate))
     }
 
     /// The next gate of a lane from place `at` on, which moves behind it; with what a start takes of its rate. Narrowest first: keys, kind,
     /// queue, tenant, cluster.
-    pub(super) fn next_gate(&self, lane: &Lane, at: &mut usize) -> Option<(u32, u32)> {
+    pub(super) fn next_gate(&self, lane: &Lane, at: &mut usize) -> Option<(GateRef, u32)> {
         let cost = lane.limits.cost;
         loop {
             let place = *at;
             *at += 1;
             let gate = match place.checked_sub(lane.key_gates.len()) {
                 None => return Some((lane.key_gates[place], lane.limits.keys[place].cost)),
-                Some(0) => self.tenants[lane.tenant as usize].kinds[lane.kind].gate,
+                Some(0) => self.tenants[lane.tenant].kinds[lane.kind].gate,
                 Some(1) => self.queues[lane.queue].gate,
-                Some(2) => self.tenants[lane.tenant as usize].gate,
+                Some(2) => self.tenants[lane.tenant].gate,
                 Some(3) => Some(CLUSTER),
                 Some(_) => return None,
             };
@@ -91,19 +98,19 @@ impl Core {
     }
 
     /// All gates of a lane, narrowest first.
-    pub(crate) fn gates_of<'a>(&'a self, lane: &'a Lane) -> impl Iterator<Item = (u32, u32)> + use<'a> {
+    pub(crate) fn gates_of<'a>(&'a self, lane: &'a Lane) -> impl Iterator<Item = (GateRef, u32)> + use<'a> {
         let mut at = 0;
         std::iter::from_fn(move || self.next_gate(lane, &mut at))
     }
 
     /// Where the lane would be refused without looking at rates. Gates of tenant and cluster are not looked at but for
     /// their bursts: closed, they hold up the tenant or everything, not the lane.
-    pub(in crate::dispatch) fn closed_gate(&self, number: u32) -> Option<LaneState> {
+    pub(in crate::dispatch) fn closed_gate(&self, number: LaneRef) -> Option<LaneState> {
         if self.dispatch.gates.limited == 0 {
             return None;
         }
         let lane = &self.dispatch.lanes[number];
-        let tenant = self.tenants[lane.tenant as usize].gate;
+        let tenant = self.tenants[lane.tenant].gate;
         let mut own = self
             .gates_of(lane)
             .take_while(|(gate, _)| *gate != CLUSTER && Some(*gate) != tenant);
@@ -117,7 +124,7 @@ impl Core {
     }
 
     /// Of the rates that refuse a start of this lane now, the one that admits it last, and when.
-    pub(in crate::dispatch) fn refusing_rate(&self, number: u32) -> Option<(u32, Timestamp)> {
+    pub(in crate::dispatch) fn refusing_rate(&self, number: LaneRef) -> Option<(GateRef, Timestamp)> {
         if self.dispatch.gates.limited == 0 {
             return None;
         }
@@ -132,7 +139,7 @@ impl Core {
     }
 
     /// Takes the tokens of a start from all rates of its lane.
-    pub(in crate::dispatch) fn take_tokens(&mut self, lane: u32) {
+    pub(in crate::dispatch) fn take_tokens(&mut self, lane: LaneRef) {
         if self.dispatch.gates.limited == 0 {
             return;
         }

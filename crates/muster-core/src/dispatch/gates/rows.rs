@@ -2,6 +2,7 @@
 
 use super::Gates;
 use super::gate::GateKey;
+use crate::collections::refs::{GateRef, Position, TenantRef};
 use crate::core::Core;
 use crate::protocol::ids::TenantId;
 use crate::storage::dirty::put_or_delete;
@@ -12,7 +13,7 @@ use crate::tenants::limit::LimitLevel;
 impl Gates {
     /// Marks a gate's row to be written, or deleted if the gate is as new; a gate that neither has nor needs one is not
     /// marked.
-    pub(super) fn note(&mut self, number: u32) {
+    pub(super) fn note(&mut self, number: GateRef) {
         let gate = &mut self.slab[number];
         let wanted = gate.kept() || gate.written;
         if wanted && !gate.dirty {
@@ -53,7 +54,7 @@ impl Gates {
     }
 
     #[cfg(test)]
-    pub(crate) fn marked(&self) -> &[u32] {
+    pub(crate) fn marked(&self) -> &[GateRef] {
         &self.marked
     }
 }
@@ -67,12 +68,12 @@ impl Core {
     pub(super) fn gate_tenant(&self, key: &GateKey) -> TenantId {
         match key.level {
             LimitLevel::Cluster => TenantId(0),
-            _ => self.tenants[key.tenant as usize].row.id,
+            _ => self.tenants[key.tenant].row.id,
         }
     }
 
     /// A gate as persisted, if it is not as new.
-    fn gate_row(&self, number: u32) -> Option<GateRow> {
+    fn gate_row(&self, number: GateRef) -> Option<GateRow> {
         let gate = self.dispatch.gates.slab.get(number).filter(|gate| gate.kept())?;
         Some(GateRow {
             level: gate.key.level,
@@ -112,7 +113,7 @@ impl Core {
     /// Puts a stored gate in.
     pub(crate) fn restore_gate(&mut self, row: GateRow) -> Result<(), RestoreError> {
         let tenant = match row.level {
-            LimitLevel::Cluster => 0,
+            LimitLevel::Cluster => TenantRef::FIRST,
             _ => self.number_of(row.tenant, "a limiter")?,
         };
         let number = self.gate_number(row.level, tenant, &row.name);
@@ -138,7 +139,7 @@ impl Core {
             gate.paused.clone_from(&row.paused);
         });
         if row.paused.is_some() && row.level == LimitLevel::Kind {
-            self.tenants[tenant as usize].paused_kinds.insert(row.name);
+            self.tenants[tenant].paused_kinds.insert(row.name);
         }
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 use super::LOOK_MAX;
 use super::start::turn;
+use crate::collections::refs::{GateRef, JobRef, LaneRef};
 use crate::core::Core;
 use crate::dispatch::{Lane, LaneState};
 use crate::jobs::job::JobState;
@@ -12,15 +13,15 @@ use crate::session::Session;
 impl Core {
     /// `reasons` and `share`: as the job's explanation has them. `None` unless it is available and workers accept it, or if its tenant has
     /// too many lanes to look at.
-    pub(super) fn backlog(&self, number: u32, reasons: &[WaitReason], share: Option<&ShareView>) -> Option<Backlog> {
+    pub(super) fn backlog(&self, number: JobRef, reasons: &[WaitReason], share: Option<&ShareView>) -> Option<Backlog> {
         let job = &self.jobs[number];
         let own = &self.dispatch.lanes()[job.lane];
         if job.state != JobState::Available || own.classes.is_empty() {
             return None;
         }
-        let tenant = &self.tenants[own.tenant as usize];
+        let tenant = &self.tenants[own.tenant];
         let queues = tenant.queues.values().map(|queue| &self.queues[*queue]);
-        let lanes: Vec<u32> = queues
+        let lanes: Vec<LaneRef> = queues
             .flat_map(|queue| queue.lanes.iter().copied())
             .take(LOOK_MAX + 1)
             .collect();
@@ -60,8 +61,8 @@ impl Core {
     }
 
     /// How long until a limit that is full has let through what comes before the job, and lets the job through.
-    fn time_at_full(&self, gate: u32, number: u32) -> Option<Millis> {
-        let mean = |lane: &Lane| self.tenants[lane.tenant as usize].kinds.mean_run(lane.kind);
+    fn time_at_full(&self, gate: GateRef, number: JobRef) -> Option<Millis> {
+        let mean = |lane: &Lane| self.tenants[lane.tenant].kinds.mean_run(lane.kind);
         let first = self
             .first_end(&self.dispatch.gates()[gate].key)?
             .saturating_sub(self.meta.now);
@@ -77,7 +78,7 @@ impl Core {
 
     /// Slots that a job of the lane takes, times how long; `None` if none of its kind has ended yet.
     fn slot_time_of(&self, lane: &Lane) -> Option<u128> {
-        let mean = self.tenants[lane.tenant as usize].kinds.mean_run(lane.kind)?;
+        let mean = self.tenants[lane.tenant].kinds.mean_run(lane.kind)?;
         Some(u128::from(mean) * u128::from(lane.slots))
     }
 

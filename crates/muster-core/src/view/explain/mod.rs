@@ -5,6 +5,7 @@ mod routing;
 mod start;
 mod workers;
 
+use crate::collections::refs::{JobRef, SessionRef};
 use crate::core::Core;
 use crate::dispatch::{Gate, LaneState};
 use crate::jobs::job::JobState;
@@ -24,7 +25,7 @@ impl Core {
     pub fn explain(&self, tenant: TenantId, id: JobId) -> Option<Explanation> {
         let number = self.live_number(id)?;
         let job = &self.jobs[number];
-        if self.tenants[self.dispatch.lanes()[job.lane].tenant as usize].row.id != tenant {
+        if self.tenants[self.dispatch.lanes()[job.lane].tenant].row.id != tenant {
             return None;
         }
         let workers = self.worker_match(job.lane);
@@ -52,7 +53,7 @@ impl Core {
         self.holder(*self.session_of.get(&id)?)
     }
 
-    fn holder(&self, session: u32) -> Option<Holder> {
+    fn holder(&self, session: SessionRef) -> Option<Holder> {
         let spec = &self.sessions.get(session)?.row.spec;
         Some(Holder {
             session: spec.session,
@@ -63,7 +64,7 @@ impl Core {
     }
 
     /// Who gathers slots for jobs like this one, of its tenant. By description, since numbers of classes differ.
-    fn gatherer_for(&self, number: u32) -> Option<Holder> {
+    fn gatherer_for(&self, number: JobRef) -> Option<Holder> {
         let job = &self.jobs[number];
         let lane = &self.dispatch.lanes()[job.lane];
         if job.state != JobState::Available || lane.slots == 1 {
@@ -78,7 +79,7 @@ impl Core {
         gathers.min().and_then(|(_, session)| self.holder(session))
     }
 
-    fn wait_reasons(&self, number: u32, workers: &WorkerMatch) -> Vec<WaitReason> {
+    fn wait_reasons(&self, number: JobRef, workers: &WorkerMatch) -> Vec<WaitReason> {
         let job = &self.jobs[number];
         if job.state == JobState::Running {
             return Vec::new();
@@ -115,7 +116,7 @@ impl Core {
     }
 
     /// What holds a job up within its ordering key.
-    fn order_wait(&self, number: u32) -> Option<OrderWait> {
+    fn order_wait(&self, number: JobRef) -> Option<OrderWait> {
         let job = &self.jobs[number];
         if job.order == NO_ORDER {
             return None;
@@ -146,7 +147,7 @@ impl Core {
             reasons.extend(self.pause_note(gate).map(|note| WaitReason::Paused {
                 level: gate.key.level,
                 name: match gate.key.level {
-                    LimitLevel::Tenant => self.tenants[lane.tenant as usize].row.name.clone(),
+                    LimitLevel::Tenant => self.tenants[lane.tenant].row.name.clone(),
                     _ => gate.key.name.clone(),
                 },
                 note: note.clone(),

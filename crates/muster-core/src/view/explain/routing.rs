@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::collections::refs::LaneRef;
 use crate::core::Core;
 use crate::dispatch::{Fit, Lane, fit};
 use crate::protocol::command::{ANY_KIND, WorkerClass};
@@ -25,7 +26,7 @@ fn excluded_by(row: &RolloutRow, build: &Name, rule: RolloutRule) -> RoutingCaus
 }
 
 impl Core {
-    pub(in crate::view) fn routing_problem(&self, lane: u32) -> Option<RoutingProblem> {
+    pub(in crate::view) fn routing_problem(&self, lane: LaneRef) -> Option<RoutingProblem> {
         let lane = &self.dispatch.lanes()[lane];
         if !lane.classes.is_empty() {
             return None;
@@ -62,7 +63,7 @@ impl Core {
     /// The queues of the workers for a lane's kind, if none of them serves the lane's queue.
     fn queue_cause(&self, lane: &Lane) -> Option<RoutingCause> {
         let route = &self.dispatch.routes().get(lane.route).key;
-        let tenant = &self.tenants[lane.tenant as usize].row.name;
+        let tenant = &self.tenants[lane.tenant].row.name;
         let classes = self.dispatch.classes().iter().map(|(_, class)| &*class.what);
         let mut served = BTreeSet::new();
         for class in
@@ -135,7 +136,7 @@ impl Core {
 
     /// The next job of each lane under a rollout that no undrained worker serves, in the order of their ids.
     pub fn unserved_jobs_in_rollouts(&self) -> Vec<UnservedJob> {
-        let unserved = |number: u32| {
+        let unserved = |number: LaneRef| {
             let lane = &self.dispatch.lanes()[number];
             let rollout = self.rollout_of(lane)?;
             let is_served = lane

@@ -1,6 +1,7 @@
 //! Computes a job's position in its lane and its estimated start time.
 
 use super::LOOK_MAX;
+use crate::collections::refs::{GateRef, JobRef};
 use crate::core::Core;
 use crate::dispatch::{Lane, Turn};
 use crate::jobs::job::JobState;
@@ -10,7 +11,7 @@ use crate::protocol::ids::{Millis, Timestamp};
 use crate::tenants::gcra;
 
 impl Core {
-    pub(super) fn lane_position(&self, number: u32) -> Option<LanePosition> {
+    pub(super) fn lane_position(&self, number: JobRef) -> Option<LanePosition> {
         let job = &self.jobs[number];
         if job.state != JobState::Available {
             return None;
@@ -25,7 +26,7 @@ impl Core {
 
     /// When the job starts as things stand, if they tell. Only time that passes is looked ahead to: due times, tokens and
     /// throttled keys. When an attempt ends or an operator acts is unknown.
-    pub(super) fn expected_start(&self, number: u32, workers: &WorkerMatch) -> Option<Timestamp> {
+    pub(super) fn expected_start(&self, number: JobRef, workers: &WorkerMatch) -> Option<Timestamp> {
         let job = &self.jobs[number];
         let (due, mut at) = match job.state {
             _ if job.awaits_event() => return None,
@@ -61,7 +62,7 @@ impl Core {
         (at != Timestamp::MAX).then_some(at)
     }
 
-    fn admits_after(&self, gate: u32, ahead: u64, cost: u32) -> Timestamp {
+    fn admits_after(&self, gate: GateRef, ahead: u64, cost: u32) -> Timestamp {
         let gate = &self.dispatch.gates()[gate];
         gate.limit.rate.map_or(0, |rate| {
             gcra::admits_after(&rate, gate.arrival, self.meta.now, ahead, cost)
@@ -69,7 +70,7 @@ impl Core {
     }
 
     /// Tokens that jobs with earlier turns take of a gate's rate. `None` if not all that wait for it are known to do so.
-    fn tokens_before(&self, gate: u32, number: u32) -> Option<u64> {
+    fn tokens_before(&self, gate: GateRef, number: JobRef) -> Option<u64> {
         let mut tokens = 0_u64;
         for (lane, before) in self.before_at(gate, number)? {
             let (_, cost) = self.gates_of(lane).find(|(own, _)| *own == gate)?;
@@ -80,7 +81,7 @@ impl Core {
 
     /// The lanes that wait at a gate, each with how many of its jobs have earlier turns. `None` if not all of them are known, or if turns alone
     /// do not decide between them: tenants, and queues with weights, are served by their shares.
-    pub(super) fn before_at(&self, gate: u32, number: u32) -> Option<Vec<(&Lane, u64)>> {
+    pub(super) fn before_at(&self, gate: GateRef, number: JobRef) -> Option<Vec<(&Lane, u64)>> {
         let job = &self.jobs[number];
         let gate = &self.dispatch.gates()[gate];
         let own = &self.dispatch.lanes()[job.lane];
@@ -103,7 +104,7 @@ impl Core {
     }
 
     fn aging_of(&self, lane: &Lane) -> Millis {
-        self.tenants[lane.tenant as usize].row.settings.aging
+        self.tenants[lane.tenant].row.settings.aging
     }
 }
 

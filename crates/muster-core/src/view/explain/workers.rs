@@ -3,15 +3,16 @@
 use std::collections::BTreeSet;
 
 use super::LOOK_MAX;
+use crate::collections::refs::{LaneRef, LineRef, Position, TenantRef};
 use crate::core::Core;
 use crate::dispatch::{COMMON, Fit, Lane, TenantRank, fit};
 use crate::protocol::explain::{ShareView, WorkerMatch};
 
 impl Core {
-    pub(in crate::view) fn worker_match(&self, lane: u32) -> WorkerMatch {
+    pub(in crate::view) fn worker_match(&self, lane: LaneRef) -> WorkerMatch {
         let lane = &self.dispatch.lanes()[lane];
         let route = &self.dispatch.routes().get(lane.route).key;
-        let tenant = &self.tenants[lane.tenant as usize].row.name;
+        let tenant = &self.tenants[lane.tenant].row.name;
         let mut found = WorkerMatch::default();
         for (_, class) in self.dispatch.classes().iter() {
             let sessions = class.workers();
@@ -61,20 +62,21 @@ impl Core {
 
     /// The weight of a lane's line, and the sum of those of all lines that compete with it.
     fn line_share(&self, lane: &Lane) -> (u32, u64) {
-        let queues = self.tenants[lane.tenant as usize].weighted.values().copied();
+        let queues = self.tenants[lane.tenant].weighted.values().copied();
         let waiting = queues
+            .map(LineRef::from)
             .chain([COMMON])
             .filter(|line| *line == lane.line || self.waiting_in(lane.tenant, *line) > 0);
         let weights = waiting.map(|line| u64::from(self.line_weight(line))).sum();
         (self.line_weight(lane.line), weights)
     }
 
-    pub(super) fn share_view(&self, lane: u32) -> Option<ShareView> {
+    pub(super) fn share_view(&self, lane: LaneRef) -> Option<ShareView> {
         let lane = &self.dispatch.lanes()[lane];
         let classes = lane.classes.iter().map(|class| &self.dispatch.classes()[*class]);
         // Numbers of classes differ between nodes; their descriptions do not.
         let class = classes.max_by(|a, b| (a.sessions, &a.what).cmp(&(b.sessions, &b.what)))?;
-        let tenant = &self.tenants[lane.tenant as usize];
+        let tenant = &self.tenants[lane.tenant];
         let weight = tenant.row.settings.weight;
         let own = self.standing(lane.tenant, class.fleet);
         let mut shelves = class.shelves.iter();
@@ -89,14 +91,18 @@ impl Core {
         let competes = first.runnable.contains(&own) || wider.contains(&own);
         let few = first.runnable.len() + wider.len() <= LOOK_MAX;
         let others = runnable().filter(|other| **other != own);
-        let weights = others.map(|(.., other)| u64::from(self.tenants[*other as usize].row.settings.weight));
+        let weights = others.map(|(.., other)| u64::from(self.tenants[*other].row.settings.weight));
         let count = |runnable: &BTreeSet<TenantRank>, end: TenantRank| runnable.range(..end).take(LOOK_MAX + 1).count();
         let up_to = |end: TenantRank| {
             Some(count(&first.runnable, end) + count(&wider, end)).filter(|before| *before <= LOOK_MAX)
         };
         let before = up_to(own);
         // The first of those that have what they are guaranteed would stand here.
-        let by_guarantee = if own.0 { up_to((true, 0, 0)) } else { Some(0) };
+        let by_guarantee = if own.0 {
+            up_to((true, 0, TenantRef::FIRST))
+        } else {
+            Some(0)
+        };
         let guaranteed = tenant.row.settings.guaranteed_slots;
         Some(ShareView {
             weight,
