@@ -53,12 +53,21 @@ impl Core {
 
     /// The other way round.
     pub(crate) fn leave_state(&mut self, number: JobRef) {
+        self.leave_lane_queue(number);
         let job = &self.jobs[number];
-        let (state, lane) = (job.state, job.lane);
-        if state == JobState::Available {
-            let place = job.place(number);
-            self.dispatch.lanes[lane].remove(job.spec.priority, place);
+        self.uncount_state(job.lane, job.state);
+    }
+
+    /// Removes an available job from its lane's queue, without changing any count of job states.
+    pub(crate) fn leave_lane_queue(&mut self, number: JobRef) {
+        let job = &self.jobs[number];
+        if job.state == JobState::Available {
+            self.dispatch.lanes[job.lane].remove(job.spec.priority, job.place(number));
         }
+    }
+
+    /// Subtracts one job in `state` from the counts of the lane and of its kind, queue, tenant and gates.
+    pub(crate) fn uncount_state(&mut self, lane: LaneRef, state: JobState) {
         self.count(lane, state, -1);
     }
 

@@ -12,7 +12,7 @@
 //!
 //! | Event | Functions |
 //! |---|---|
-//! | A job was added, removed or changed state | `lane_number`, `before_change`, `enter_state`, `leave_state`, `after_change`, `job_gone` |
+//! | A job was added, removed or changed state | `lane_number`, `before_change`, `enter_state`, `leave_state` (or its parts `leave_lane_queue` and `uncount_state`), `after_change`, `job_gone` |
 //! | An attempt ended | `attempt_ended` |
 //! | A session opened, changed or closed | `add_session`, `change_session`, `leave_class` |
 //! | Settings changed | Those in `settings.rs` |

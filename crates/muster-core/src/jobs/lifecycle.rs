@@ -1,26 +1,13 @@
-//! Maintains the indexes as a job enters and leaves states and finishes.
+//! Maintains the indexes as a job enters and leaves states and memory.
 
-use std::sync::Arc;
-
-use bytes::Bytes;
-
-use crate::attempt::SoleWorker;
 use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
-use crate::jobs::job::{JobError, JobState, Origin};
+use crate::jobs::job::{JobError, JobState};
 use crate::jobs::live::{ColdFields, Job, Persistence};
 use crate::jobs::order::{NO_ORDER, place};
-use crate::level::Feature;
-use crate::protocol::ids::{JobId, LeaseId};
+use crate::protocol::ids::JobId;
 use crate::protocol::reply::Event;
 use crate::storage::row::EndedJob;
-
-/// The report with which a job succeeds.
-pub(crate) struct LastReport {
-    pub(crate) lease: LeaseId,
-    pub(crate) digest: u64,
-    pub(crate) sole_worker: Option<SoleWorker>,
-}
 
 impl Core {
     /// A live job's number.
@@ -73,10 +60,7 @@ impl Core {
 
     /// The other way round. What comes of it for others is done once the job is in its next state, or gone.
     pub(crate) fn unindex(&mut self, number: JobRef) {
-        let job = &self.jobs[number];
-        if let Some(timer) = job.timer(number) {
-            self.timers.remove(&timer);
-        }
+        self.remove_timer(number);
         self.leave_state(number);
     }
 
@@ -111,9 +95,7 @@ impl Core {
     /// Takes the attempt in progress off the job and off its session, and charges what it used.
     /// The job is still counted as running until it moves or ends.
     pub(crate) fn stop_attempt(&mut self, number: JobRef, learn: bool) {
-        if let Some(timer) = self.jobs[number].timer(number) {
-            self.timers.remove(&timer);
-        }
+        self.remove_timer(number);
         let job = &mut self.jobs[number];
         if let Some(run) = job.run.take() {
             let (lane, started_at) = (job.lane, job.started_at);
@@ -121,114 +103,33 @@ impl Core {
         }
     }
 
-    /// Ends a job: out of every index, into the memory of ended ones, and off to history.
-    pub(crate) fn end_job(&mut self, number: JobRef, state: JobState, result: Bytes, report: Option<LastReport>) {
-        let lane = self.jobs[number].lane;
-        let tenant_number = self.dispatch.lanes()[lane].tenant;
-        let stood = self.before_change(lane);
-        let waited = self.jobs[number].state == JobState::Available;
-        self.unindex(number);
+    /// Removes a job from memory without finishing it, and schedules the deletion of its stored row.
+    ///
+    /// The job leaves the table and the indexes that determine what runs next. Counts, the state hash and events are not
+    /// affected. The job still holds its lane, its keys and its place in any workflow, batch or event wait, and the caller
+    /// must replace its entry in `known`.
+    pub(crate) fn unload_job(&mut self, number: JobRef) -> Option<Job> {
+        self.remove_timer(number);
+        self.leave_lane_queue(number);
         self.take_deadline(number);
-        let Some(mut job) = self.jobs.remove(number) else {
-            return;
-        };
-        let order = job.order;
-        if order != NO_ORDER {
-            self.leave_order(&job, number, state);
+        let job = self.jobs.remove(number)?;
+        if job.order != NO_ORDER {
+            self.orders[job.order].line.remove(place(&job, number));
         }
-        job.state = state;
-        job.changed_index = self.entry.index;
-        let id = job.spec.id;
-        self.forget_lease(id);
-        self.dirty.jobs.gone(id, job.dirty, job.kept != Persistence::Nothing);
+        let is_stored = job.kept != Persistence::Nothing;
+        self.dirty.jobs.gone(job.spec.id, job.dirty, is_stored);
         if job.kept == Persistence::Paged {
             self.paged -= job.spec.payload.data.len() as u64;
         }
-        let tenant = &mut self.tenants[tenant_number];
-        tenant.jobs.remove(&job.accepted());
-        tenant.bytes -= job.spec.bytes();
-        self.job_bytes -= job.memory();
-        let totals = &mut tenant.row.totals;
-        match state {
-            JobState::Succeeded => totals.succeeded += 1,
-            JobState::Dead => totals.dead += 1,
-            JobState::Cancelled => totals.cancelled += 1,
-            _ => totals.expired += 1,
+        let tenant = self.dispatch.lanes()[job.lane].tenant;
+        self.tenants[tenant].jobs.remove(&job.accepted());
+        Some(job)
+    }
+
+    fn remove_timer(&mut self, number: JobRef) {
+        if let Some(timer) = self.jobs[number].timer(number) {
+            self.timers.remove(&timer);
         }
-        self.chart(tenant_number, |counts| match state {
-            JobState::Succeeded => counts.succeeded += 1,
-            JobState::Dead => counts.dead += 1,
-            JobState::Cancelled => counts.cancelled += 1,
-            _ => counts.expired += 1,
-        });
-        if state == JobState::Cancelled {
-            self.follow_cancel(&job);
-        }
-        let mut row = job.row(self.tenants[tenant_number].row.id);
-        if let Some(said) = job.rare.as_ref().and_then(|_| self.notes.forget(id)) {
-            said.tell(&mut row);
-        }
-        if job.rare.is_some() {
-            row.logs = self.notes.take_logs(id);
-        }
-        row.cancel_until = 0;
-        if state == JobState::Succeeded {
-            row.steps = Vec::new();
-        }
-        row.ended_at = self.meta.now;
-        row.clock_offset = self.meta.clock_offset;
-        // Whoever revives it reads it there.
-        if order == NO_ORDER || self.orders[order].held.is_none_or(|(by, _)| by != id) {
-            row.leaves_at = self.leaves_at(tenant_number, &row.spec, state);
-        }
-        if state == JobState::Dead {
-            row.group = self.group_dead(tenant_number, &row.spec, row.error.as_ref());
-        }
-        if let Some(report) = report {
-            row.last_report = Some(report.lease);
-            row.report_digest = report.digest;
-            if let Some(worker) = report.sole_worker {
-                (row.sole_worker, row.sole_build) = (Some((worker.name, worker.node)), worker.build);
-            }
-        }
-        let group = if !self.has(Feature::DeadGroups) { 0 } else { row.group };
-        self.effects
-            .job(id, state, job.attempts, xxhash_rust::xxh3::xxh3_64(&result) ^ group);
-        row.result = result;
-        self.count_finished(lane, &row);
-        self.count_for_history_quota(&row);
-        let remembered = EndedJob {
-            job: id,
-            tenant: row.tenant,
-            state,
-            fingerprint: job.fingerprint,
-            idempotency_key: job.spec.idempotency_key.clone(),
-            lease: row.last_report,
-            report_digest: row.report_digest,
-            merged_into: None,
-        };
-        let ended = self.ended.push(self.entry.index, self.meta.now, remembered);
-        self.known.renumber(id, number.into(), ended.into());
-        self.entry.ended += 1;
-        self.after_change(lane, stood);
-        self.mark_tenant(tenant_number);
-        if matches!(job.spec.origin, Origin::Schedule | Origin::Redrive) {
-            self.scheduled_job_ended(row.tenant, &job.spec, state);
-        }
-        if job.spec.extras.is_some() {
-            self.leave_workflow(&job.spec, &row);
-            self.leave_batch(row.tenant, &job.spec, state);
-            self.waits.remove(row.tenant, &job, number);
-        }
-        self.entry.events.push(Event::JobEnded(Arc::new(row)));
-        if order != NO_ORDER {
-            self.promote(order);
-            self.drop_order_if_idle(order);
-        }
-        if job.spec.unique().is_some() {
-            self.end_frees_key(tenant_number, &job.spec, number, state);
-        }
-        self.job_gone(id, lane, waited);
     }
 
     /// Keeps the last failure with the job.
@@ -242,5 +143,51 @@ impl Core {
         self.job_bytes -= job.memory();
         change(job.rare());
         self.job_bytes += job.memory();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::*;
+    use crate::*;
+
+    #[test]
+    fn unloading_removes_index_entries_but_keeps_counts_and_emits_no_event() {
+        let mut bed = Harness::new();
+        let mut spec = strict(job(1));
+        spec.options.expires_in = 1_000;
+        spec.extras = Some(Box::new(JobExtras {
+            deadline: 60_000,
+            ..JobExtras::default()
+        }));
+        bed.enqueue(spec);
+        let core = &mut bed.core;
+        core.take_changes();
+        let number = core.live_number(JobId(1)).unwrap();
+        let (lane, order) = (core.jobs[number].lane, core.jobs[number].order);
+        let tenant = core.dispatch.lanes()[lane].tenant;
+        let entries = |core: &Core| {
+            [
+                core.jobs.len(),
+                core.timers.len(),
+                usize::from(core.long.first_timer().is_some()),
+                core.dispatch.lanes()[lane].available(),
+                core.orders[order].line.len(),
+                core.tenants[tenant].jobs.len(),
+            ]
+        };
+        let counts = |core: &Core| {
+            let owner = &core.tenants[tenant];
+            (core.live, core.job_bytes, owner.live, owner.bytes, owner.row())
+        };
+        let before = counts(core);
+        assert_eq!(entries(core), [1; 6]);
+
+        assert_eq!(core.unload_job(number).unwrap().state, JobState::Available);
+
+        assert_eq!(entries(core), [0; 6]);
+        assert_eq!(counts(core), before);
+        assert!(core.entry.events.is_empty());
+        assert_eq!(core.take_changes().delete_jobs, [JobId(1)].into());
     }
 }

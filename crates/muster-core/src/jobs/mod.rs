@@ -4,6 +4,7 @@ pub(crate) mod backoff;
 pub(crate) mod blob;
 pub(crate) mod debug;
 pub(crate) mod ended;
+pub(crate) mod finish;
 pub(crate) mod internal_jobs;
 pub(crate) mod job;
 pub(crate) mod job_index;

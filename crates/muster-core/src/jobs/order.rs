@@ -136,16 +136,15 @@ impl Core {
         }
     }
 
-    /// Takes an ending job out of its line. The caller promotes the next one.
-    pub(crate) fn leave_order(&mut self, job: &Job, number: JobRef, state: JobState) {
+    /// Holds the ordering key of a job that has just finished, if the job is dead and its policy is strict.
+    pub(crate) fn hold_order_if_dead(&mut self, job: &Job) {
         let order = &mut self.orders[job.order];
-        order.line.remove(place(job, number));
         let strict = job
             .spec
             .ordering
             .as_ref()
             .is_some_and(|ordering| ordering.policy == OrderingPolicy::Strict);
-        if state == JobState::Dead && strict {
+        if job.state == JobState::Dead && strict {
             order.held = Some((job.spec.id, job.sequence));
             let queue = &mut self.queues[order.queue];
             queue.held_orders.insert(order.key.clone());

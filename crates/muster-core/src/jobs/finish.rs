@@ -1,0 +1,154 @@
+//! Finishes a job: updates the counts, builds its final row and notifies the features that depend on it.
+//!
+//! The order of these steps determines the order of events and the state hash.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::attempt::SoleWorker;
+use crate::collections::refs::{JobRef, TenantRef};
+use crate::core::Core;
+use crate::jobs::job::{JobRow, JobState, Origin};
+use crate::jobs::live::Job;
+use crate::jobs::order::NO_ORDER;
+use crate::level::Feature;
+use crate::protocol::ids::LeaseId;
+use crate::protocol::reply::Event;
+use crate::storage::row::EndedJob;
+
+/// The report with which a job succeeds.
+pub(crate) struct LastReport {
+    pub(crate) lease: LeaseId,
+    pub(crate) digest: u64,
+    pub(crate) sole_worker: Option<SoleWorker>,
+}
+
+impl Core {
+    /// Ends a job: out of every index, into the memory of ended ones, and off to history.
+    pub(crate) fn end_job(&mut self, number: JobRef, state: JobState, result: Bytes, report: Option<LastReport>) {
+        let Some(mut job) = self.unload_job(number) else {
+            return;
+        };
+        let (id, lane) = (job.spec.id, job.lane);
+        let tenant = self.dispatch.lanes()[lane].tenant;
+        let stood = self.before_change(lane);
+        let waited = job.state == JobState::Available;
+        self.uncount_state(lane, job.state);
+        job.state = state;
+        job.changed_index = self.entry.index;
+        if job.order != NO_ORDER {
+            self.hold_order_if_dead(&job);
+        }
+        self.forget_lease(id);
+        self.count_as_finished(tenant, &job);
+        if state == JobState::Cancelled {
+            self.follow_cancel(&job);
+        }
+        let mut row = self.final_row(tenant, &job, report);
+        let group = if self.has(Feature::DeadGroups) { row.group } else { 0 };
+        self.effects
+            .job(id, state, job.attempts, xxhash_rust::xxh3::xxh3_64(&result) ^ group);
+        row.result = result;
+        self.count_finished(lane, &row);
+        self.count_for_history_quota(&row);
+        self.remember_finished(number, &job, &row);
+        self.after_change(lane, stood);
+        self.mark_tenant(tenant);
+        self.notify_finished(tenant, number, &job, row);
+        self.job_gone(id, lane, waited);
+    }
+
+    /// Releases the job's bytes, and adds the job to its tenant's totals and charts.
+    fn count_as_finished(&mut self, number: TenantRef, job: &Job) {
+        let (tenant, state) = (&mut self.tenants[number], job.state);
+        tenant.bytes -= job.spec.bytes();
+        self.job_bytes -= job.memory();
+        let totals = &mut tenant.row.totals;
+        match state {
+            JobState::Succeeded => totals.succeeded += 1,
+            JobState::Dead => totals.dead += 1,
+            JobState::Cancelled => totals.cancelled += 1,
+            _ => totals.expired += 1,
+        }
+        self.chart(number, |counts| match state {
+            JobState::Succeeded => counts.succeeded += 1,
+            JobState::Dead => counts.dead += 1,
+            JobState::Cancelled => counts.cancelled += 1,
+            _ => counts.expired += 1,
+        });
+    }
+
+    /// Builds the job's row for the history, except for its result. Moves the job's notes into the row, and adds a dead job
+    /// to its group.
+    fn final_row(&mut self, tenant: TenantRef, job: &Job, report: Option<LastReport>) -> JobRow {
+        let (id, state, order) = (job.spec.id, job.state, job.order);
+        let mut row = job.row(self.tenants[tenant].row.id);
+        if let Some(said) = job.rare.as_ref().and_then(|_| self.notes.forget(id)) {
+            said.tell(&mut row);
+        }
+        if job.rare.is_some() {
+            row.logs = self.notes.take_logs(id);
+        }
+        row.cancel_until = 0;
+        if state == JobState::Succeeded {
+            row.steps = Vec::new();
+        }
+        row.ended_at = self.meta.now;
+        row.clock_offset = self.meta.clock_offset;
+        // Whoever revives it reads it there.
+        if order == NO_ORDER || self.orders[order].held.is_none_or(|(by, _)| by != id) {
+            row.leaves_at = self.leaves_at(tenant, &row.spec, state);
+        }
+        if state == JobState::Dead {
+            row.group = self.group_dead(tenant, &row.spec, row.error.as_ref());
+        }
+        if let Some(report) = report {
+            row.last_report = Some(report.lease);
+            row.report_digest = report.digest;
+            if let Some(worker) = report.sole_worker {
+                (row.sole_worker, row.sole_build) = (Some((worker.name, worker.node)), worker.build);
+            }
+        }
+        row
+    }
+
+    /// Adds the job to the recently finished jobs, so that duplicate calls and reports are still recognised.
+    fn remember_finished(&mut self, number: JobRef, job: &Job, row: &JobRow) {
+        let (id, state) = (job.spec.id, job.state);
+        let remembered = EndedJob {
+            job: id,
+            tenant: row.tenant,
+            state,
+            fingerprint: job.fingerprint,
+            idempotency_key: job.spec.idempotency_key.clone(),
+            lease: row.last_report,
+            report_digest: row.report_digest,
+            merged_into: None,
+        };
+        let ended = self.ended.push(self.entry.index, self.meta.now, remembered);
+        self.known.renumber(id, number.into(), ended.into());
+        self.entry.ended += 1;
+    }
+
+    /// Emits `JobEnded`, and notifies the job's schedule, workflow, batch, event wait, ordering key and unique key.
+    fn notify_finished(&mut self, tenant: TenantRef, number: JobRef, job: &Job, row: JobRow) {
+        let (state, order) = (job.state, job.order);
+        if matches!(job.spec.origin, Origin::Schedule | Origin::Redrive) {
+            self.scheduled_job_ended(row.tenant, &job.spec, state);
+        }
+        if job.spec.extras.is_some() {
+            self.leave_workflow(&job.spec, &row);
+            self.leave_batch(row.tenant, &job.spec, state);
+            self.waits.remove(row.tenant, job, number);
+        }
+        self.entry.events.push(Event::JobEnded(Arc::new(row)));
+        if order != NO_ORDER {
+            self.promote(order);
+            self.drop_order_if_idle(order);
+        }
+        if job.spec.unique().is_some() {
+            self.end_frees_key(tenant, &job.spec, number, state);
+        }
+    }
+}
