@@ -18,6 +18,7 @@ mod plain;
 mod priority;
 mod resolve;
 mod run;
+mod samples;
 mod schedules;
 mod script;
 mod unique;

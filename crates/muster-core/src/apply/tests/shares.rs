@@ -570,3 +570,45 @@ fn a_long_attempt_does_not_hold_back_its_tenant_when_the_weight_changes() {
         "{of_long} of 30, for half the weight of the other"
     );
 }
+
+#[test]
+fn shares_follow_weights_and_priorities_age() {
+    let mut bed = Harness::new();
+    bed.set_tenant(
+        "heavy",
+        TenantSettings {
+            weight: 300,
+            ..TenantSettings::default()
+        },
+    );
+    let mut commands: Vec<Command> = (0..100).map(|id| enqueue(job(1000 + id))).collect();
+    commands.extend((0..100).map(|id| {
+        enqueue(JobSpec {
+            tenant: "heavy".into(),
+            ..job(2000 + id)
+        })
+    }));
+    bed.all(commands);
+    bed.open(1, 80);
+    let heavy = bed.started().iter().filter(|id| **id >= 2000).count();
+    assert!((59..=61).contains(&heavy), "{heavy} of 80");
+
+    let mut bed = Harness::new();
+    bed.enqueue(JobSpec {
+        priority: Priority::Bulk,
+        ..job(1)
+    });
+    bed.now += 45_000;
+    bed.enqueue(job(2));
+    bed.now += 45_000;
+    bed.enqueue(JobSpec {
+        priority: Priority::Critical,
+        ..job(3)
+    });
+    bed.enqueue(JobSpec {
+        priority: Priority::Low,
+        ..job(4)
+    });
+    bed.open(1, 4);
+    assert_eq!(bed.started(), [3, 2, 1, 4]);
+}

@@ -3,14 +3,17 @@
 //! The model predicts every result that the rules determine. Where the core has a choice, such as the tenant, the
 //! session or the jitter, the model checks that the choice is permitted and adopts it.
 
+mod cancels;
 mod commands;
 mod compare;
+mod enqueues;
 mod explain;
 mod grants;
 mod limits;
 mod notes;
 mod orders;
 mod quotas;
+mod reports;
 mod timers;
 
 use std::collections::BTreeMap;
