@@ -7,8 +7,8 @@ use bytes::Bytes;
 use muster_proto::peer as wire;
 use prost::Message;
 
+use crate::cluster::join::JoinToken;
 use crate::convert;
-use crate::join::JoinToken;
 
 /// A name, and what is to do no harm with any bytes.
 pub type Target = (&'static str, fn(&[u8]));

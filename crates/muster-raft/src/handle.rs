@@ -17,22 +17,22 @@ use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::blocking::blocking;
-use crate::clock::ClockStatus;
-use crate::enrol;
+use crate::cluster::enrol;
 use crate::environment::{WallClock, wall_clock};
 use crate::error::{Error, ProposeError, ReadError};
-use crate::leadership::Lead;
-use crate::level::{MemberLevel, member_levels};
 use crate::membership::{HandOver, Membership, hand_over, leave_lead};
-use crate::memory::MemoryUse;
 use crate::node::{self, RenewSessionsCall, Seed, Started};
 use crate::options::{MemberConfig, RaftOptions};
 use crate::peer::{ask_hand_over, ask_progress, own_progress};
 use crate::reads::ReadCall;
-use crate::role::{RaftStatus, Role};
-use crate::silence::{answered, without_majority};
+use crate::resources::memory::MemoryUse;
 use crate::sink::ApplySink;
+use crate::status::leadership::Lead;
+use crate::status::level::{MemberLevel, member_levels};
+use crate::status::role::{RaftStatus, Role};
+use crate::status::silence::{answered, without_majority};
 use crate::storage::{PinnedState, StateUser};
+use crate::time::clock::ClockStatus;
 use crate::types::LogId;
 
 /// What a node that accepts no entries waits for those it has accepted already to be applied.

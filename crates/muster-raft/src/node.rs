@@ -24,34 +24,34 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 
 use self::watchers::spawn_watchers;
-use crate::agreement::StateHashes;
-use crate::availability::Availability;
 use crate::blocking::blocking;
-use crate::bootstrap::{self, Starter};
-use crate::clock::ReplicatedClock;
-use crate::contact::Contact;
-use crate::disk_space::DiskAlarm;
+use crate::cluster::bootstrap::{self, Starter};
+use crate::cluster::rollback_detection::SeenPositions;
 use crate::environment::{self, WallClock};
 use crate::error::{Error, ProposeError};
-use crate::facts::Facts;
-use crate::freshness::Confirmations;
-use crate::gauges::Figures;
-use crate::leadership::{Lead, watch_leadership};
-use crate::level::NewCluster;
-use crate::local_clients::LocalClients;
 use crate::membership::{self, Membership};
-use crate::memory::Memory;
 use crate::options::RaftOptions;
 use crate::peer::{
     Channels, Followers, Guard, Lane, MESSAGE_BYTES_MAX, Network, PeerServer, Running, SILENCE, WINDOW, session_out,
 };
 use crate::proposer::{Call, Capacity, Proposed, Proposer, Submitter};
 use crate::reads::{ReadCall, Reader, confirm};
-use crate::role::Role;
-use crate::rollback_detection::SeenPositions;
+use crate::resources::disk_space::DiskAlarm;
+use crate::resources::memory::Memory;
 use crate::sink::ApplySink;
+use crate::status::agreement::StateHashes;
+use crate::status::availability::Availability;
+use crate::status::contact::Contact;
+use crate::status::facts::Facts;
+use crate::status::freshness::Confirmations;
+use crate::status::gauges::Figures;
+use crate::status::leadership::{Lead, watch_leadership};
+use crate::status::level::NewCluster;
+use crate::status::local_clients::LocalClients;
+use crate::status::role::Role;
 use crate::storage::{AppliedState, CheckpointWriter, LogAdapter, Machine, MachineParts, Watches};
-use crate::tick_driver::keep_time;
+use crate::time::clock::ReplicatedClock;
+use crate::time::tick_driver::keep_time;
 use crate::types::{Address, LeaderId, OpenRaft};
 
 /// What a node is started with.

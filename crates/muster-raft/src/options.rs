@@ -6,10 +6,10 @@ use std::time::Duration;
 use muster_core::NodeId;
 use muster_tls::Tls;
 
+use crate::cluster::join::JoinToken;
 use crate::error::Error;
-use crate::join::JoinToken;
-use crate::memory::LIMIT_MIN;
 use crate::proposer::for_jobs;
+use crate::resources::memory::LIMIT_MIN;
 use crate::test_hooks::TestHooks;
 
 /// A node of the cluster as the configuration names it.

@@ -14,10 +14,10 @@ use tokio_util::sync::CancellationToken;
 use tonic::Request;
 
 use crate::error::ReadError;
-use crate::freshness::Confirmations;
-use crate::housekeeping;
-use crate::leadership::Lead;
 use crate::peer::{Channels, Lane};
+use crate::status::freshness::Confirmations;
+use crate::status::leadership::Lead;
+use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
 /// Longest single attempt to reach a leader or a quorum.

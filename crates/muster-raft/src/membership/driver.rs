@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::handover::{HandOver, hand_over};
 use super::step::{self, MembershipAction, View};
 use super::{Membership, Parts};
-use crate::silence::answered;
+use crate::status::silence::answered;
 use crate::types::{Address, LogId};
 
 /// Between two looks while something is waited for.

@@ -6,8 +6,8 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 
 use super::{Membership, Parts};
-use crate::leadership::Lead;
-use crate::silence::answered;
+use crate::status::leadership::Lead;
+use crate::status::silence::answered;
 
 /// What came of asking for another leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -25,13 +25,13 @@ pub use handover::HandOver;
 pub(crate) use handover::{hand_over, leave_lead};
 
 use crate::blocking::blocking;
-use crate::contact::Contact;
 use crate::error::Error;
-use crate::leadership::Lead;
 use crate::options::{MemberConfig, RaftOptions};
 use crate::peer::Channels;
 use crate::proposer::Submitter;
-use crate::role::Role;
+use crate::status::contact::Contact;
+use crate::status::leadership::Lead;
+use crate::status::role::Role;
 use crate::storage::AppliedState;
 use crate::types::{Address, OpenRaft, StoredMembership};
 

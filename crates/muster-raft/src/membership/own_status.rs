@@ -9,8 +9,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Parts, long_silence};
 use crate::error::Error;
-use crate::leadership::Lead;
 use crate::peer::{MemberStatus, hello};
+use crate::status::leadership::Lead;
 
 /// How often a node looks.
 const LOOK: Duration = Duration::from_millis(250);

@@ -3,16 +3,16 @@
 use tokio_util::sync::CancellationToken;
 
 use super::Started;
-use crate::agreement::{Agreement, StateHashes};
-use crate::clock_watch::ClockWatch;
-use crate::disk_space::{DiskAlarm, DiskWatcher};
-use crate::history::HistoryWatch;
+use crate::cluster::refill::Refill;
+use crate::cluster::succession::{Ours, watch_succession};
 use crate::membership::Parts;
-use crate::memory::MemoryWatch;
-use crate::purge::Purger;
-use crate::refill::Refill;
-use crate::silence::report_silence;
-use crate::succession::{Ours, watch_succession};
+use crate::resources::disk_space::{DiskAlarm, DiskWatcher};
+use crate::resources::history::HistoryWatch;
+use crate::resources::memory::MemoryWatch;
+use crate::resources::purge::Purger;
+use crate::status::agreement::{Agreement, StateHashes};
+use crate::status::silence::report_silence;
+use crate::time::clock_watch::ClockWatch;
 
 pub(super) fn spawn_watchers(handle: &Started, disk_alarm: DiskAlarm, book: StateHashes, stop: &CancellationToken) {
     let Started { facts, memory, .. } = handle;

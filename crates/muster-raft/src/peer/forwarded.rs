@@ -14,9 +14,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use crate::error::{ProposeError, Waits};
-use crate::leadership::Lead;
 use crate::peer::server::Running;
 use crate::proposer::{Call, CallResult, Full, ProposalStatus, new_jobs};
+use crate::status::leadership::Lead;
 
 /// Groups of one node that may wait here; it sends fewer at a time.
 const DEPTH: usize = 64;

@@ -6,10 +6,10 @@ use muster_core::{Core, NodeId, NodeState};
 use muster_proto::peer as wire;
 use tonic::{Code, Request};
 
+use crate::cluster::rollback_detection::SeenPosition;
 use crate::convert;
 use crate::error::Error;
 use crate::peer::{Channels, Lane};
-use crate::rollback_detection::SeenPosition;
 
 /// One question to one node.
 pub(crate) const ASK: Duration = Duration::from_secs(1);

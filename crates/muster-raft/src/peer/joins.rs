@@ -9,12 +9,12 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 use tonic::{Request, Status};
 
+use crate::cluster::join;
 use crate::convert;
 use crate::handle::Progress;
-use crate::join;
 use crate::membership::{HandOver, Parts};
 use crate::peer::{Channels, Lane};
-use crate::silence::answered;
+use crate::status::silence::answered;
 use crate::types::LogId;
 
 /// Time for the proposal of a join; the new node asks again.

@@ -20,23 +20,23 @@ use tokio::time::{Duration, Instant};
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::blocking::blocking;
-use crate::clock::ReplicatedClock;
-use crate::contact::Contact;
+use crate::cluster::enrol;
+use crate::cluster::refill::log_end;
+use crate::cluster::rollback_detection::SeenPositions;
 use crate::convert::{self, Malformed};
-use crate::enrol;
-use crate::facts::Facts;
-use crate::leadership::Lead;
-use crate::local_clients::LocalClients;
 use crate::membership;
 use crate::peer::transfer;
 use crate::peer::{Caller, GROUP, MemberStatus, forwarded, joins};
 use crate::proposer::{Admission, Call};
 use crate::reads::ReadCall;
-use crate::refill::log_end;
-use crate::role::Role;
-use crate::rollback_detection::SeenPositions;
 use crate::sink::ApplySink;
+use crate::status::contact::Contact;
+use crate::status::facts::Facts;
+use crate::status::leadership::Lead;
+use crate::status::local_clients::LocalClients;
+use crate::status::role::Role;
 use crate::storage::SnapshotData;
+use crate::time::clock::ReplicatedClock;
 use crate::types::{LogId, OpenRaft, SnapshotMeta, TypeConfig};
 
 /// A read index that another node waits for; its own deadline is shorter.

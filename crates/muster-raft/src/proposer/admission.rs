@@ -9,7 +9,7 @@ use muster_core::{Command, NodeId};
 use crate::error::Waits;
 use crate::proposer::Line;
 use crate::proposer::call::{Full, brings_jobs, new_jobs};
-use crate::shares::{Shares, beyond_share};
+use crate::resources::shares::{Shares, beyond_share};
 
 /// What new jobs may take of a bound: an eighth is left.
 pub(crate) fn for_jobs(max: usize) -> usize {
@@ -109,7 +109,7 @@ impl Drop for Permit {
 mod tests {
     use super::*;
     use crate::proposer::call::testing::enqueue;
-    use crate::shares::Shareholder;
+    use crate::resources::shares::Shareholder;
 
     const ONE: Line = Line::Jobs(Shareholder(1));
     const OTHER: Line = Line::Jobs(Shareholder(2));

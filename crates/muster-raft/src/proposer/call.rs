@@ -11,7 +11,8 @@ use tokio::time::Instant;
 use crate::error::{ProposeError, Waits};
 use crate::proposer::Line;
 use crate::proposer::admission::Permit;
-use crate::{disk_space, memory};
+use crate::resources::disk_space;
+use crate::resources::memory;
 
 pub(crate) type CallResult = Result<Vec<Reply>, ProposeError>;
 

@@ -7,10 +7,10 @@ use super::Proposer;
 use super::call::{Call, Full, Group};
 use super::entry;
 use super::waiting::Line;
-use crate::disk_space;
-use crate::leadership::Lead;
-use crate::memory::Memory;
-use crate::silence::without_majority;
+use crate::resources::disk_space;
+use crate::resources::memory::Memory;
+use crate::status::leadership::Lead;
+use crate::status::silence::without_majority;
 
 /// A leader of which nothing was applied for so long is not slow, it is cut off: its clients find out by its silence.
 const GOES_ON: Duration = Duration::from_secs(1);
@@ -142,10 +142,10 @@ mod tests {
 
     use super::*;
     use crate::error::{ProposeError, Waits};
-    use crate::memory::LIMIT_MIN;
     use crate::proposer::CallResult;
     use crate::proposer::call::testing;
-    use crate::shares::Shareholder;
+    use crate::resources::memory::LIMIT_MIN;
+    use crate::resources::shares::Shareholder;
 
     const MEMORY: Full = Full::Memory { used: 76, limit: 77 };
     const WAITING: Full = Full::Waiting {

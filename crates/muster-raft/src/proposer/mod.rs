@@ -33,10 +33,7 @@ pub(crate) use call::{Call, CallResult, Full, ProposalStatus, brings_jobs, new_j
 pub(crate) use submit::Submitter;
 pub(crate) use waiting::Line;
 
-use crate::clock::ReplicatedClock;
-use crate::contact::Contact;
 use crate::error::Waits;
-use crate::leadership::Lead;
 use crate::node::Started;
 use crate::options::RaftOptions;
 use crate::peer::Channels;
@@ -46,7 +43,10 @@ use crate::proposer::forward::LeaderLink;
 use crate::proposer::linger::Linger;
 pub(crate) use crate::proposer::proposed::Proposed;
 use crate::proposer::waiting::Waiting;
+use crate::status::contact::Contact;
+use crate::status::leadership::Lead;
 use crate::storage::AppliedState;
+use crate::time::clock::ReplicatedClock;
 use crate::types::OpenRaft;
 
 /// Entries that may be in flight however small they are, and groups of one sort on their way to the leader.

@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use tokio::time::Instant;
 
 use super::call::Call;
-use crate::shares::Shareholder;
+use crate::resources::shares::Shareholder;
 
 /// Where a call waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

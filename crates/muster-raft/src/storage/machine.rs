@@ -17,16 +17,16 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::agreement::{StateHashes, comparable};
 use crate::blocking::blocking;
-use crate::clock::ReplicatedClock;
 use crate::error::Error;
-use crate::memory::Memory;
 use crate::proposer::Proposed;
+use crate::resources::memory::Memory;
 use crate::sink::{AppliedEntry, ApplySink, ObservedEntry};
+use crate::status::agreement::{StateHashes, comparable};
 use crate::storage::checkpoint::CheckpointWriter;
 use crate::storage::snapshot::{Builder, SnapshotData, StateSnapshot, own};
 use crate::storage::state::{AppliedState, Decoded};
+use crate::time::clock::ReplicatedClock;
 use crate::types::{LeaderId, LogId, Replies, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// A long replay gives way to heartbeats after this long.

@@ -19,13 +19,13 @@ use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::sync::watch;
 
-use crate::agreement::StateHashes;
-use crate::clock::ReplicatedClock;
 use crate::environment::wall_clock;
-use crate::memory::Memory;
 use crate::proposer::Proposed;
+use crate::resources::memory::Memory;
 use crate::sink::{AppliedEntry, ApplySink};
+use crate::status::agreement::StateHashes;
 use crate::storage::{AppliedState, CheckpointWriter, LogAdapter, Machine, MachineParts, Watches};
+use crate::time::clock::ReplicatedClock;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
 struct NullSink;

@@ -7,8 +7,8 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::facts::Facts;
 use crate::proposer::Submitter;
+use crate::status::facts::Facts;
 use crate::types::OpenRaft;
 
 /// Longest wait for all members of a new cluster to say what they understand.

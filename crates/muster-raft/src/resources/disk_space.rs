@@ -18,10 +18,10 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::blocking::blocking;
-use crate::facts::Facts;
-use crate::housekeeping;
-use crate::leadership::Lead;
 use crate::proposer::brings_jobs;
+use crate::status::facts::Facts;
+use crate::status::leadership::Lead;
+use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
 /// Between two looks at the disk.

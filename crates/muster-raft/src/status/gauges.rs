@@ -9,10 +9,10 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::freshness::Confirmations;
-use crate::housekeeping;
 use crate::membership::Membership;
+use crate::status::freshness::Confirmations;
 use crate::storage::AppliedState;
+use crate::time::housekeeping;
 use crate::types::{LogId, OpenRaft};
 
 const EVERY: Duration = Duration::from_secs(1);

@@ -14,10 +14,10 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::blocking::blocking;
-use crate::housekeeping;
 use crate::options::RaftOptions;
 use crate::peer::Channels;
-use crate::silence::answered;
+use crate::status::silence::answered;
+use crate::time::housekeeping;
 use crate::types::{LogId, OpenRaft};
 
 /// How often the size of the log is looked at.

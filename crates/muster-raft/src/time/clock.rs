@@ -14,9 +14,9 @@ use muster_core::{Millis, NodeId, Timestamp};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::clocks::Clocks;
 use crate::environment::{WallClock, millis};
 use crate::test_hooks::ManualClock;
+use crate::time::clocks::Clocks;
 
 /// Clocks that are kept right differ by less, with the error of reading them over a network.
 pub(crate) const CLOSE: Millis = 1_000;

@@ -9,9 +9,9 @@ use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
 use tokio_util::sync::CancellationToken;
 
-use crate::contact::Contact;
-use crate::housekeeping;
 use crate::peer::Channels;
+use crate::status::contact::Contact;
+use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
 /// Silence that no election explains.

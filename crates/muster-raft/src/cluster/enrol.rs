@@ -13,9 +13,9 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::time::Instant;
 use tonic::Request;
 
+use crate::cluster::join::{JoinToken, hash};
 use crate::environment::{Connect, connect};
 use crate::error::Error;
-use crate::join::{JoinToken, hash};
 use crate::options::{MemberConfig, RaftOptions};
 use crate::peer::{Channels, Lane, Running};
 

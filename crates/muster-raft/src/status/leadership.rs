@@ -6,7 +6,7 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::role::Role;
+use crate::status::role::Role;
 use crate::types::{LeaderId, OpenRaft};
 
 /// Where commands go.

@@ -12,8 +12,8 @@ use openraft::{Instant as _, ServerState};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::housekeeping;
 use crate::options::RaftOptions;
+use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
 /// Takes over from the ticks wherever nothing else could come of them, until `stop`. `handover`: a leader asked somebody to take

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::convert;
 use crate::error::Error;
-use crate::housekeeping;
+use crate::time::housekeeping;
 use crate::types::{LogId, OpenRaft, Vote};
 
 /// What a node must have.

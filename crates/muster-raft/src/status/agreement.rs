@@ -16,9 +16,9 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::Error;
-use crate::facts::{EVERY, Facts};
-use crate::housekeeping;
+use crate::status::facts::{EVERY, Facts};
 use crate::storage::AppliedState;
+use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
 /// Hashes that a node remembers.

@@ -14,9 +14,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Request;
 
-use crate::clock::ReplicatedClock;
-use crate::housekeeping;
 use crate::peer::{Channels, Lane};
+use crate::time::clock::ReplicatedClock;
+use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
 /// Between two messages to a node.

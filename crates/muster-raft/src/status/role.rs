@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use muster_core::{LogIndex, NodeId};
 use muster_store::Space;
 
-use crate::memory::MemoryUse;
+use crate::resources::memory::MemoryUse;
 
 /// Role of this node in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

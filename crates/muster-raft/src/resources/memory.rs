@@ -12,8 +12,8 @@ use muster_core::NodeId;
 use openraft::async_runtime::WatchReceiver;
 use tokio_util::sync::CancellationToken;
 
-use crate::facts::Facts;
-use crate::housekeeping;
+use crate::status::facts::Facts;
+use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
 /// Between two looks at what the members say.

@@ -9,10 +9,10 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::clock::{CLOSE, ClockStatus, ReplicatedClock};
-use crate::facts::EVERY;
-use crate::housekeeping;
 use crate::membership::{Parts, leave_lead};
+use crate::status::facts::EVERY;
+use crate::time::clock::{CLOSE, ClockStatus, ReplicatedClock};
+use crate::time::housekeeping;
 
 /// A clock that is off by more is wrong, in milliseconds.
 const WRONG: u64 = 5_000;

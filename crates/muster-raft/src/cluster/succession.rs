@@ -10,8 +10,8 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::Error;
-use crate::housekeeping;
 use crate::peer::{Channels, hello};
+use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
 /// How often a running node asks the members which cluster they belong to.

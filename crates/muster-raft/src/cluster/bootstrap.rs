@@ -19,12 +19,12 @@ use tokio::sync::watch;
 use tonic::Request;
 
 use crate::blocking::blocking;
+use crate::cluster::join::{self, JoinToken};
+use crate::cluster::succession::Ours;
 use crate::convert;
 use crate::error::Error;
-use crate::join::{self, JoinToken};
 use crate::options::{MemberConfig, RaftOptions};
 use crate::peer::{ASK, Channels, Hello, Lane, MemberStatus, hello};
-use crate::succession::Ours;
 
 /// Wait between rounds of questions.
 const PAUSE: Duration = Duration::from_millis(100);

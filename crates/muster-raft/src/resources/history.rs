@@ -12,12 +12,12 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::blocking::blocking;
-use crate::clock::ReplicatedClock;
-use crate::facts::Facts;
-use crate::housekeeping;
-use crate::leadership::Lead;
 use crate::proposer::Submitter;
+use crate::status::facts::Facts;
+use crate::status::leadership::Lead;
 use crate::storage::AppliedState;
+use crate::time::clock::ReplicatedClock;
+use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
 /// Between two looks. What is removed is counted at the next flush of the state, which comes sooner.

@@ -1,0 +1,7 @@
+//! The timestamps of log entries, the checks of the nodes' clocks, and periodic timers.
+
+pub(crate) mod clock;
+pub(crate) mod clock_watch;
+pub(crate) mod clocks;
+pub(crate) mod housekeeping;
+pub(crate) mod tick_driver;
