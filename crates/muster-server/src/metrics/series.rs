@@ -273,14 +273,14 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::recorder::{HISTOGRAMS, NodeRecorder};
+    use crate::metrics::recorder::{HISTOGRAMS, NodeRecorder};
 
     /// Labels of a metric, with their values.
     type Labels = Vec<(&'static str, Vec<&'static str>)>;
 
     /// The name, type and labels of each recorded metric in the manual. A process test checks those that are computed at scrape time.
     fn documented() -> BTreeMap<&'static str, (&'static str, Labels)> {
-        let page = include_str!("../../../docs/reference/metrics.md");
+        let page = include_str!("../../../../docs/reference/metrics.md");
         let (page, _) = page.split_once("## By tenant, queue and kind").unwrap();
         let mut metrics = BTreeMap::new();
         for row in page.lines().filter(|line| line.starts_with("| `muster_")) {

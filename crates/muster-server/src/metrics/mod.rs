@@ -1,5 +1,9 @@
 //! Exports Prometheus metrics, including process metrics.
 
+pub(crate) mod process_metrics;
+pub(crate) mod recorder;
+pub(crate) mod series;
+
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -15,11 +19,11 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::addresses::Binding;
+use crate::metrics::recorder::NodeRecorder;
+use crate::metrics::series::begin_at_zero;
 use crate::probes::Readiness;
-use crate::recorder::NodeRecorder;
 use crate::run::{RunningNode, listen};
-use crate::series::begin_at_zero;
-use crate::{Error, ServerConfig, process_metrics};
+use crate::{Error, ServerConfig};
 
 /// Between two looks at what is kept here and at the process.
 const LOOK: Duration = Duration::from_secs(5);

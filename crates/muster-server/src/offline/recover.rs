@@ -10,7 +10,8 @@ use muster_raft::offline::{Beginning, INDEX_GAP, OfflineState, further};
 use muster_raft::{MemberConfig, StateFacts, survey};
 use muster_store::{LogPosition, Store, offline};
 
-use crate::{NodeConfig, ServerConfig, restore};
+use crate::offline::restore;
+use crate::{NodeConfig, ServerConfig};
 
 /// How long nodes are asked before they count as gone.
 const PATIENCE: Duration = Duration::from_secs(4);
