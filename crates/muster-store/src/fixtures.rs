@@ -10,14 +10,17 @@ use std::path::Path;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::cluster_samples;
+use crate::samples::cluster;
 use muster_core::{Command, Reply};
 
 use crate::codec::*;
 use crate::identity::{self, FORMAT, Identity};
 use crate::log::fixture as log_fixture;
+use crate::samples;
+use crate::samples::leases;
+use crate::samples::operations;
+use crate::samples::suspects;
 use crate::state::{Posting, generation, pack};
-use crate::{lease_samples, operations_samples, samples, suspect_samples};
 
 fn check<T: PartialEq + Debug>(name: &str, value: &T, encoded: &[u8], decode: impl Fn(&[u8]) -> T) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -43,24 +46,24 @@ fn old_bytes_are_read_and_written_alike() {
         decode_batch(bytes).unwrap()
     });
     let cluster = muster_core::CommandBatch {
-        commands: cluster_samples::commands(),
+        commands: cluster::commands(),
         ..batch.clone()
     };
     check("batch-cluster-2", &cluster, &encode_batch(&cluster).unwrap(), |bytes| {
         decode_batch(bytes).unwrap()
     });
-    let leases = lease_samples::batch();
+    let leases = leases::batch();
     check("batch-leases-2", &leases, &encode_batch(&leases).unwrap(), |bytes| {
         decode_batch(bytes).unwrap()
     });
-    let operations = operations_samples::batch();
+    let operations = operations::batch();
     check(
         "batch-operations-2",
         &operations,
         &encode_batch(&operations).unwrap(),
         |bytes| decode_batch(bytes).unwrap(),
     );
-    let replies = lease_samples::replies();
+    let replies = leases::replies();
     check(
         "replies-leases-2",
         &replies,
@@ -75,7 +78,7 @@ fn old_bytes_are_read_and_written_alike() {
         decode_batch(bytes).unwrap()
     });
     assert_eq!(batch_stamp(&encode_batch(&small).unwrap()).unwrap(), small.stamped_at);
-    for (name, row) in samples::rows().into_iter().chain(operations_samples::rows()) {
+    for (name, row) in samples::rows().into_iter().chain(operations::rows()) {
         check(&format!("{name}-2"), &row, &encode_row(&row).unwrap(), |bytes| {
             decode_row(bytes).unwrap()
         });
@@ -157,16 +160,16 @@ fn old_bytes_are_read_and_written_alike() {
 
 #[test]
 fn the_encoding_of_suspects_is_stable() {
-    let batch = suspect_samples::batch();
+    let batch = suspects::batch();
     check("batch-suspects-2", &batch, &encode_batch(&batch).unwrap(), |bytes| {
         decode_batch(bytes).unwrap()
     });
-    let replies = suspect_samples::replies();
+    let replies = suspects::replies();
     let encoded = encode_replies(&replies).unwrap();
     check("replies-suspects-2", &replies, &encoded, |bytes| {
         decode_replies(bytes).unwrap()
     });
-    let job = suspect_samples::job();
+    let job = suspects::job();
     check("job-suspect-2", &job, &encode_job(&job).unwrap(), |bytes| {
         decode_job(bytes).unwrap()
     });
@@ -174,7 +177,7 @@ fn the_encoding_of_suspects_is_stable() {
 
 #[test]
 fn the_encoding_of_rollout_fallbacks_is_stable() {
-    let (row, batch) = operations_samples::rollout_with_fallback();
+    let (row, batch) = operations::rollout_with_fallback();
     check("row-rollout-fallback-2", &row, &encode_row(&row).unwrap(), |bytes| {
         decode_row(bytes).unwrap()
     });
@@ -297,14 +300,14 @@ fn the_samples_have_every_command_and_reply() {
     let complete = |numbers: BTreeSet<usize>| numbers.iter().copied().eq(0..numbers.len());
     let commands = [
         samples::batch().commands,
-        cluster_samples::commands(),
-        lease_samples::batch().commands,
-        operations_samples::batch().commands,
+        cluster::commands(),
+        leases::batch().commands,
+        operations::batch().commands,
     ]
     .concat();
     let commands: BTreeSet<_> = commands.iter().map(command).collect();
     assert!(complete(commands.clone()) && commands.len() == 46, "{commands:?}");
-    let replies: BTreeSet<_> = [samples::replies(), lease_samples::replies(), suspect_samples::replies()]
+    let replies: BTreeSet<_> = [samples::replies(), leases::replies(), suspects::replies()]
         .concat()
         .iter()
         .map(reply)

@@ -37,30 +37,14 @@ mod refill;
 mod space;
 mod state;
 mod store;
-#[cfg(test)]
-mod suspect_samples;
 
-#[cfg(test)]
-mod batch_samples;
-#[cfg(test)]
-mod cluster_samples;
-#[cfg(test)]
-mod event_samples;
 #[cfg(test)]
 mod fixtures;
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub mod fuzz;
 #[cfg(test)]
-mod lease_samples;
-#[cfg(test)]
-mod operations_samples;
-#[cfg(test)]
 mod samples;
-#[cfg(test)]
-mod schedule_samples;
-#[cfg(test)]
-mod workflow_samples;
 
 pub use crate::alarm::Failure;
 pub use crate::error::{Error, Result};

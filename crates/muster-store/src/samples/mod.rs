@@ -1,15 +1,21 @@
 //! Sample values with every field set. The fixtures contain their encodings, so a changed value needs a new fixture.
 
+pub(crate) mod batches;
+pub(crate) mod cluster;
+pub(crate) mod events;
+pub(crate) mod leases;
+pub(crate) mod operations;
+pub(crate) mod schedules;
+pub(crate) mod suspects;
+pub(crate) mod workflows;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
 use muster_core::*;
 
-use crate::cluster_samples;
 use crate::log::{EntryKind, LogEntry, LogPosition};
-use crate::schedule_samples;
 use crate::state::{DeadGroup, KnownJob};
-use crate::{batch_samples, event_samples, workflow_samples};
 
 pub(crate) fn spec(number: u64) -> JobSpec {
     JobSpec {
@@ -79,7 +85,7 @@ fn followed() -> JobSpec {
         named: OptionSet::PRIORITY,
         heartbeat_timeout: 30_000,
         deadline: 7_200_000,
-        member: Some(Box::new(workflow_samples::member())),
+        member: Some(Box::new(workflows::member())),
         blob: Some(Box::new(Blob {
             cluster: 0xc1,
             tenant: TenantId(3),
@@ -89,8 +95,8 @@ fn followed() -> JobSpec {
             stored_at: 1_700_000_000_000,
             fingerprint: 0xbeef,
         })),
-        batch: Some(Box::new(batch_samples::place())),
-        wait: Some(Box::new(event_samples::wait())),
+        batch: Some(Box::new(batches::place())),
+        wait: Some(Box::new(events::wait())),
         ..JobExtras::default()
     }));
     spec
@@ -491,11 +497,11 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
                 skipped: Vec::new(),
             }),
         ),
-        ("row-workflow", Row::Workflow(workflow_samples::workflow())),
-        ("row-workflow-parent", Row::WorkflowParent(workflow_samples::parent())),
-        ("row-batch", Row::Batch(batch_samples::row())),
-        ("row-kept-event", Row::KeptEvent(event_samples::kept())),
-        ("row-event-rule", Row::EventRule(event_samples::rule_row())),
+        ("row-workflow", Row::Workflow(workflows::workflow())),
+        ("row-workflow-parent", Row::WorkflowParent(workflows::parent())),
+        ("row-batch", Row::Batch(batches::row())),
+        ("row-kept-event", Row::KeptEvent(events::kept())),
+        ("row-event-rule", Row::EventRule(events::rule_row())),
     ];
     rows.push((
         "row-grace",
@@ -525,8 +531,8 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
         }),
     ));
     rows.push(("row-chart", Row::Chart(chart())));
-    rows.extend(cluster_samples::rows());
-    rows.extend(schedule_samples::rows());
+    rows.extend(cluster::rows());
+    rows.extend(schedules::rows());
     rows
 }
 
@@ -653,7 +659,7 @@ fn ended() -> EndedRow {
     }
 }
 
-/// A batch with every outcome and every command but those of `cluster_samples`.
+/// A batch with every outcome and every command but those of the `cluster` module.
 pub(crate) fn batch() -> CommandBatch {
     let report = |outcome| AttemptReport {
         job: JobId(1),
@@ -821,7 +827,7 @@ pub(crate) fn batch() -> CommandBatch {
             skipped: Vec::new(),
         }))
         .into(),
-        schedule_samples::command(),
+        schedules::command(),
         Command::Audited {
             call: Box::new(audited_call()),
             command: Box::new(Command::Tick),
@@ -875,16 +881,16 @@ pub(crate) fn batch() -> CommandBatch {
             jobs: vec![JobId(7), JobId(8)],
         }
         .into(),
-        workflow_samples::run(),
-        workflow_samples::cancel(),
-        workflow_samples::retry(),
-        batch_samples::open(),
-        batch_samples::seal(),
-        batch_samples::cancel(),
-        batch_samples::children(),
-        event_samples::publish(),
-        event_samples::set_rule(),
-        event_samples::delete_rule(),
+        workflows::run(),
+        workflows::cancel(),
+        workflows::retry(),
+        batches::open(),
+        batches::seal(),
+        batches::cancel(),
+        batches::children(),
+        events::publish(),
+        events::set_rule(),
+        events::delete_rule(),
     ];
     CommandBatch {
         stamped_at: 1_700_000_000_000,
@@ -987,7 +993,7 @@ pub(crate) fn replies() -> Vec<Reply> {
             running: 2,
         },
         Reply::WorkflowRetried { jobs: 3 },
-        event_samples::published(),
+        events::published(),
     ]
 }
 
