@@ -154,7 +154,7 @@ fn row() -> impl Strategy<Value = Row> {
             JobState::Expired,
         ];
         let state = *state.get(&states);
-        let mut row = [samples::rows(), crate::samples::operations::rows()]
+        let mut row = [samples::rows(), samples::operations::rows()]
             .concat()
             .swap_remove(at)
             .1;

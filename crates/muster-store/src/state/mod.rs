@@ -15,22 +15,23 @@ mod load;
 mod overlay;
 pub(crate) mod pack;
 mod pager;
+mod queries;
 mod snapshot;
 mod stats;
+mod transfer;
 mod types;
 
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::fmt;
-use std::ops::{ControlFlow, Range};
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use muster_core::{AuditRecord, GroupId, JobFilter, JobId, JobRow, LogIndex, Removal, Row, TenantId, Timestamp};
+use muster_core::{AuditRecord, JobRow, LogIndex, Removal, Row, Timestamp};
 use muster_failpoint::failpoint;
 use muster_paging::Pages;
 use parking_lot::{Mutex, RwLock};
@@ -380,28 +381,6 @@ impl StateStore {
         self.shared.overlay.lock().audited.push_back(record);
     }
 
-    /// Records of calls with these numbers, at most `limit`: in their order, or the last first. Blocks on the disk.
-    pub fn audit(&self, numbers: Range<u64>, last_first: bool, limit: usize) -> Result<Vec<Arc<AuditRecord>>> {
-        let (written, mut unwritten) = {
-            let overlay = self.shared.overlay.lock();
-            let written = overlay.audited.front().map_or(u64::MAX, |record| record.number);
-            let wanted = overlay.audited.iter().filter(|record| numbers.contains(&record.number));
-            (written, wanted.cloned().collect::<Vec<_>>())
-        };
-        let on_disk = numbers.start..numbers.end.min(written);
-        let read = |limit| self.shared.read(audit::read(&self.state(), on_disk, last_first, limit));
-        if last_first {
-            unwritten.reverse();
-            unwritten.truncate(limit);
-            unwritten.extend(read(limit - unwritten.len())?);
-            return Ok(unwritten);
-        }
-        let mut records = read(limit)?;
-        records.extend(unwritten);
-        records.truncate(limit);
-        Ok(records)
-    }
-
     /// Notes the state's time: what was to leave the history by then has left it, on all nodes at the same log entry.
     pub fn note_time(&self, time: Timestamp) {
         self.shared.time.store(time, Ordering::Release);
@@ -409,22 +388,6 @@ impl StateStore {
 
     fn time(&self) -> Timestamp {
         self.shared.time.load(Ordering::Acquire)
-    }
-
-    /// An ended job, until it leaves the history.
-    pub fn history_job(&self, id: JobId) -> Result<Option<Arc<JobRow>>> {
-        let (unwritten, gone) = {
-            let mut overlay = self.shared.overlay.lock();
-            (overlay.job(id), self.gone(&overlay))
-        };
-        let row = match unwritten {
-            Some(row) => Some(row),
-            None => self
-                .shared
-                .read(history::job(&self.state(), id, gone.time))?
-                .map(Arc::new),
-        };
-        Ok(row.and_then(|row| gone.show(row)))
     }
 
     fn gone(&self, overlay: &Overlay) -> Gone {
@@ -457,14 +420,6 @@ impl StateStore {
         self.state().buckets().iter().any(leaves)
     }
 
-    /// What is known of an ended job as long as its id is not free, also when it has left the history.
-    pub fn known_job(&self, id: JobId) -> Result<Option<KnownJob>> {
-        if let Some(row) = self.shared.overlay.lock().job(id) {
-            return Ok(Some(KnownJob::from(&*row)));
-        }
-        self.shared.read(history::known(&self.state(), id, self.time()))
-    }
-
     /// Frees the disk of what has left the history. Call it now and then. Blocks on the disk.
     pub fn sweep(&self) -> Result<usize> {
         let durable = self.durable_applied().map_or(0, |applied| applied.index);
@@ -495,111 +450,6 @@ impl StateStore {
         Ok(true)
     }
 
-    /// The ended job that held an idempotency key last.
-    pub fn history_key(&self, tenant: TenantId, key: &str) -> Result<Option<JobId>> {
-        Ok(self.history_key_holder(tenant, key)?.map(|holder| holder.job))
-    }
-
-    /// The same, with the time from which the key binds.
-    pub fn history_key_holder(&self, tenant: TenantId, key: &str) -> Result<Option<KeyHolder>> {
-        let in_overlay = self.shared.overlay.lock().holder(tenant, key);
-        let on_disk = self.shared.read(history::holder(&self.state(), tenant, key))?;
-        Ok([in_overlay, on_disk]
-            .into_iter()
-            .flatten()
-            .max_by_key(|holder| holder.enqueued_at))
-    }
-
-    /// Ended jobs of a tenant that match, newest first, from after `page`: at most `limit`, looking at no more than
-    /// `budget`. Returns the jobs and, if there is more to look at, where to go on.
-    pub fn history_list(
-        &self,
-        tenant: TenantId,
-        filter: &JobFilter,
-        page: Option<HistoryCursor>,
-        limit: usize,
-        budget: usize,
-    ) -> Result<(Vec<Arc<JobRow>>, Option<HistoryCursor>)> {
-        let (limit, budget) = (limit.max(1), budget.max(1));
-        let from = page.map_or(history::HistoryPosition::FIRST, HistoryCursor::after);
-        // One more than can be looked at, to know whether there is more.
-        let (unwritten, gone) = {
-            let mut overlay = self.shared.overlay.lock();
-            let unwritten = overlay.from(tenant, from, budget.saturating_add(1));
-            (unwritten, self.gone(&overlay))
-        };
-        let mut page = history::Page {
-            tenant,
-            filter,
-            gone,
-            limit,
-            budget,
-            rows: Vec::new(),
-        };
-        let next = self.shared.read(page.fill(&self.state(), unwritten, from))?;
-        Ok((page.rows, next))
-    }
-
-    /// The groups of a tenant's dead jobs. False: there are too many, and some are missing. Blocks on the disk.
-    pub fn dead_groups(&self, tenant: TenantId) -> Result<(BTreeMap<GroupId, DeadGroup>, bool)> {
-        // No checkpoint and no purge: each job is either written or not.
-        let _writing = self.shared.writing.lock();
-        let (unwritten, gone) = {
-            let mut overlay = self.shared.overlay.lock();
-            let unwritten = overlay.from(tenant, history::HistoryPosition::FIRST, usize::MAX);
-            (unwritten, self.gone(&overlay))
-        };
-        self.shared
-            .read(history::groups(&self.state(), tenant, unwritten, &gone))
-    }
-
-    /// Pins what the last checkpoint wrote, flushed.
-    pub fn pin_snapshot(&self) -> Result<Arc<PinnedSnapshot>> {
-        let dir = self.shared.snapshots.lock().next_pin();
-        let mut writing = self.shared.writing.lock();
-        writing.usable()?;
-        let state = self.state();
-        failpoint!("snapshot.pin.before_flush", Error::injected);
-        self.flush_locked(&mut writing, &state)?;
-        failpoint!("snapshot.pin.before_link", Error::injected);
-        let linked = rocksdb::checkpoint::Checkpoint::new(&state.db)
-            .and_then(|checkpoint| checkpoint.create_checkpoint(&dir))
-            .map_err(Error::database("pinning a snapshot"));
-        let meta = writing.meta.clone();
-        drop(writing);
-        failpoint!("snapshot.pin.after_link", Error::injected);
-        let pinned = linked.and_then(|()| PinnedSnapshot::new(dir.clone(), meta));
-        if pinned.is_err() {
-            snapshot::remove(&dir);
-        }
-        Ok(Arc::new(pinned?))
-    }
-
-    /// A snapshot that contains the entry at `least`: the one kept for transfers, or a new one that is kept from now
-    /// on. `None` when nothing was ever written.
-    pub fn snapshot_with(&self, least: LogIndex) -> Result<Option<Arc<PinnedSnapshot>>> {
-        if let Some(kept) = self.shared.snapshots.lock().kept(least) {
-            return Ok(Some(kept));
-        }
-        if self.shared.writing.lock().meta.applied.is_none() {
-            return Ok(None);
-        }
-        let pinned = self.pin_snapshot()?;
-        self.shared.snapshots.lock().keep(&pinned);
-        Ok(Some(pinned))
-    }
-
-    /// Lets go of what was kept for a transfer or an install that nobody has gone on with for ten minutes. Call it now and then. Blocks on
-    /// the disk.
-    pub fn expire_snapshot(&self) {
-        // Held for seconds while a snapshot is read: then what is there is not old.
-        let Some(prepared) = self.shared.prepared.try_lock() else {
-            return;
-        };
-        let installing = prepared.as_ref().map(|prepared| prepared.from.as_path());
-        self.shared.snapshots.lock().expire(Instant::now(), installing);
-    }
-
     /// Reads the whole state in force: each record decodes, lies under its own key, and is found by the indexes. Damage that is
     /// found ends the node, as any that is met.
     pub fn verify(&self) -> Result<StateCounts> {
@@ -612,116 +462,5 @@ impl StateStore {
         let counts = check::records(&state, &mut first, &mut |_| {})
             .and_then(|counts| check::indexes(&state, &mut first).map(|()| counts));
         self.shared.read(fault.map_or(counts, Err))
-    }
-
-    /// Where the packed form of the snapshot `id` of node `from` is received before [`StateStore::install_snapshot`]. A
-    /// transfer that broke goes on at the end of that file, also after a restart. It is removed when another snapshot is received, and
-    /// when nothing has come for ten minutes.
-    pub fn receiving_path(&self, from: u64, id: u64) -> Result<PathBuf> {
-        self.shared.snapshots.lock().receiving(from, id)
-    }
-
-    /// Unpacks a received snapshot beside the state in force and reads all of it: every checksum, every record. One
-    /// that is damaged is removed, and nothing has changed. Blocks on the disk for as long as that takes; one that was
-    /// prepared before is not read again.
-    pub fn prepare_snapshot(&self, path: &Path) -> Result<SnapshotInfo> {
-        let options = &self.shared.options;
-        let mut prepared = self.shared.prepared.lock();
-        if let Some(ready) = prepared.as_ref().filter(|prepared| prepared.from == path) {
-            return Ok(ready.info());
-        }
-        // Dropped first: one that was never installed has the same directory.
-        if let Some(unused) = prepared.take() {
-            unused.state.retire();
-        }
-        let number = self.shared.writing.lock().number + 1;
-        let dir = options.dir.join(generation::name(number));
-        snapshot::remove(&dir);
-        failpoint!("snapshot.prepare.before_unpack", Error::injected);
-        let opened = pack::unpack(path, &dir).and_then(|meta| {
-            failpoint!("snapshot.prepare.before_check", Error::injected);
-            let state = Generation::open(&dir, options.cache_bytes, options.state_files_max(), false)?;
-            if state.meta()? != meta {
-                return Err(Error::damaged("snapshot", "its position does not match its state"));
-            }
-            // Decodes every row without retaining any.
-            let level = load::rows(&state, |rows| {
-                rows.fold(0, |level, row| match row {
-                    Row::Meta(meta) => meta.level,
-                    _ => level,
-                })
-            })?;
-            let mut fault = None;
-            let mut first = |error| {
-                fault = Some(error);
-                ControlFlow::Break(())
-            };
-            check::ended(&state, &mut first)?;
-            fault.map_or(Ok((state, meta, level)), Err)
-        });
-        match opened {
-            Ok((state, meta, level)) => {
-                let ready = prepared.insert(Prepared {
-                    from: path.to_owned(),
-                    number,
-                    state,
-                    meta,
-                    level,
-                });
-                Ok(ready.info())
-            }
-            Err(error) => {
-                snapshot::remove(&dir);
-                snapshot::remove(path);
-                Err(error)
-            }
-        }
-    }
-
-    /// Builds the core of a prepared snapshot, as [`StateStore::restore`] will once it is installed.
-    pub fn restore_prepared(&self, path: &Path) -> Result<Restored> {
-        let prepared = self.shared.prepared.lock();
-        let Some(ready) = prepared.as_ref().filter(|prepared| prepared.from == path) else {
-            return Err(Error::damaged("snapshot", "it was replaced by another snapshot"));
-        };
-        load::restore(&ready.state, Some(&self.shared.pager))
-    }
-
-    /// Swaps the whole state, history and overlay for a received snapshot, which is prepared first if it was not. A crash
-    /// in the middle leaves either the old state or the new. The file is removed.
-    pub fn install_snapshot(&self, path: &Path) -> Result<SnapshotInfo> {
-        let options = &self.shared.options;
-        let ready = |prepared: &mut Option<Prepared>| prepared.take_if(|prepared| prepared.from == path);
-        let mut prepared = ready(&mut self.shared.prepared.lock());
-        if prepared.is_none() {
-            self.prepare_snapshot(path)?;
-            prepared = ready(&mut self.shared.prepared.lock());
-        }
-        let Some(Prepared {
-            number, state, meta, ..
-        }) = prepared
-        else {
-            return Err(Error::damaged("snapshot", "it was replaced by another snapshot"));
-        };
-        let mut writing = self.shared.writing.lock();
-        writing.usable()?;
-        failpoint!("snapshot.install.before_pointer", Error::injected);
-        let pointed = generation::point(&options.dir, number);
-        writing.note(&self.shared.alarm, pointed)?;
-        failpoint!("snapshot.install.after_pointer", Error::injected);
-        let (time, overlay) = (state.time()?, Overlay::begin(&state)?);
-        let old = std::mem::replace(&mut *self.shared.state.write(), Arc::new(state));
-        self.note_time(time);
-        old.retire();
-        *self.shared.overlay.lock() = overlay;
-        writing.number = number;
-        writing.meta = meta.clone();
-        writing.unflushed_bytes = 0;
-        writing.flushed_at = Instant::now();
-        *self.shared.durable.lock() = meta.applied;
-        drop(writing);
-        failpoint!("snapshot.install.before_remove", Error::injected);
-        snapshot::remove(path);
-        Ok(snapshot::info(meta))
     }
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use muster_core::{Changes, JobState, Name, Row};
+use muster_core::{Changes, JobFilter, JobState, Name, Row, TenantId};
 
 use super::*;
 use crate::samples;

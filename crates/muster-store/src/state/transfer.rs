@@ -1,0 +1,175 @@
+//! Pins snapshots of the state for other nodes, and prepares and installs the snapshots that this node receives.
+
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Instant;
+
+use muster_core::{LogIndex, Row};
+use muster_failpoint::failpoint;
+
+use super::generation::Generation;
+use super::overlay::Overlay;
+use crate::{Error, Result};
+use super::{Prepared, StateStore, PinnedSnapshot, Restored, SnapshotInfo, check, generation, load, pack, snapshot};
+
+
+impl StateStore {
+    /// Pins what the last checkpoint wrote, flushed.
+    pub fn pin_snapshot(&self) -> Result<Arc<PinnedSnapshot>> {
+        let dir = self.shared.snapshots.lock().next_pin();
+        let mut writing = self.shared.writing.lock();
+        writing.usable()?;
+        let state = self.state();
+        failpoint!("snapshot.pin.before_flush", Error::injected);
+        self.flush_locked(&mut writing, &state)?;
+        failpoint!("snapshot.pin.before_link", Error::injected);
+        let linked = rocksdb::checkpoint::Checkpoint::new(&state.db)
+            .and_then(|checkpoint| checkpoint.create_checkpoint(&dir))
+            .map_err(Error::database("pinning a snapshot"));
+        let meta = writing.meta.clone();
+        drop(writing);
+        failpoint!("snapshot.pin.after_link", Error::injected);
+        let pinned = linked.and_then(|()| PinnedSnapshot::new(dir.clone(), meta));
+        if pinned.is_err() {
+            snapshot::remove(&dir);
+        }
+        Ok(Arc::new(pinned?))
+    }
+
+    /// A snapshot that contains the entry at `least`: the one kept for transfers, or a new one that is kept from now
+    /// on. `None` when nothing was ever written.
+    pub fn snapshot_with(&self, least: LogIndex) -> Result<Option<Arc<PinnedSnapshot>>> {
+        if let Some(kept) = self.shared.snapshots.lock().kept(least) {
+            return Ok(Some(kept));
+        }
+        if self.shared.writing.lock().meta.applied.is_none() {
+            return Ok(None);
+        }
+        let pinned = self.pin_snapshot()?;
+        self.shared.snapshots.lock().keep(&pinned);
+        Ok(Some(pinned))
+    }
+
+    /// Lets go of what was kept for a transfer or an install that nobody has gone on with for ten minutes. Call it now and then. Blocks on
+    /// the disk.
+    pub fn expire_snapshot(&self) {
+        // Held for seconds while a snapshot is read: then what is there is not old.
+        let Some(prepared) = self.shared.prepared.try_lock() else {
+            return;
+        };
+        let installing = prepared.as_ref().map(|prepared| prepared.from.as_path());
+        self.shared.snapshots.lock().expire(Instant::now(), installing);
+    }
+
+    /// Where the packed form of the snapshot `id` of node `from` is received before [`StateStore::install_snapshot`]. A
+    /// transfer that broke goes on at the end of that file, also after a restart. It is removed when another snapshot is received, and
+    /// when nothing has come for ten minutes.
+    pub fn receiving_path(&self, from: u64, id: u64) -> Result<PathBuf> {
+        self.shared.snapshots.lock().receiving(from, id)
+    }
+
+    /// Unpacks a received snapshot beside the state in force and reads all of it: every checksum, every record. One
+    /// that is damaged is removed, and nothing has changed. Blocks on the disk for as long as that takes; one that was
+    /// prepared before is not read again.
+    pub fn prepare_snapshot(&self, path: &Path) -> Result<SnapshotInfo> {
+        let options = &self.shared.options;
+        let mut prepared = self.shared.prepared.lock();
+        if let Some(ready) = prepared.as_ref().filter(|prepared| prepared.from == path) {
+            return Ok(ready.info());
+        }
+        // Dropped first: one that was never installed has the same directory.
+        if let Some(unused) = prepared.take() {
+            unused.state.retire();
+        }
+        let number = self.shared.writing.lock().number + 1;
+        let dir = options.dir.join(generation::name(number));
+        snapshot::remove(&dir);
+        failpoint!("snapshot.prepare.before_unpack", Error::injected);
+        let opened = pack::unpack(path, &dir).and_then(|meta| {
+            failpoint!("snapshot.prepare.before_check", Error::injected);
+            let state = Generation::open(&dir, options.cache_bytes, options.state_files_max(), false)?;
+            if state.meta()? != meta {
+                return Err(Error::damaged("snapshot", "its position does not match its state"));
+            }
+            // Decodes every row without retaining any.
+            let level = load::rows(&state, |rows| {
+                rows.fold(0, |level, row| match row {
+                    Row::Meta(meta) => meta.level,
+                    _ => level,
+                })
+            })?;
+            let mut fault = None;
+            let mut first = |error| {
+                fault = Some(error);
+                ControlFlow::Break(())
+            };
+            check::ended(&state, &mut first)?;
+            fault.map_or(Ok((state, meta, level)), Err)
+        });
+        match opened {
+            Ok((state, meta, level)) => {
+                let ready = prepared.insert(Prepared {
+                    from: path.to_owned(),
+                    number,
+                    state,
+                    meta,
+                    level,
+                });
+                Ok(ready.info())
+            }
+            Err(error) => {
+                snapshot::remove(&dir);
+                snapshot::remove(path);
+                Err(error)
+            }
+        }
+    }
+
+    /// Builds the core of a prepared snapshot, as [`StateStore::restore`] will once it is installed.
+    pub fn restore_prepared(&self, path: &Path) -> Result<Restored> {
+        let prepared = self.shared.prepared.lock();
+        let Some(ready) = prepared.as_ref().filter(|prepared| prepared.from == path) else {
+            return Err(Error::damaged("snapshot", "it was replaced by another snapshot"));
+        };
+        load::restore(&ready.state, Some(&self.shared.pager))
+    }
+
+    /// Swaps the whole state, history and overlay for a received snapshot, which is prepared first if it was not. A crash
+    /// in the middle leaves either the old state or the new. The file is removed.
+    pub fn install_snapshot(&self, path: &Path) -> Result<SnapshotInfo> {
+        let options = &self.shared.options;
+        let ready = |prepared: &mut Option<Prepared>| prepared.take_if(|prepared| prepared.from == path);
+        let mut prepared = ready(&mut self.shared.prepared.lock());
+        if prepared.is_none() {
+            self.prepare_snapshot(path)?;
+            prepared = ready(&mut self.shared.prepared.lock());
+        }
+        let Some(Prepared {
+            number, state, meta, ..
+        }) = prepared
+        else {
+            return Err(Error::damaged("snapshot", "it was replaced by another snapshot"));
+        };
+        let mut writing = self.shared.writing.lock();
+        writing.usable()?;
+        failpoint!("snapshot.install.before_pointer", Error::injected);
+        let pointed = generation::point(&options.dir, number);
+        writing.note(&self.shared.alarm, pointed)?;
+        failpoint!("snapshot.install.after_pointer", Error::injected);
+        let (time, overlay) = (state.time()?, Overlay::begin(&state)?);
+        let old = std::mem::replace(&mut *self.shared.state.write(), Arc::new(state));
+        self.note_time(time);
+        old.retire();
+        *self.shared.overlay.lock() = overlay;
+        writing.number = number;
+        writing.meta = meta.clone();
+        writing.unflushed_bytes = 0;
+        writing.flushed_at = Instant::now();
+        *self.shared.durable.lock() = meta.applied;
+        drop(writing);
+        failpoint!("snapshot.install.before_remove", Error::injected);
+        snapshot::remove(path);
+        Ok(snapshot::info(meta))
+    }
+}
