@@ -10,7 +10,7 @@ use crate::client::Client;
 use crate::connection::rpc::rpc;
 use crate::error::{Error, Result};
 use crate::history::JobSearch;
-use crate::jobs::definition::text;
+use crate::jobs::fields::text;
 use crate::jobs::stale_reads::Consistency;
 use crate::jobs::views::{JobFailure, time};
 use crate::limits::RateLimit;

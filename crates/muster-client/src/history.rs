@@ -12,7 +12,7 @@ use crate::connection::rpc::rpc;
 use crate::duration;
 use crate::error::{Error, Result};
 use crate::jobs::ListJobs;
-use crate::jobs::definition::text;
+use crate::jobs::fields::text;
 use crate::jobs::id::{JobId, id_text};
 use crate::jobs::origin::Origin;
 use crate::jobs::stale_reads::Consistency;

@@ -101,8 +101,9 @@ pub use crate::cluster::upgrade::{MemberLevel, UpgradeInfo};
 pub use crate::encryption::keyring::Keyring;
 pub use crate::events::rules::{EventRule, EventRuleInfo};
 pub use crate::jobs::attempts::{AttemptEnd, AttemptInfo, LogLine};
+pub use crate::jobs::backoff::Backoff;
 pub use crate::jobs::cancel::{CancelGrace, CancelOutcome, Cancelled};
-pub use crate::jobs::definition::{Backoff, Enqueue, Job, OrderingPolicy, RawJob};
+pub use crate::jobs::definition::{Job, RawJob};
 pub use crate::jobs::details::JobDetails;
 pub use crate::jobs::explain::{
     AttemptHolder, Backlog, JobExplanation, LanePosition, LimitCause, LimitWait, OrderingWait, TenantShare,
@@ -111,6 +112,7 @@ pub use crate::jobs::explain::{
 pub use crate::jobs::id::JobId;
 pub use crate::jobs::new_job::NewJob;
 pub use crate::jobs::operate::{ChangedJobs, JobEvent, RefusedJob};
+pub use crate::jobs::options::{Enqueue, OrderingPolicy};
 pub use crate::jobs::origin::Origin;
 pub use crate::jobs::priority::{PriorityChange, PriorityOrder};
 pub use crate::jobs::stale_reads::{Stale, StaleReads};

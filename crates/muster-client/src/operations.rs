@@ -13,7 +13,7 @@ use crate::client::Client;
 use crate::connection::rpc::rpc;
 use crate::error::Result;
 use crate::history::JobSearch;
-use crate::jobs::definition::text;
+use crate::jobs::fields::text;
 use crate::jobs::stale_reads::{Consistency, Stale, StaleReads};
 use crate::jobs::states::JobState;
 use crate::jobs::views::JobPage;

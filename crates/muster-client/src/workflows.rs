@@ -12,8 +12,9 @@ use crate::connection::rpc::rpc;
 use crate::duration::optional;
 use crate::encryption::codec::Codec;
 use crate::error::{Error, Result};
-use crate::jobs::definition::{Enqueue, Job, RawJob, decode_output};
+use crate::jobs::definition::{Job, RawJob, decode_output};
 use crate::jobs::id::JobId;
+use crate::jobs::options::Enqueue;
 use crate::jobs::states::JobState;
 use crate::jobs::views::{JobFailure, rfc3339, time};
 

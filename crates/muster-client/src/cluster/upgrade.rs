@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::client::Client;
 use crate::connection::rpc::rpc;
 use crate::error::Result;
-use crate::jobs::definition::number;
+use crate::jobs::fields::number;
 
 /// The feature levels of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]

@@ -16,7 +16,8 @@ use crate::duration::optional;
 use crate::encryption::codec::event_kind;
 use crate::encryption::marker;
 use crate::error::{Error, Result};
-use crate::jobs::definition::{JSON, text};
+use crate::jobs::definition::JSON;
+use crate::jobs::fields::text;
 use crate::jobs::id::JobId;
 
 /// An event to publish with [`Client::publish`].

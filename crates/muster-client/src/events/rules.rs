@@ -10,7 +10,8 @@ use serde::Serialize;
 use crate::client::Client;
 use crate::connection::rpc::rpc;
 use crate::error::Result;
-use crate::jobs::definition::{Enqueue, Job, RawJob};
+use crate::jobs::definition::{Job, RawJob};
+use crate::jobs::options::Enqueue;
 use crate::jobs::views::{NextJob, rfc3339, time};
 
 /// A rule that enqueues a job for each matching event. The job receives the event's payload.

@@ -1,13 +1,16 @@
 //! Enqueueing, reading, awaiting and redriving jobs.
 
 pub(crate) mod attempts;
+pub(crate) mod backoff;
 pub(crate) mod cancel;
 pub(crate) mod definition;
 pub(crate) mod details;
 pub(crate) mod explain;
+pub(crate) mod fields;
 pub(crate) mod id;
 pub(crate) mod new_job;
 pub(crate) mod operate;
+pub(crate) mod options;
 pub(crate) mod origin;
 pub(crate) mod priority;
 pub(crate) mod stale_reads;
@@ -29,8 +32,9 @@ use crate::connection::rpc::rpc;
 use crate::duration::after;
 use crate::error::{Attempt, Error, Result, local, settle};
 use crate::history::JobSearch;
-use crate::jobs::definition::{Enqueue, Job, RawJob, decode_output};
+use crate::jobs::definition::{Job, RawJob, decode_output};
 use crate::jobs::id::JobId;
+use crate::jobs::options::Enqueue;
 use crate::jobs::stale_reads::{Answer, Consistency};
 use crate::jobs::states::JobState;
 use crate::jobs::views::{JobInfo, JobPage};

@@ -4,7 +4,8 @@ use muster_proto::v1;
 
 use crate::encryption::codec::Codec;
 use crate::error::Result;
-use crate::jobs::definition::{Enqueue, Job, RawJob};
+use crate::jobs::definition::{Job, RawJob};
+use crate::jobs::options::Enqueue;
 
 /// A job and its options, to be enqueued indirectly as a batch callback or as the child of another job.
 #[derive(Clone, Debug)]

@@ -12,7 +12,7 @@ use crate::connection::rpc::rpc;
 use crate::duration::length;
 use crate::error::Result;
 use crate::jobs::ListJobs;
-use crate::jobs::definition::text;
+use crate::jobs::fields::text;
 use crate::jobs::id::JobId;
 use crate::jobs::states::Priority;
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::duration::{length, optional};
 use crate::error::Result;
-use crate::jobs::definition::text;
+use crate::jobs::fields::text;
 
 /// Determines how long a job holds its unique key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

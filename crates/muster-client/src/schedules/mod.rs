@@ -14,7 +14,8 @@ use crate::connection::rpc::rpc;
 use crate::duration::{length, optional};
 use crate::error::Result;
 use crate::jobs::Enqueued;
-use crate::jobs::definition::{Enqueue, Job, RawJob};
+use crate::jobs::definition::{Job, RawJob};
+use crate::jobs::options::Enqueue;
 use crate::schedules::views::{PreviewedInstant, ScheduleChange, ScheduleInfo};
 
 /// Number of schedules per page.

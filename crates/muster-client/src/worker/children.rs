@@ -8,8 +8,9 @@ use super::failure::JobError;
 use crate::connection::rpc::rpc;
 use crate::encryption::codec::Codec;
 use crate::error::{Error, Result};
-use crate::jobs::definition::{Enqueue, Job};
+use crate::jobs::definition::Job;
 use crate::jobs::new_job::NewJob;
+use crate::jobs::options::Enqueue;
 
 /// Children of one job, and their bytes. A report with more would not fit into a message.
 const CHILDREN_MAX: usize = 10_000;

@@ -3,6 +3,7 @@
 use serde::Deserialize;
 
 use super::*;
+use crate::jobs::definition::{decode_output, encode_output};
 
 #[derive(Serialize, Deserialize)]
 struct Resize {

@@ -1,0 +1,110 @@
+//! Opens and caches the connections to each node.
+
+use std::sync::Arc;
+
+use muster_link::Link;
+use rand::seq::IndexedRandom;
+use tonic::transport::Channel;
+use tonic::{Code, Status};
+
+use crate::connection::connector::{NodeTransport, SILENCE};
+use crate::connection::rejection::Refusal;
+use crate::error::{Attempt, Reason, is_mistrust, is_of_cluster, local, with_cause};
+
+use super::{ASK, Members, runtime};
+
+/// Connections to a node that are kept, each for another runtime of the program.
+const CHANNELS_MAX: usize = 16;
+
+impl Members {
+    /// A connection to the node: the one there is, or a new one over which the node has shown that it is one. On an error
+    /// nothing was sent but that question.
+    pub(crate) async fn channel(&self, address: &str) -> Result<Channel, Reason> {
+        if let Some(known) = self.known_channel(address) {
+            return Ok(known);
+        }
+        let (channel, refusal) = self.dial(address).await?;
+        match self.ask(address, channel.clone()).await {
+            // One that refuses to tell is a node as well.
+            Err(status) if !is_of_cluster(&status) => return Err(self.no_word(address, &status, Some(&refusal))),
+            Ok(_) | Err(_) => self.keep_channel(address, channel.clone()),
+        }
+        Ok(channel)
+    }
+
+    pub(super) fn known_channel(&self, address: &str) -> Option<Channel> {
+        let here = runtime();
+        let state = self.state.lock();
+        let node = state.nodes.iter().find(|node| node.address == address)?;
+        let own = node.channels.iter().find(|(runtime, _)| *runtime == here);
+        own.map(|(_, channel)| channel.clone())
+    }
+
+    pub(super) fn keep_channel(&self, address: &str, channel: Channel) {
+        let here = runtime();
+        let mut state = self.state.lock();
+        if let Some(node) = state.nodes.iter_mut().find(|node| node.address == address) {
+            node.channels.retain(|(runtime, _)| *runtime != here);
+            if node.channels.len() >= CHANNELS_MAX {
+                node.channels.remove(0);
+            }
+            node.channels.push((here, channel));
+        }
+    }
+
+    /// Sets up a connection to whatever listens there.
+    pub(super) async fn dial(&self, address: &str) -> Result<(Channel, Refusal), Reason> {
+        let unreachable = |why: String| {
+            let message = format!("connecting to {address}: {why}");
+            local(Code::Unavailable, "NO_NODE_REACHABLE", message)
+        };
+        self.judge(address, false);
+        let refusal = Refusal::default();
+        let way = NodeTransport {
+            ask: ASK,
+            link: self.link(address),
+            time: self.timing.connect,
+            refusal: refusal.clone(),
+        };
+        let channel = tokio::time::timeout(self.timing.connect, self.connector.connect(address, way))
+            .await
+            .map_err(|_| unreachable(format!("no response within {:?}", self.timing.connect)))?
+            .map_err(|error| {
+                self.judge(address, is_mistrust(&error));
+                unreachable(with_cause(&error.to_string(), &error))
+            })?;
+        Ok((channel, refusal))
+    }
+
+    fn link(&self, address: &str) -> Arc<Link> {
+        let state = self.state.lock();
+        let node = state.nodes.iter().find(|node| node.address == address);
+        // One that was forgotten meanwhile is as good as new.
+        node.map_or_else(|| Arc::new(Link::new(SILENCE)), |node| Arc::clone(&node.link))
+    }
+
+    /// Why a node did not say who the members are. `refusal`: nothing else was ever asked over that connection, which may have been
+    /// refused.
+    pub(super) fn no_word(&self, address: &str, status: &Status, refusal: Option<&Refusal>) -> Reason {
+        if let Some(why) = refusal.and_then(Refusal::text) {
+            let message = format!("{address} refused the connection: {why}");
+            return local(Code::Unavailable, "NO_NODE_REACHABLE", message);
+        }
+        match Attempt::from_status(status) {
+            Attempt::Strange(reason) => {
+                self.judge(address, true);
+                let message = format!("{address} is not the API address of a Muster node: {}", reason.message);
+                local(Code::Unavailable, "NO_NODE_REACHABLE", message)
+            }
+            Attempt::Unanswered(reason) if refusal.is_some() => {
+                let cause = reason.message;
+                let message = format!("{address} accepts connections but does not respond like a Muster node: {cause}");
+                local(reason.code, "NO_NODE_REACHABLE", message)
+            }
+            Attempt::Refused(reason) | Attempt::Retry(reason) | Attempt::Unanswered(reason) => Reason {
+                message: format!("{address}: {}", reason.message),
+                ..reason
+            },
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! Learns the members and the leader from the status that nodes report.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use muster_proto::v1;
+use muster_proto::v1::cluster_service_client::ClusterServiceClient;
+use rand::seq::IndexedRandom;
+use tokio::time::Instant;
+use tonic::transport::Channel;
+use tonic::{Code, Status};
+
+use crate::connection::address;
+use crate::error::{Reason, is_of_cluster};
+
+use super::{DOUBT, Members, NODES_MAX, Node, Reach};
+
+/// A client in use asks this often who the members are: those it began with may be gone one day.
+const LEARN_EVERY: Duration = Duration::from_secs(15);
+
+impl Members {
+    /// Takes over the list of members that a node gave, unless a newer one is known: a node that left, or lags, may tell
+    /// old ones.
+    pub(crate) fn learn(&self, from: &str, status: &v1::GetStatusResponse) {
+        {
+            let mut state = self.state.lock();
+            if status.membership_index < state.membership {
+                return;
+            }
+            state.membership = status.membership_index;
+            state.learned_at = Some(Instant::now());
+        }
+        let mut listed = Vec::new();
+        for member in &status.members {
+            if let Ok(address) = address::named_by(from, &member.api_address) {
+                if member.node_id == status.leader_id {
+                    self.hint(from, &address);
+                }
+                listed.push(address);
+            }
+        }
+        if listed.is_empty() {
+            return;
+        }
+        let mut state = self.state.lock();
+        let state = &mut *state;
+        let leader = state.leader.clone();
+        state
+            .nodes
+            .retain(|node| node.seed || listed.contains(&node.address) || leader.as_ref() == Some(&node.address));
+        for node in &mut state.nodes {
+            node.retired = !listed.contains(&node.address);
+        }
+        for address in listed {
+            if self.discovery
+                && state.nodes.len() < NODES_MAX
+                && !state.nodes.iter().any(|node| node.address == address)
+            {
+                state.nodes.push(Node::new(address, false));
+            }
+        }
+    }
+
+    /// Asks a node who the members are and who leads.
+    pub(crate) async fn refresh(&self, address: &str) -> Result<v1::GetStatusResponse, Reason> {
+        // On the heap: rare, and large in every call that may come to it.
+        Box::pin(async {
+            if let Some(known) = self.known_channel(address) {
+                let answer = self.ask(address, known).await;
+                return answer.map_err(|status| self.no_word(address, &status, None));
+            }
+            let (channel, refusal) = self.dial(address).await?;
+            let answer = self.ask(address, channel.clone()).await;
+            let status = answer.map_err(|status| self.no_word(address, &status, Some(&refusal)))?;
+            self.keep_channel(address, channel);
+            Ok(status)
+        })
+        .await
+    }
+
+    /// The same over this connection.
+    pub(crate) async fn ask(&self, address: &str, channel: Channel) -> Result<v1::GetStatusResponse, Status> {
+        let status = match self.get_status(channel).await {
+            Ok(status) => status,
+            // One that does not tell this caller is there all the same.
+            Err(status) if status.code() == Code::PermissionDenied && is_of_cluster(&status) => {
+                v1::GetStatusResponse::default()
+            }
+            Err(status) => return Err(status),
+        };
+        self.answered(address);
+        self.learn(address, &status);
+        Ok(status)
+    }
+
+    async fn get_status(&self, channel: Channel) -> Result<v1::GetStatusResponse, Status> {
+        let mut request = tonic::Request::new(v1::GetStatusRequest {});
+        request.set_timeout(self.timing.attempt);
+        if let Some(key) = &self.key {
+            key.add_to(request.metadata_mut());
+        }
+        let response = ClusterServiceClient::new(channel).get_status(request).await?;
+        Ok(response.into_inner())
+    }
+
+    /// Opens a connection that calls do not share, and learns the members from the node's status.
+    #[cfg(feature = "tls")]
+    pub(crate) async fn connect_unpooled(&self, address: &str) -> Result<(Channel, v1::GetStatusResponse), Reason> {
+        let (channel, refusal) = self.dial(address).await?;
+        let status = tokio::time::timeout(self.timing.attempt, self.get_status(channel.clone()))
+            .await
+            .map_err(|_| crate::error::silent(self.timing.attempt, address))?
+            .map_err(|status| self.no_word(address, &status, Some(&refusal)))?;
+        self.learn(address, &status);
+        Ok((channel, status))
+    }
+
+    /// Returns the leader's address if discovery is enabled and the node at `from` reports another node as the leader.
+    #[cfg(feature = "tls")]
+    pub(crate) fn other_leader(&self, from: &str, status: &v1::GetStatusResponse) -> Option<String> {
+        if !self.discovery || status.leader_id == status.node_id {
+            return None;
+        }
+        let leader = status
+            .members
+            .iter()
+            .find(|member| member.node_id == status.leader_id)?;
+        address::named_by(from, &leader.api_address).ok()
+    }
+
+    /// Another node than this one is known to lead, and is not left alone.
+    pub(super) fn leads_elsewhere(&self, address: &str) -> bool {
+        let now = Instant::now();
+        let state = self.state.lock();
+        let leader = state.leader.as_deref().filter(|leader| *leader != address);
+        leader.is_some_and(|leader| {
+            let node = state.nodes.iter().find(|node| node.address == leader);
+            node.is_some_and(|node| node.is_free(now))
+        })
+    }
+
+    /// A node to ask about one that stays silent. `None` if another caller has just asked, or there is no other.
+    pub(super) fn second_opinion(&self, silent: &str, now: Instant) -> Option<String> {
+        let mut state = self.state.lock();
+        if state.doubted_at.is_some_and(|at| now - at < DOUBT) {
+            return None;
+        }
+        let others = state
+            .nodes
+            .iter()
+            .filter(|node| node.address != silent && node.is_member());
+        let others: Vec<_> = others.map(|node| node.address.clone()).collect();
+        let turn = state.doubts % others.len().max(1);
+        state.doubted_at = Some(now);
+        state.doubts = state.doubts.wrapping_add(1);
+        others.into_iter().nth(turn)
+    }
+
+    /// Ends when it is known that another node leads than `silent`, which does not answer: a frozen machine keeps its
+    /// connections and says nothing. To be dropped when it does answer.
+    pub(crate) async fn until_led_elsewhere(&self, silent: &str) {
+        loop {
+            if self.leads_elsewhere(silent) {
+                return;
+            }
+            if let Some(other) = self.second_opinion(silent, Instant::now()) {
+                // Who is silent as well is asked again in its turn.
+                let _ = tokio::time::timeout(DOUBT, self.refresh(&other)).await;
+            }
+            if self.leads_elsewhere(silent) {
+                return;
+            }
+            tokio::time::sleep(DOUBT).await;
+        }
+    }
+
+    /// Does another node know a leader? For when the one at `address` knows none.
+    pub(crate) async fn is_led_without(&self, address: &str) -> bool {
+        let other = {
+            let state = self.state.lock();
+            let others = state
+                .nodes
+                .iter()
+                .filter(|node| node.address != address && node.is_member());
+            let others: Vec<_> = others.map(|node| node.address.clone()).collect();
+            others.choose(&mut rand::rng()).cloned()
+        };
+        match other {
+            Some(other) => self.refresh(&other).await.is_ok_and(|status| status.leader_id != 0),
+            None => false,
+        }
+    }
+
+    /// Periodically refreshes the membership and probes suspect addresses, in the background.
+    pub(crate) fn refresh_if_due(self: &Arc<Self>) {
+        let suspects: Vec<String> = {
+            let mut state = self.state.lock();
+            let now = Instant::now();
+            if state.learned_at.is_some_and(|at| now - at < LEARN_EVERY) {
+                return;
+            }
+            // Nobody else need ask for the same.
+            state.learned_at = Some(now);
+            let suspects = state.nodes.iter().filter(|node| node.reach == Reach::Suspect);
+            suspects.map(|node| node.address.clone()).collect()
+        };
+        for address in suspects.into_iter().chain([self.pick().address]) {
+            let members = Arc::clone(self);
+            // Failures are ignored here; the calls notice a node that is down.
+            tokio::spawn(async move { drop(members.refresh(&address).await) });
+        }
+    }
+}

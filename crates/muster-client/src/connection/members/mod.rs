@@ -1,0 +1,385 @@
+//! The client's view of the cluster: the known nodes, the leader, and the nodes to avoid after a failure.
+
+mod channels;
+mod discovery;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use muster_link::Link;
+use parking_lot::Mutex;
+use rand::Rng;
+use rand::seq::IndexedRandom;
+use tokio::runtime::{Handle, Id as RuntimeId};
+use tokio::time::Instant;
+use tonic::transport::Channel;
+
+use crate::connection::address;
+use crate::connection::call::Prefer;
+use crate::connection::connector::{Connector, SILENCE};
+use crate::connection::metadata::Key;
+use crate::connection::outage::Outage;
+use crate::error::Reason;
+
+/// A quiet connection is asked whether it lives.
+const ASK: Duration = Duration::from_secs(5);
+/// Nodes remembered at most; seeds come first.
+const NODES_MAX: usize = 64;
+/// First pause after a node failed, doubled with each further failure.
+const PENALTY: Duration = Duration::from_millis(50);
+const PENALTY_MAX: Duration = Duration::from_secs(5);
+/// Longest sleep before some node is tried again, whatever its penalty.
+const WAIT_MAX: Duration = Duration::from_millis(500);
+/// After so long without an answer, other nodes are asked whether the silent one still leads; and again after as long.
+pub(crate) const DOUBT: Duration = Duration::from_millis(500);
+/// An address that looks unreachable is tried only after all others have failed this many times in a row.
+const FAILURES_BEFORE_LAST_RESORT: u32 = 3;
+/// Limits on the time of single steps.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Timing {
+    /// Setting up a connection.
+    pub connect: Duration,
+    /// One attempt of a call: after it, another node is tried.
+    pub attempt: Duration,
+}
+
+/// Bytes in a second that a large call makes at least. They go to a node, from there to the leader, and from there to the others.
+const SLOWEST: usize = 400_000;
+
+impl Timing {
+    /// One attempt of a call of so many bytes. Sent anew too early, they fill the links that they wait for.
+    pub fn attempt_with(&self, bytes: usize) -> Duration {
+        self.attempt + Duration::from_secs((bytes / SLOWEST) as u64)
+    }
+}
+
+pub(crate) struct Members {
+    timing: Timing,
+    connector: Connector,
+    key: Option<Key>,
+    /// Whether to use addresses that the cluster reports, in addition to the seeds.
+    discovery: bool,
+    state: Mutex<State>,
+}
+
+struct State {
+    nodes: Vec<Node>,
+    leader: Option<String>,
+    turn: usize,
+    /// Log index of the newest membership that a node told.
+    membership: u64,
+    learned_at: Option<Instant>,
+    /// When a node was last asked about another that stays silent, and how often that was.
+    doubted_at: Option<Instant>,
+    doubts: usize,
+    outage: Outage,
+}
+
+struct Node {
+    address: String,
+    seed: bool,
+    /// The newest membership does not have it: it is asked when all others fail.
+    retired: bool,
+    reach: Reach,
+    /// Something listens there that is no node.
+    stranger: bool,
+    /// A connection lives in the runtime that made it, and ends with it.
+    channels: Vec<(Option<RuntimeId>, Channel)>,
+    /// What connections to it have shown of the way.
+    link: Arc<Link>,
+    failures: u32,
+    avoid_until: Option<Instant>,
+}
+
+/// Whether this client can connect to an address. Addresses that the cluster reports are only hints: behind a load balancer
+/// or a NAT they may be unreachable, and a certificate may not cover them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Reach {
+    /// The address is a seed, or has responded at least once.
+    Trusted,
+    /// The address was learned and has not been tried yet.
+    Untried,
+    /// The address was learned, has never responded, and a connection to it or to another such address failed. Calls avoid it
+    /// until a background probe succeeds.
+    Suspect,
+}
+
+impl Node {
+    /// Whether the address belongs to a current member and is worth trying.
+    fn is_member(&self) -> bool {
+        !self.retired && self.reach != Reach::Suspect
+    }
+
+    fn new(address: String, seed: bool) -> Self {
+        Self {
+            address,
+            seed,
+            retired: false,
+            reach: if seed { Reach::Trusted } else { Reach::Untried },
+            stranger: false,
+            channels: Vec::new(),
+            link: Arc::new(Link::new(SILENCE)),
+            failures: 0,
+            avoid_until: None,
+        }
+    }
+
+    fn is_free(&self, now: Instant) -> bool {
+        self.avoid_until.is_none_or(|until| until <= now)
+    }
+}
+
+impl State {
+    /// Whether calls may use the node at all.
+    fn is_candidate(&self, node: &Node) -> bool {
+        let exhausted = |other: &Node| other.reach == Reach::Suspect || other.failures >= FAILURES_BEFORE_LAST_RESORT;
+        node.reach != Reach::Suspect || self.nodes.iter().all(exhausted)
+    }
+
+    /// Learned addresses usually fail for a common reason, so one failure makes all untried ones suspect. A call then waits for
+    /// at most one connect timeout.
+    fn suspect_untried(&mut self, failed: &str) {
+        let is_untried = |node: &Node| node.reach == Reach::Untried;
+        if !self.nodes.iter().any(|node| node.address == failed && is_untried(node)) {
+            return;
+        }
+        for node in self.nodes.iter_mut().filter(|node| is_untried(node)) {
+            node.reach = Reach::Suspect;
+            self.leader.take_if(|leader| *leader == node.address);
+        }
+        // Probe them with the next call.
+        self.learned_at = None;
+    }
+
+    /// The node is not to be asked for a while, and is not taken for the leader.
+    fn leave(&mut self, address: &str, at_least: Duration) {
+        if self.leader.as_deref() == Some(address) {
+            self.leader = None;
+        }
+        let Some(at) = self.nodes.iter().position(|node| node.address == address) else {
+            return;
+        };
+        self.turn = at + 1;
+        if let Some(node) = self.nodes.get_mut(at) {
+            let penalty = jittered(PENALTY.saturating_mul(1 << node.failures.min(10)).min(PENALTY_MAX));
+            node.avoid_until = Some(Instant::now() + penalty.max(at_least));
+        }
+    }
+}
+
+/// The node to try next, not before `wait` is over.
+pub(crate) struct Pick {
+    pub address: String,
+    pub wait: Duration,
+}
+
+impl Members {
+    pub(crate) fn new(seeds: Vec<String>, timing: Timing, connector: Connector, key: Option<Key>) -> Self {
+        let nodes = seeds.into_iter().map(|address| Node::new(address, true)).collect();
+        Self {
+            timing,
+            connector,
+            key,
+            discovery: true,
+            state: Mutex::new(State {
+                nodes,
+                leader: None,
+                turn: 0,
+                membership: 0,
+                learned_at: None,
+                doubted_at: None,
+                doubts: 0,
+                outage: Outage::default(),
+            }),
+        }
+    }
+
+    /// With `false`, the client connects only to its seeds.
+    pub(crate) fn with_discovery(self, discovery: bool) -> Self {
+        Self { discovery, ..self }
+    }
+
+    #[cfg(feature = "worker")]
+    pub(crate) fn has_custom_connector(&self) -> bool {
+        matches!(self.connector, Connector::Own(_))
+    }
+
+    pub(crate) fn timing(&self) -> Timing {
+        self.timing
+    }
+
+    /// The leader when it is known and not failing, else the others in turn.
+    pub(crate) fn pick(&self) -> Pick {
+        self.pick_as(Prefer::Leader)
+    }
+
+    pub(crate) fn pick_as(&self, prefer: Prefer) -> Pick {
+        let now = Instant::now();
+        let mut state = self.state.lock();
+        let state = &mut *state;
+        if let Some(leader) = &state.leader
+            && prefer == Prefer::Leader
+            && let Some(node) = state.nodes.iter().find(|node| &node.address == leader)
+            && node.is_free(now)
+        {
+            return Pick {
+                address: node.address.clone(),
+                wait: Duration::ZERO,
+            };
+        }
+        let count = state.nodes.len();
+        for is_member in [true, false] {
+            for step in 0..count {
+                let at = (state.turn + step) % count;
+                if let Some(node) = state.nodes.get(at)
+                    && node.is_member() == is_member
+                    && node.is_free(now)
+                    && state.is_candidate(node)
+                {
+                    if prefer == Prefer::Any {
+                        state.turn = at + 1;
+                    }
+                    return Pick {
+                        address: node.address.clone(),
+                        wait: Duration::ZERO,
+                    };
+                }
+            }
+        }
+        let soonest = state
+            .nodes
+            .iter()
+            .filter(|node| state.is_candidate(node))
+            .min_by_key(|node| node.avoid_until);
+        match soonest {
+            Some(node) => Pick {
+                address: node.address.clone(),
+                wait: node
+                    .avoid_until
+                    .map_or(Duration::ZERO, |until| until - now)
+                    .min(WAIT_MAX),
+            },
+            // `ClientBuilder` refuses an empty list.
+            None => Pick {
+                address: String::new(),
+                wait: WAIT_MAX,
+            },
+        }
+    }
+
+    fn judge(&self, address: &str, stranger: bool) {
+        let mut state = self.state.lock();
+        if let Some(node) = state.nodes.iter_mut().find(|node| node.address == address) {
+            node.stranger = stranger;
+        }
+    }
+
+    /// Something answers at every address, and nothing of it is a node: trying again would not help.
+    pub(crate) fn knows_strangers_only(&self) -> bool {
+        self.state.lock().nodes.iter().all(|node| node.stranger)
+    }
+
+    /// The node did what was asked.
+    pub(crate) fn answered(&self, address: &str) {
+        let outage = {
+            let mut state = self.state.lock();
+            if let Some(node) = state.nodes.iter_mut().find(|node| node.address == address) {
+                node.failures = 0;
+                node.avoid_until = None;
+                node.stranger = false;
+                node.reach = Reach::Trusted;
+            }
+            state.outage.ends(Instant::now())
+        };
+        if let Some(lasted) = outage {
+            tracing::info!(address, ?lasted, "the cluster is available again");
+        }
+    }
+
+    /// The node could not be reached, broke off, stayed silent or said that it cannot serve now: try others first.
+    /// `broken`: its connection is not to be used again. `at_least`: leave it alone for so long.
+    pub(crate) fn failed(&self, address: &str, broken: bool, at_least: Duration, reason: &Reason) {
+        let outage = {
+            let mut state = self.state.lock();
+            state.leave(address, at_least);
+            state.suspect_untried(address);
+            let here = runtime();
+            if let Some(node) = state.nodes.iter_mut().find(|node| node.address == address) {
+                node.failures = node.failures.saturating_add(1);
+                if broken {
+                    node.channels.retain(|(runtime, _)| *runtime != here);
+                }
+            }
+            let all_fail = state.nodes.iter().all(|node| node.failures > 0);
+            if all_fail {
+                state.outage.goes_on(Instant::now())
+            } else {
+                None
+            }
+        };
+        if let Some(lasted) = outage {
+            let addresses = self.addresses();
+            tracing::warn!(?addresses, ?lasted, %reason, "no node in the cluster is available; retrying");
+        }
+    }
+
+    /// What the node held open is gone: others are to be asked first, and it over another connection.
+    pub(crate) fn disconnect(&self, address: &str) {
+        let here = runtime();
+        let mut state = self.state.lock();
+        state.leave(address, Duration::ZERO);
+        if let Some(node) = state.nodes.iter_mut().find(|node| node.address == address) {
+            node.channels.retain(|(runtime, _)| *runtime != here);
+        }
+    }
+
+    /// The node is well, but others are to be asked for so long.
+    pub(crate) fn avoid(&self, address: &str, time: Duration) {
+        self.state.lock().leave(address, time);
+    }
+
+    /// The leader, by a node's word. Believed unless that very node is being left alone: others may still take an
+    /// isolated leader for theirs. True when the client should now talk to another node than `from`.
+    pub(crate) fn hint(&self, from: &str, leader: &str) -> bool {
+        let Ok(leader) = address::named_by(from, leader) else {
+            return false;
+        };
+        let now = Instant::now();
+        let mut state = self.state.lock();
+        if let Some(node) = state.nodes.iter().find(|node| node.address == leader) {
+            if !node.is_free(now) || node.reach == Reach::Suspect {
+                return false;
+            }
+        } else if self.discovery && state.nodes.len() < NODES_MAX {
+            state.nodes.push(Node::new(leader.clone(), false));
+        } else {
+            return false;
+        }
+        let moved = leader != from;
+        state.leader = Some(leader);
+        moved
+    }
+
+    /// Addresses in the order known.
+    pub(crate) fn addresses(&self) -> Vec<String> {
+        self.state
+            .lock()
+            .nodes
+            .iter()
+            .map(|node| node.address.clone())
+            .collect()
+    }
+}
+
+/// The runtime that the caller runs in.
+pub(crate) fn runtime() -> Option<RuntimeId> {
+    Handle::try_current().ok().map(|handle| handle.id())
+}
+
+/// Between half of `base` and `base`, so that clients that failed together do not come back together.
+pub(crate) fn jittered(base: Duration) -> Duration {
+    base.mul_f64(rand::rng().random_range(0.5..=1.0))
+}
+
+#[cfg(test)]
+mod tests;
