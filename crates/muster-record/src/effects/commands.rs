@@ -1,0 +1,329 @@
+//! The effects of commands and their replies.
+
+
+use muster_core::{
+    AttemptEnd, AttemptOutcome, AttemptReport, Command, HistoryCommand, JobSpec, JobState, LeaseCommand, Name, NoteReply, OperateCommand, OptionSet, Origin,
+    Refusal, Reply, ReportReply, Start, TenantSettings, Timestamp,
+};
+
+use crate::{
+    AcceptedJob, Claims, Defaults, Effect, EventWait, Extras, How, Id, Member, Noted, Purge,
+    ReportVerdict, batches_and_events, rollouts_and_alerts,
+};
+
+use super::{Rows, checkpoint, how, session_opened, step};
+
+fn tenant_set(effects: &mut Vec<Effect>, name: &Name, settings: &TenantSettings) {
+    effects.push(Effect::Quota {
+        tenant: name.clone(),
+        quota: settings.quota,
+    });
+    effects.push(Effect::Aging {
+        tenant: name.clone(),
+        aging: settings.aging,
+    });
+    effects.push(Effect::Retention {
+        tenant: name.clone(),
+        rules: settings.retention.clone(),
+    });
+}
+
+pub(super) fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, command: &Command, reply: &Reply) {
+    let core = rows.core;
+    let now = core.meta().now;
+    match (command, reply) {
+        (Command::Enqueue(spec), Reply::Enqueued(reply)) => requested(effects, rows, spec, reply),
+        (Command::Enqueue(_), Reply::Refused(refusal)) => effects.extend(conflict(refusal)),
+        (Command::Redrive { spec, from, by }, Reply::Enqueued(reply)) => {
+            let mut spec = JobSpec::clone(spec);
+            // The job may have left its unique key to a job behind it.
+            if let Some(extras) = &mut spec.extras
+                && core.job(reply.job).is_some_and(|row| row.spec.unique().is_none())
+            {
+                extras.unique = None;
+            }
+            if let Some(job) = accepted(effects, now, &spec, reply) {
+                job.extras.retry = *by;
+                // If its batch has expired, the job joins an enclosing batch or none.
+                if let (Some(place), Some(row)) = (spec.batch(), rows.of(reply.job))
+                    && core.batch(row.tenant, place.batch).is_none()
+                {
+                    job.batch = row.spec.batch().map(|place| place.batch.into());
+                }
+                match spec.origin {
+                    Origin::Replay => job.extras.replays = Some((*from).into()),
+                    _ => job.redrives = Some((*from).into()),
+                }
+            }
+        }
+        (Command::EnqueueMany { jobs, .. }, Reply::EnqueuedMany(replies)) => {
+            for (spec, reply) in jobs.iter().zip(replies) {
+                match reply {
+                    Ok(reply) => requested(effects, rows, spec, reply),
+                    Err(refusal) => effects.extend(conflict(refusal)),
+                }
+            }
+        }
+        (
+            Command::Report {
+                session,
+                results,
+                credit_total,
+            },
+            Reply::Reported(replies),
+        ) => {
+            for (report, reply) in results.iter().zip(replies) {
+                effects.extend(rejected_children(rows, report, *reply));
+                effects.push(reported(report, *reply));
+                if let (AttemptOutcome::SucceededWith { children, .. }, ReportReply::Accepted(_)) =
+                    (&report.outcome, reply)
+                {
+                    effects.push(Effect::Children {
+                        job: report.job.into(),
+                        children: children.iter().map(|child| child.id.into()).collect(),
+                    });
+                }
+            }
+            effects.push(Effect::Credits {
+                session: (*session).into(),
+                total: *credit_total,
+            });
+        }
+        (Command::SetTenant { name, settings, .. }, Reply::Tenant(_)) => tenant_set(effects, name, settings),
+        (Command::ChangeTenant { name, .. }, Reply::TenantChanged(settings)) => tenant_set(effects, name, settings),
+        (Command::SetLimit(rule), Reply::Done) => effects.push(Effect::Limit((**rule).clone())),
+        (Command::DeleteLimit(selector), Reply::Done) => effects.push(Effect::LimitGone(selector.clone())),
+        (
+            Command::PauseQueue {
+                tenant, queue, paused, ..
+            },
+            Reply::Done,
+        ) => effects.push(Effect::Paused {
+            tenant: tenant.clone(),
+            queue: queue.clone(),
+            paused: *paused,
+        }),
+        (
+            Command::PauseKind {
+                tenant, kind, paused, ..
+            },
+            Reply::Done,
+        ) => effects.push(Effect::KindPaused {
+            tenant: tenant.clone(),
+            kind: kind.clone(),
+            paused: *paused,
+        }),
+        (Command::OpenSession(spec), Reply::Done) => session_opened(effects, spec),
+        (Command::QuietSession { session }, Reply::Done) => effects.push(Effect::SessionQuiet {
+            session: (*session).into(),
+        }),
+        (Command::History(command), Reply::Done) => effects.extend(purge(command).map(Box::new).map(Effect::Purged)),
+        (Command::Notes { said_at, notes }, Reply::Noted(replies)) => {
+            for (note, reply) in notes.iter().zip(replies) {
+                effects.push(Effect::Noted(Box::new(Noted {
+                    job: note.job.into(),
+                    fence: note.lease.fence(),
+                    said_at: *said_at,
+                    done: note.progress.as_ref().map(|progress| progress.done),
+                    checkpoint: note.checkpoint.as_deref().map(checkpoint),
+                    taken: *reply != NoteReply::LeaseLost,
+                })));
+            }
+        }
+        (Command::KeepStep(report), Reply::Done) => effects.push(Effect::StepKept {
+            job: report.job.into(),
+            fence: report.lease.fence(),
+            step: step(&report.step),
+        }),
+        (Command::Detach(detachment), Reply::Done) => effects.push(Effect::Detached {
+            session: detachment.session.into(),
+            lease_for: detachment.lease_for,
+        }),
+        (Command::Lease(command), Reply::Done) if **command == LeaseCommand::ExtendAfterOutage => {
+            effects.push(Effect::LeasesExtended);
+        }
+        (Command::Lease(command), Reply::StartConfirmed { .. }) => {
+            if let LeaseCommand::ConfirmStart { job, .. } = **command {
+                effects.push(Effect::StartConfirmed { job: job.into() });
+            }
+        }
+        (Command::Rollout(command), Reply::Done) => effects.push(rollouts_and_alerts::rollout(command)),
+        (Command::Batch(command), Reply::Done) => effects.extend(batches_and_events::batch_asked(command)),
+        (Command::Event(command), _) => effects.extend(batches_and_events::event_asked(command, reply)),
+        (Command::SetDefaults(command), Reply::DefaultsSet(defaults)) => {
+            effects.push(Effect::Defaults(Box::new(Defaults {
+                tenant: command.tenant.clone(),
+                level: command.level,
+                name: command.name.clone(),
+                max_attempts: defaults.max_attempts,
+                backoff: defaults.backoff.clone(),
+            })));
+        }
+        (Command::Operate(command), Reply::RunNow(states)) => {
+            if let OperateCommand::RunNow { jobs, .. } = &**command {
+                let waiting = jobs
+                    .iter()
+                    .zip(states)
+                    .filter(|(_, state)| matches!(state, Some(JobState::Scheduled | JobState::Retrying)));
+                effects.extend(waiting.filter_map(|(job, _)| rows.of(*job)).map(|row| Effect::RanNow {
+                    job: row.spec.id.into(),
+                    expires_at: match row.spec.options.expires_in {
+                        0 => 0,
+                        time => row.spec.available_at.saturating_add(time),
+                    },
+                }));
+            }
+        }
+        (Command::Operate(command), Reply::Done) => {
+            if let OperateCommand::DrainWorker { session } = &**command {
+                effects.push(Effect::SessionQuiet {
+                    session: (*session).into(),
+                });
+            }
+        }
+        _ => {}
+    }
+}
+
+fn purge(command: &HistoryCommand) -> Option<Purge> {
+    match command {
+        HistoryCommand::Purge { tenant, filter } => Some(Purge {
+            tenant: tenant.clone(),
+            queue: filter.queue.clone(),
+            states: filter.states.clone(),
+            jobs: None,
+        }),
+        HistoryCommand::Delete { tenant, jobs } => Some(Purge {
+            tenant: tenant.clone(),
+            jobs: Some(jobs.iter().copied().map(Id::from).collect()),
+            ..Purge::default()
+        }),
+        HistoryCommand::Set(_) | HistoryCommand::Trim { .. } => None,
+    }
+}
+
+/// Records a job that a client enqueued. The command does not contain the defaults that the job received.
+fn requested(effects: &mut Vec<Effect>, rows: &Rows<'_>, spec: &JobSpec, reply: &muster_core::Enqueued) {
+    let Some(job) = accepted(effects, rows.core.meta().now, spec, reply) else {
+        return;
+    };
+    let Some(row) = rows.of(reply.job) else { return };
+    let open = spec.open_options();
+    let (attempts, backoff) = (open.has(OptionSet::MAX_ATTEMPTS), open.has(OptionSet::BACKOFF));
+    if attempts {
+        job.max_attempts = row.spec.options.max_attempts;
+    }
+    if backoff {
+        job.backoff = row.spec.options.backoff.clone();
+    }
+    job.extras.uses_defaults = attempts && backoff;
+}
+
+fn conflict(refusal: &Refusal) -> Option<Effect> {
+    match refusal {
+        Refusal::UniqueConflict { holder, .. } => Some(Effect::Absorbed { by: (*holder).into() }),
+        _ => None,
+    }
+}
+
+pub(super) fn deadline(spec: &JobSpec) -> Option<Effect> {
+    let (job, after) = (spec.id.into(), spec.deadline());
+    (after != 0).then_some(Effect::Deadline { job, after })
+}
+
+/// Records a new job, and returns the record for the caller to complete.
+pub(super) fn accepted<'e>(
+    effects: &'e mut Vec<Effect>,
+    now: Timestamp,
+    spec: &JobSpec,
+    reply: &muster_core::Enqueued,
+) -> Option<&'e mut AcceptedJob> {
+    if reply.existed {
+        return None;
+    }
+    effects.extend(deadline(spec));
+    effects.push(Effect::Accepted(Box::new(AcceptedJob {
+        job: reply.job.into(),
+        tenant: spec.tenant.clone(),
+        queue: spec.queue.clone(),
+        kind: spec.kind.clone(),
+        claims: Claims::of(spec),
+        redrives: None,
+        returns: spec.first_sequence() != 0,
+        state: reply.state,
+        due: match spec.start {
+            Start::Available => spec.available_at,
+            Start::After(delay) => now.saturating_add(delay),
+            Start::At(at) => at,
+        },
+        max_attempts: spec.options.max_attempts,
+        max_crashes: spec.options.max_crashes,
+        backoff: spec.options.backoff.clone(),
+        bytes: spec.bytes(),
+        payload_bytes: spec.blob().map_or(spec.payload.data.len() as u64, |blob| blob.bytes),
+        priority: spec.priority,
+        version: spec.schema_version,
+        attempt_timeout: spec.options.attempt_timeout,
+        expires_in: spec.options.expires_in,
+        required_labels: spec.options.required_labels.clone(),
+        preferred_labels: spec.options.preferred_labels.clone(),
+        slots: spec.options.slots,
+        heartbeat_timeout: spec.heartbeat_timeout(),
+        origin: spec.origin,
+        batch: spec.batch().map(|place| place.batch.into()),
+        wait: spec.wait().filter(|wait| !wait.over).map(|wait| EventWait {
+            topic: (wait.name.clone(), wait.key.clone()),
+            timeout: wait.timeout,
+        }),
+        member: spec.member().map(|member| Member {
+            workflow: member.workflow.into(),
+            position: member.position,
+            parents: member.parents.clone(),
+        }),
+        extras: Extras {
+            on_cancel: spec
+                .extras
+                .as_ref()
+                .and_then(|extras| Some(extras.on_cancel.as_ref()?.id.into())),
+            large_payload: spec.blob().is_some(),
+            is_replay: spec.is_replay(),
+            ..Extras::default()
+        },
+    })));
+    match effects.last_mut() {
+        Some(Effect::Accepted(job)) => Some(job),
+        _ => None,
+    }
+}
+
+fn rejected_children(rows: &Rows<'_>, report: &AttemptReport, reply: ReportReply) -> Option<Effect> {
+    let (AttemptOutcome::SucceededWith { children, .. }, ReportReply::Accepted(state)) = (&report.outcome, reply)
+    else {
+        return None;
+    };
+    let how = match (state, rows.of(report.job)?.past.last().map(|attempt| attempt.end)) {
+        (JobState::Succeeded, _) => return None,
+        (JobState::Dead, _) => How::FailedForGood,
+        (_, Some(AttemptEnd::Snoozed)) => How::Snoozed,
+        _ => How::Failed { retry_after_ms: 0 },
+    };
+    Some(Effect::ChildrenRejected {
+        job: report.job.into(),
+        fence: report.lease.fence(),
+        how,
+        names_batch: children.iter().any(|child| child.batch().is_some()),
+    })
+}
+
+fn reported(report: &AttemptReport, reply: ReportReply) -> Effect {
+    Effect::Reported {
+        job: report.job.into(),
+        fence: report.lease.fence(),
+        how: how(&report.outcome),
+        verdict: match reply {
+            ReportReply::Accepted(_) => ReportVerdict::Accepted,
+            ReportReply::Repeated => ReportVerdict::Repeated,
+            ReportReply::LeaseLost => ReportVerdict::LeaseLost,
+        },
+    }
+}

@@ -1,0 +1,172 @@
+//! The effects of the events that an entry emits.
+
+use std::sync::Arc;
+
+use muster_core::{
+    AttemptEnd, Core, Event,
+    JobRow, JobState, Origin, TickOutcome, Ticked,
+};
+
+use crate::{
+    Effect, How, Id, batches_and_events, rollouts_and_alerts,
+};
+
+use super::{Cause, Rows, granted};
+use super::commands::{accepted, deadline};
+
+pub(super) fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &Event, cause: Cause) {
+    let core = rows.core;
+    match event {
+        Event::Assigned(assignment) => granted(effects, assignment),
+        Event::LeaseRevoked { job, lease, .. } => {
+            // One command can end a lease in several ways, and only the stored attempt shows which.
+            let end = rows.of(*job).and_then(|row| {
+                let attempt = row.past.kept.iter().rfind(|attempt| attempt.lease == *lease)?;
+                Some(attempt.end)
+            });
+            let (job, fence) = ((*job).into(), lease.fence());
+            let why = match (cause.why, end) {
+                _ if lease.index > cause.received => How::Preempted,
+                (How::TimedOut | How::Crashed, Some(AttemptEnd::WorkerLeft)) => {
+                    effects.push(Effect::NotCharged { job });
+                    How::Preempted
+                }
+                (How::TimedOut, Some(AttemptEnd::GraceOver)) => How::Cancelled,
+                (How::TimedOut, Some(AttemptEnd::Crashed)) => {
+                    effects.push(Effect::Silent { job });
+                    How::Crashed
+                }
+                (why, _) => why,
+            };
+            effects.extend(cause.undelivered.then_some(Effect::Undelivered { job }));
+            effects.push(Effect::Revoked { job, fence, why });
+        }
+        Event::JobChanged { job, state, .. } => {
+            let id = Id::from(*job);
+            effects.push(Effect::Entered { job: id, state: *state });
+            // One that may start again may have started in the same entry.
+            let waits = |row: &Arc<JobRow>| row.state == *state || *state == JobState::Available;
+            if matches!(state, JobState::Retrying | JobState::Scheduled | JobState::Available)
+                && let Some(row) = core.job(*job).filter(waits)
+            {
+                let until = row.available_at;
+                effects.push(Effect::Waits { job: id, until });
+            }
+        }
+        Event::JobEnded(row) => {
+            let job = row.spec.id.into();
+            effects.extend(row.spec.is_debug().then_some(Effect::Debugged { job }));
+            effects.push(Effect::Ended {
+                job,
+                state: row.state,
+                attempts: row.attempts,
+                failures: row.failures,
+                crashes: row.crashes,
+            });
+        }
+        Event::LimitClosed {
+            tenant,
+            name,
+            until,
+            throttled: true,
+            ..
+        } => {
+            if let Some(tenant) = core.tenant(*tenant) {
+                effects.push(Effect::Throttled {
+                    tenant: tenant.name,
+                    key: name.clone(),
+                    until: *until,
+                });
+            }
+        }
+        Event::JobMade { state, spec } => {
+            let made = muster_core::Enqueued {
+                job: spec.id,
+                state: *state,
+                existed: false,
+            };
+            accepted(effects, core.meta().now, spec, &made);
+            effects.extend(rollouts_and_alerts::notification(spec));
+        }
+        &Event::JobReplaced {
+            job,
+            previous,
+            state,
+            attempts,
+            available_at,
+            expires_at,
+            started,
+            ..
+        } => {
+            let row = rows.of(job);
+            let deadline = row.as_ref().and_then(|row| deadline(&row.spec));
+            let job = job.into();
+            effects.push(Effect::Replaced {
+                job,
+                attempts,
+                due: available_at,
+                expires_at,
+                started,
+                bytes: row.map_or(0, |row| row.spec.bytes()),
+            });
+            effects.extend(deadline);
+            if state != previous {
+                let until = available_at;
+                effects.extend([Effect::Entered { job, state }, Effect::Waits { job, until }]);
+            }
+        }
+        Event::WorkerDrained { session } => effects.push(Effect::WorkerDrained {
+            session: (*session).into(),
+        }),
+        Event::OrderReleased { job, .. } => effects.push(Effect::Released { job: (*job).into() }),
+        Event::PriorityChanged { job, .. } => {
+            effects.extend(cause.priority.map(|priority| Effect::Prioritised {
+                job: (*job).into(),
+                priority,
+            }));
+        }
+        Event::SessionClosed { session, .. } => effects.push(Effect::SessionClosed {
+            session: (*session).into(),
+        }),
+        Event::CancelAsked { .. }
+        | Event::Audited(_)
+        | Event::SessionOpened { .. }
+        | Event::LimitClosed { .. }
+        | Event::OrderHeld { .. }
+        | Event::NodeChanged { .. }
+        | Event::MembershipChange
+        | Event::ProgressMade { .. }
+        | Event::HistoryRemoved(_)
+        | Event::Published(_) => {}
+        Event::CallMerged(call) => {
+            // An event is remembered as merged into itself, and a child may be a replay too.
+            let by = (call.merged_into).filter(|by| *by != call.spec.id && call.spec.origin != Origin::Parent);
+            effects.extend(by.map(|by| Effect::Absorbed { by: by.into() }));
+        }
+        Event::BatchChanged(changed) => effects.extend(batches_and_events::batch_changed(changed)),
+        Event::Ticked(ticked) => ticked_effects(effects, core, ticked),
+    }
+}
+
+/// The job of a tick comes from the entry itself, not from a caller.
+fn ticked_effects(effects: &mut Vec<Effect>, core: &Core, ticked: &Ticked) {
+    if let Some((spec, state)) = &ticked.job {
+        let reply = muster_core::Enqueued {
+            job: spec.id,
+            state: *state,
+            existed: false,
+        };
+        accepted(effects, core.meta().now, spec, &reply);
+    }
+    let tick = &ticked.tick;
+    effects.push(Effect::Ticked {
+        schedule: ticked.schedule,
+        first: tick.instant,
+        last: tick.last,
+        asked: tick.cause != muster_core::Cause::Tick,
+        job: match tick.outcome {
+            TickOutcome::Fired(job) => job.into(),
+            _ => Id::default(),
+        },
+    });
+}

@@ -1,0 +1,282 @@
+//! Converts the replies and events of a log entry to history effects, which the checkers compare with what clients and
+//! workers observed.
+
+mod commands;
+mod events;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use muster_core::{
+    Applied, Assignment, AttemptOutcome, Command, Core, Event, JobId,
+    JobRow, LeaseCommand, LogIndex, Priority, RequestId, SessionSpec, Step,
+    WorkflowCommand,
+};
+use xxhash_rust::xxh3::xxh3_64;
+
+use self::commands::command_effects;
+use self::events::event_effects;
+use crate::{
+    Counts, Effect, Enqueued, Given, How, Id, rollouts_and_alerts,
+};
+
+/// What a report says.
+pub fn how(outcome: &AttemptOutcome) -> How {
+    match outcome {
+        AttemptOutcome::Succeeded { .. } | AttemptOutcome::SucceededWith { .. } => How::Succeeded,
+        AttemptOutcome::Failed { retryable: false, .. } => How::FailedForGood,
+        AttemptOutcome::Failed { retry_after, .. } => How::Failed {
+            retry_after_ms: *retry_after,
+        },
+        AttemptOutcome::Preempted => How::Preempted,
+        AttemptOutcome::Snoozed { .. } => How::Snoozed,
+        AttemptOutcome::Cancelled => How::Cancelled,
+        AttemptOutcome::Throttled { .. } => How::Throttled,
+        AttemptOutcome::Crashed { .. } => How::Crashed,
+    }
+}
+
+/// Live jobs in the words of a history.
+pub fn counts(live: &muster_core::LiveCounts) -> Counts {
+    Counts {
+        scheduled: live.scheduled,
+        available: live.available,
+        running: live.running,
+        retrying: live.retrying,
+        blocked: live.blocked,
+    }
+}
+
+/// The answer to an enqueue in the words of a history.
+pub fn enqueued(enqueued: &muster_core::Enqueued) -> Enqueued {
+    Enqueued {
+        job: enqueued.job.into(),
+        existed: enqueued.existed,
+        state: Some(enqueued.state),
+    }
+}
+
+/// Effects of an entry that `core` has just applied: those of each command, then what came at the entry's end.
+/// `repeat`: whether the administrative request at this position was done before, so that it has no effect.
+/// `counted`: with the core's own counts.
+pub fn effects(
+    core: &Core,
+    commands: &[Command],
+    applied: &Applied,
+    repeat: impl Fn(usize, RequestId) -> bool,
+    counted: bool,
+) -> Vec<Effect> {
+    let mut effects = Vec::with_capacity(commands.len() + applied.events.len() * 2);
+    let rows = Rows::after(core, applied);
+    let mut from = 0;
+    let ends = applied.marks.iter().map(|mark| *mark as usize);
+    for (position, ((command, reply), to)) in commands.iter().zip(&applied.replies).zip(ends).enumerate() {
+        // Who asked for it changes nothing.
+        let command = match command {
+            Command::Audited { command, .. } => command,
+            other => other,
+        };
+        match command {
+            Command::Once { request, .. } if repeat(position, *request) => {}
+            Command::Once { command, .. } => command_effects(&mut effects, &rows, command, reply),
+            _ => command_effects(&mut effects, &rows, command, reply),
+        }
+        let cause = Cause::of(command);
+        let events = applied.events.get(from..to).unwrap_or_default();
+        let fetch = fetch_of(command).filter(|_| !events.is_empty());
+        if let Some((spec, _)) = fetch {
+            let (session, total) = (spec.session.into(), spec.class.slots.into());
+            session_opened(&mut effects, spec);
+            effects.push(Effect::Credits { session, total });
+        }
+        let first = effects.len();
+        for event in events {
+            if let (Some((spec, lease_for)), Event::SessionClosed { .. }) = (fetch, event) {
+                let session = spec.session.into();
+                effects.push(Effect::Detached { session, lease_for });
+            }
+            event_effects(&mut effects, &rows, event, cause);
+        }
+        mark_retried_steps(&mut effects[first..], command);
+        from = to;
+    }
+    if (effects.iter()).any(|effect| matches!(effect, Effect::Reported { .. } | Effect::Revoked { .. })) {
+        effects.extend(rollouts_and_alerts::automatic_rollbacks(core));
+    }
+    for event in applied.events.get(from..).unwrap_or_default() {
+        event_effects(&mut effects, &rows, event, Cause::of(&Command::Tick));
+    }
+    if commands.iter().any(|command| matches!(command, Command::Tick)) {
+        effects.extend(rollouts_and_alerts::unserved_jobs(core));
+    }
+    let shown = effects.iter().filter_map(|effect| match effect {
+        Effect::Noted(note) if note.done.is_some() => Some(Effect::Shows {
+            job: note.job,
+            done: done(&*rows.of(JobId(note.job.0))?),
+        }),
+        _ => None,
+    });
+    effects.extend(shown.collect::<Vec<_>>());
+    if counted {
+        for tenant in core.tenants() {
+            effects.push(Effect::Counted {
+                tenant: tenant.name.clone(),
+                live: counts(&tenant.live),
+            });
+        }
+    }
+    effects
+}
+
+/// Links the steps that a workflow retry created to the steps that they replace.
+fn mark_retried_steps(effects: &mut [Effect], command: &Command) {
+    let retry = match command {
+        Command::Once { command, .. } => return mark_retried_steps(effects, command),
+        Command::Workflow(command) => match &**command {
+            WorkflowCommand::Retry(retry) => retry,
+            _ => return,
+        },
+        _ => return,
+    };
+    // As in a redrive, the new job takes the position of the dead job before the ordering key is released.
+    effects.sort_by_key(|effect| matches!(effect, Effect::Released { .. }));
+    let revives: BTreeMap<Id, _> = retry
+        .jobs
+        .iter()
+        .map(|spec| spec.id.into())
+        .zip(&retry.revives)
+        .collect();
+    for effect in effects {
+        if let Effect::Accepted(job) = effect
+            && let Some(from) = revives.get(&job.job)
+        {
+            job.redrives = from.map(Id::from);
+            job.extras.retry = digest(format!("{} {}", retry.id, retry.retries).as_bytes());
+        }
+    }
+}
+
+/// The session and lease duration of a fetch.
+fn fetch_of(command: &Command) -> Option<(&SessionSpec, u64)> {
+    match command {
+        Command::Lease(command) => match &**command {
+            LeaseCommand::Fetch { session, lease_for } => Some((session, *lease_for)),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+/// Parts that the last attempt of a job has done.
+pub fn done(row: &JobRow) -> u64 {
+    row.progress.as_ref().map_or(0, |progress| progress.done)
+}
+
+/// Jobs as they are after an entry, also those that it ended.
+struct Rows<'a> {
+    core: &'a Core,
+    ended: BTreeMap<JobId, &'a Arc<JobRow>>,
+}
+
+impl<'a> Rows<'a> {
+    fn after(core: &'a Core, applied: &'a Applied) -> Self {
+        let ended = applied.events.iter().filter_map(|event| match event {
+            Event::JobEnded(row) => Some((row.spec.id, row)),
+            _ => None,
+        });
+        Self {
+            core,
+            ended: ended.collect(),
+        }
+    }
+
+    fn of(&self, job: JobId) -> Option<Arc<JobRow>> {
+        self.core.job(job).or_else(|| self.ended.get(&job).copied().cloned())
+    }
+}
+
+/// What an event follows from that it does not tell itself.
+#[derive(Clone, Copy)]
+struct Cause {
+    /// The reason for which this command takes leases back, if it does.
+    why: How,
+    /// Leases from later log entries were never delivered.
+    received: LogIndex,
+    /// Whether the command takes back leases that a fetch did not deliver.
+    undelivered: bool,
+    /// The priority that it gives, if it does.
+    priority: Option<Priority>,
+}
+
+impl Cause {
+    fn of(command: &Command) -> Self {
+        let mut received = LogIndex::MAX;
+        let why = match command {
+            Command::Lease(command) => match **command {
+                LeaseCommand::LoseWithNode { received: last, .. }
+                | LeaseCommand::LoseWorker { delivered: last, .. } => {
+                    received = last;
+                    How::Crashed
+                }
+                _ => How::Preempted,
+            },
+            Command::CloseSession { .. } | Command::Detach(_) => How::Preempted,
+            Command::LoseSession { .. } => How::Crashed,
+            _ => How::TimedOut,
+        };
+        let undelivered = why == How::Preempted && !matches!(command, Command::CloseSession { .. });
+        let priority = match command {
+            Command::SetPriority { priority, .. } => Some(*priority),
+            Command::Once { command, .. } => Self::of(command).priority,
+            _ => None,
+        };
+        Self {
+            why,
+            received,
+            undelivered,
+            priority,
+        }
+    }
+}
+
+fn session_opened(effects: &mut Vec<Effect>, spec: &SessionSpec) {
+    let (session, accepts) = (spec.session.into(), Box::new(spec.class.clone()));
+    effects.push(Effect::SessionOpened { session, accepts });
+    effects.extend(spec.confirms_starts.then_some(Effect::ConfirmsStarts { session }));
+}
+
+fn checkpoint(data: &[u8]) -> u64 {
+    if data.is_empty() { 0 } else { digest(data) }
+}
+
+fn step(step: &Step) -> (u64, u64) {
+    (digest(step.name.as_bytes()), digest(&step.result))
+}
+
+fn granted(effects: &mut Vec<Effect>, assignment: &Assignment) {
+    let given = Given {
+        checkpoint: checkpoint(&assignment.checkpoint),
+        steps: assignment.steps.iter().map(step).collect(),
+        parents: assignment
+            .parents
+            .iter()
+            .map(|end| (end.job.into(), end.state))
+            .collect(),
+    };
+    if given != Given::default() {
+        effects.push(Effect::Given(Box::new(given)));
+    }
+    effects.push(Effect::Granted {
+        job: assignment.spec.id.into(),
+        fence: assignment.lease.fence(),
+        attempt: assignment.attempt,
+        session: assignment.session.into(),
+    });
+    let job = assignment.spec.id.into();
+    effects.extend(assignment.precaution.map(|_| Effect::Suspect { job }));
+}
+
+/// Digest of an entry's bytes as they stand in the log.
+pub fn digest(bytes: &[u8]) -> u64 {
+    xxh3_64(bytes)
+}
