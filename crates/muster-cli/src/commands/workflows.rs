@@ -9,7 +9,7 @@ use muster_client::{JobId, Need, Workflow, WorkflowCondition};
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::commands::jobs::{EnqueueArgs, template};
+use crate::commands::jobs::enqueue::{EnqueueArgs, template};
 use crate::commands::{Run, watch_token};
 use crate::failure::Failure;
 use crate::input::options_file::{Key, Options, Source, in_file_terms, scalar};

@@ -203,7 +203,7 @@ fn as_json(value: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::jobs::EnqueueArgs;
+    use crate::commands::jobs::enqueue::EnqueueArgs;
 
     fn parse(text: &str, dir: Option<&Path>) -> Result<EnqueueArgs, String> {
         let name = Spanned::new(0..0, "a".to_owned());

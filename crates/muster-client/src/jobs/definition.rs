@@ -1,6 +1,5 @@
 //! The [`Job`] trait, untyped jobs, and the JSON encoding of payloads and results.
 
-
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

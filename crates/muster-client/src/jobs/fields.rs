@@ -1,7 +1,5 @@
 //! Converts optional arguments to protobuf fields, in which zero or an empty string means "unset".
 
-
-
 use crate::error::{Error, Result};
 
 /// Converts an optional number, rejecting 0 because the cluster would read it as unset.

@@ -1,14 +1,13 @@
 //! The effects of commands and their replies.
 
-
 use muster_core::{
-    AttemptEnd, AttemptOutcome, AttemptReport, Command, HistoryCommand, JobSpec, JobState, LeaseCommand, Name, NoteReply, OperateCommand, OptionSet, Origin,
-    Refusal, Reply, ReportReply, Start, TenantSettings, Timestamp,
+    AttemptEnd, AttemptOutcome, AttemptReport, Command, HistoryCommand, JobSpec, JobState, LeaseCommand, Name,
+    NoteReply, OperateCommand, OptionSet, Origin, Refusal, Reply, ReportReply, Start, TenantSettings, Timestamp,
 };
 
 use crate::{
-    AcceptedJob, Claims, Defaults, Effect, EventWait, Extras, How, Id, Member, Noted, Purge,
-    ReportVerdict, batches_and_events, rollouts_and_alerts,
+    AcceptedJob, Claims, Defaults, Effect, EventWait, Extras, How, Id, Member, Noted, Purge, ReportVerdict,
+    batches_and_events, rollouts_and_alerts,
 };
 
 use super::{Rows, checkpoint, how, session_opened, step};

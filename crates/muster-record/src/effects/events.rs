@@ -2,17 +2,12 @@
 
 use std::sync::Arc;
 
-use muster_core::{
-    AttemptEnd, Core, Event,
-    JobRow, JobState, Origin, TickOutcome, Ticked,
-};
+use muster_core::{AttemptEnd, Core, Event, JobRow, JobState, Origin, TickOutcome, Ticked};
 
-use crate::{
-    Effect, How, Id, batches_and_events, rollouts_and_alerts,
-};
+use crate::{Effect, How, Id, batches_and_events, rollouts_and_alerts};
 
-use super::{Cause, Rows, granted};
 use super::commands::{accepted, deadline};
+use super::{Cause, Rows, granted};
 
 pub(super) fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &Event, cause: Cause) {
     let core = rows.core;

@@ -8,17 +8,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use muster_core::{
-    Applied, Assignment, AttemptOutcome, Command, Core, Event, JobId,
-    JobRow, LeaseCommand, LogIndex, Priority, RequestId, SessionSpec, Step,
-    WorkflowCommand,
+    Applied, Assignment, AttemptOutcome, Command, Core, Event, JobId, JobRow, LeaseCommand, LogIndex, Priority,
+    RequestId, SessionSpec, Step, WorkflowCommand,
 };
 use xxhash_rust::xxh3::xxh3_64;
 
 use self::commands::command_effects;
 use self::events::event_effects;
-use crate::{
-    Counts, Effect, Enqueued, Given, How, Id, rollouts_and_alerts,
-};
+use crate::{Counts, Effect, Enqueued, Given, How, Id, rollouts_and_alerts};
 
 /// What a report says.
 pub fn how(outcome: &AttemptOutcome) -> How {

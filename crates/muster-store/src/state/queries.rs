@@ -6,9 +6,8 @@ use std::sync::Arc;
 
 use muster_core::{AuditRecord, GroupId, JobFilter, JobId, JobRow, TenantId};
 
+use super::{DeadGroup, HistoryCursor, KeyHolder, KnownJob, StateStore, audit, history};
 use crate::Result;
-use super::{StateStore, DeadGroup, HistoryCursor, KeyHolder, KnownJob, audit, history};
-
 
 impl StateStore {
     /// Records of calls with these numbers, at most `limit`: in their order, or the last first. Blocks on the disk.

@@ -10,9 +10,8 @@ use muster_failpoint::failpoint;
 
 use super::generation::Generation;
 use super::overlay::Overlay;
+use super::{PinnedSnapshot, Prepared, Restored, SnapshotInfo, StateStore, check, generation, load, pack, snapshot};
 use crate::{Error, Result};
-use super::{Prepared, StateStore, PinnedSnapshot, Restored, SnapshotInfo, check, generation, load, pack, snapshot};
-
 
 impl StateStore {
     /// Pins what the last checkpoint wrote, flushed.

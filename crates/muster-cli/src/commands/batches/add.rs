@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::commands::Run;
 use crate::commands::batches;
-use crate::commands::jobs::{EnqueueArgs, template};
+use crate::commands::jobs::enqueue::{EnqueueArgs, template};
 use crate::failure::Failure;
 use crate::output::human;
 

@@ -7,7 +7,7 @@ use muster_client::{EventRule, EventRuleInfo};
 use serde_json::json;
 
 use crate::commands::Run;
-use crate::commands::jobs::{EnqueueArgs, template};
+use crate::commands::jobs::enqueue::{EnqueueArgs, template};
 use crate::failure::Failure;
 use crate::input::parse;
 use crate::output::human;

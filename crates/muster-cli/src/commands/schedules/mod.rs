@@ -10,7 +10,7 @@ use muster_client::{CatchUp, Enqueue, Overlap, PreviewedInstant, RawJob, Schedul
 use serde_json::{Value, json};
 
 use crate::commands::Run;
-use crate::commands::jobs::{EnqueueArgs, template};
+use crate::commands::jobs::enqueue::{EnqueueArgs, template};
 use crate::failure::Failure;
 use crate::input::parse;
 use crate::output::human;
