@@ -11,7 +11,7 @@ use std::time::Duration;
 use muster_core::NodeId;
 use muster_failpoint::failpoint;
 use muster_proto::peer as wire;
-use muster_store::{SpaceLevel, Store};
+use muster_store::Store;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use tokio::sync::watch;
@@ -167,7 +167,6 @@ impl Refill {
             return;
         }
         membership::note_members(&self.raft, &self.store).await;
-        self.raft.runtime_config().elect(self.store.room() != SpaceLevel::Out);
         metrics::gauge!("muster_refilling").set(0.0);
         tracing::info!(
             node = self.node,

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use muster_core::NodeState;
 use muster_failpoint::failpoint;
+use muster_store::SpaceLevel;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -19,10 +20,29 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 /// A leader that removed itself goes on for this long at most: the others must hear that its going is committed.
 const FAREWELL: Duration = Duration::from_secs(2);
 
-/// Ends the node when it was removed; keeps it from standing for election while it is drained and others can.
+/// The conditions that decide whether this node may start an election.
+#[derive(Clone, Copy, Debug, Default)]
+struct Candidacy {
+    refilling: bool,
+    disk_full: bool,
+    drained: bool,
+    /// True if no leader has been in contact for a long time.
+    leaderless: bool,
+}
+
+impl Candidacy {
+    /// A refilling node may lack entries that it acknowledged, so it must not even vote for itself. A drained node
+    /// is a candidate only as a last resort, because it may be the only node with all entries; it then transfers
+    /// leadership.
+    fn is_eligible(self) -> bool {
+        !self.refilling && !self.disk_full && (!self.drained || self.leaderless)
+    }
+}
+
+/// Stops the node once it has been removed. This task is also the only one that enables and disables elections.
 pub(super) async fn run(parts: Parts, stop: CancellationToken) {
     let mut asked_at = Instant::now();
-    let mut may_lead = true;
+    let mut was_eligible = None;
     let mut changed = parts.changed.clone();
     loop {
         tokio::select! {
@@ -67,12 +87,21 @@ pub(super) async fn run(parts: Parts, stop: CancellationToken) {
             parts.fatal.send_replace(Some(error));
             return;
         }
-        // As a last resort a drained node stands too: it may be the only one with all entries. It then hands over.
-        let may = !drained || (silent && !leads);
-        if may != may_lead {
-            may_lead = may;
-            tracing::info!(node = me, may_lead, drained, "starting an election");
-            parts.raft.runtime_config().elect(may);
+        let candidacy = Candidacy {
+            refilling: parts.store.refilling(),
+            disk_full: parts.store.room() == SpaceLevel::Out,
+            drained,
+            leaderless: silent && !leads,
+        };
+        let eligible = candidacy.is_eligible();
+        parts.raft.runtime_config().elect(eligible);
+        if was_eligible.replace(eligible) == Some(!eligible) {
+            tracing::info!(
+                node = me,
+                may_lead = eligible,
+                drained,
+                "eligibility for elections changed"
+            );
         }
     }
 }
@@ -96,4 +125,39 @@ async fn removed_by_word(parts: &Parts) -> Option<(u64, u64)> {
         Some(MemberStatus::Removed { index }) => Some((index, answer.next_node)),
         _ => None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn last_resort_does_not_override_a_refill_or_a_full_disk() {
+        let drained = Candidacy {
+            drained: true,
+            ..Candidacy::default()
+        };
+        let last_resort = Candidacy {
+            leaderless: true,
+            ..drained
+        };
+        assert!(!drained.is_eligible());
+        for eligible in [Candidacy::default(), last_resort] {
+            assert!(eligible.is_eligible());
+            assert!(
+                !Candidacy {
+                    refilling: true,
+                    ..eligible
+                }
+                .is_eligible()
+            );
+            assert!(
+                !Candidacy {
+                    disk_full: true,
+                    ..eligible
+                }
+                .is_eligible()
+            );
+        }
+    }
 }

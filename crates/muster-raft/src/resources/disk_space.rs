@@ -128,7 +128,7 @@ impl DiskWatcher {
             metrics::gauge!("muster_disk_free_bytes").set(space.free as f64);
             metrics::gauge!("muster_disk_reserve_bytes").set(space.reserve as f64);
             if space.room != known {
-                self.changed(known, space);
+                self.changed(space);
                 known = space.room;
             }
             let majority = self.majority_room(space.room);
@@ -152,7 +152,7 @@ impl DiskWatcher {
         }
     }
 
-    fn changed(&self, was: SpaceLevel, space: muster_store::Space) {
+    fn changed(&self, space: muster_store::Space) {
         let (free, reserve) = (space.free, space.reserve);
         match space.room {
             SpaceLevel::Enough => tracing::info!(node = self.node, free, "disk space is available again"),
@@ -169,9 +169,6 @@ impl DiskWatcher {
                 reserve,
                 "the disk is full; this node accepts no log entries until space is freed"
             ),
-        }
-        if (was == SpaceLevel::Out) != (space.room == SpaceLevel::Out) && !self.store.refilling() {
-            self.raft.runtime_config().elect(space.room != SpaceLevel::Out);
         }
     }
 
