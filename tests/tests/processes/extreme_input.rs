@@ -96,3 +96,17 @@ async fn copies_of_an_event_stay_within_the_memory_limit() {
         assert!(peak_memory(&cluster, node) < MEMORY_LIMIT);
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn audit_calls_accept_the_largest_record_number() {
+    let cluster = Cluster::start().await;
+    let address = cluster.address(cluster.leader().await);
+    let largest = u64::MAX.to_string();
+    let request = json!({ "after": largest, "oldestFirst": true });
+    let listed = call_json(&address, "AuditService/ListAudit", request).await;
+    assert_eq!(listed["records"], json!([]), "{listed}");
+    let request = json!({ "number": largest, "hash": "ab".repeat(32) });
+    let verified = call_json(&address, "AuditService/VerifyAudit", request).await;
+    let fault = verified["fault"].as_str().unwrap_or_default();
+    assert!(fault.contains("does not match the last record"), "{verified}");
+}

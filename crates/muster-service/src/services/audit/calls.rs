@@ -70,11 +70,11 @@ impl Api {
         let (number, hash) = match request.number {
             0 => (row.first() - 1, row.before()),
             // What was checked last has left meanwhile: its hash is known.
-            number if number + 1 < row.first() => (row.first() - 1, row.before()),
+            number if number < row.first() - 1 => (row.first() - 1, row.before()),
             number => (number, digits("hash", &request.hash)?),
         };
         let verify = move |store: &StateStore| {
-            let records = store.audit(number + 1..row.last + 1, false, PART)?;
+            let records = store.audit(number.saturating_add(1)..row.last + 1, false, PART)?;
             Ok(follow(&records, number, hash, &row))
         };
         self.audited(caller.deadline, verify).await

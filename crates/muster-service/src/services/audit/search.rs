@@ -53,7 +53,7 @@ impl Search {
         }
         match self.after {
             0 => {}
-            after if self.oldest_first => range.start = range.start.max(after + 1),
+            after if self.oldest_first => range.start = range.start.max(after.saturating_add(1)),
             after => range.end = range.end.min(after),
         }
         let (mut found, mut looked) = (Vec::new(), 0);
