@@ -103,7 +103,7 @@ impl Tls {
     pub fn sign(&self, holder: &Subject, days: u32, public_key: &[u8]) -> Result<Signed, Error> {
         let options = &self.0.options;
         let authority = Authority::open(&options.authority, &options.authority_key)?;
-        let trusted = file::read(&options.authority)?;
+        let trusted = file::pem(&file::read(&options.authority)?);
         Ok(Signed {
             certificate: authority.enrol(holder, days, public_key)?,
             authority: String::from_utf8(trusted).map_err(|error| Error::file(&options.authority, error))?,
@@ -326,5 +326,22 @@ mod tests {
         assert_eq!((new.authority(), new.is_to_renew()), (tls.authority(), false));
         let error = new.sign(&holder, 90, enrolment.public_key()).unwrap_err().to_string();
         assert!(error.contains("ca.key: cannot be read"), "{error}");
+    }
+
+    #[test]
+    fn signing_accepts_an_authority_file_in_utf16() {
+        let (dir, _) = folder(&[1]);
+        let options = options(dir.path(), 1);
+        let pem = std::fs::read_to_string(&options.authority).unwrap();
+        let utf16: Vec<u8> = format!("\u{feff}{pem}")
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect();
+        std::fs::write(&options.authority, utf16).unwrap();
+        let tls = Tls::load(options, 1).unwrap();
+        let enrolment = crate::Enrolment::begin().unwrap();
+        let hosts = vec!["10.0.0.4".to_owned()];
+        let signed = tls.sign(&Subject::Node { node: 4, hosts }, 90, enrolment.public_key());
+        assert_eq!(signed.unwrap().authority, pem);
     }
 }
