@@ -6,27 +6,27 @@ use std::path::PathBuf;
 use clap::{Parser, Subcommand, ValueEnum};
 use muster_sim::sim;
 
-/// Judges histories of Muster clusters and makes them.
+/// Runs the simulator, and checks recorded histories against the invariants.
 #[derive(Parser)]
 #[command(version)]
 pub struct Args {
-    /// What to do.
+    /// The subcommand.
     #[command(subcommand)]
     pub command: Command,
 }
 
-/// What to do.
+/// The subcommands.
 #[derive(Subcommand)]
 pub enum Command {
-    /// Judge a recorded history. Exit status: 0 all good, 1 a violation, 2 a malformed file.
+    /// Check a recorded history. Exits with status 1 for a violation, and 2 for a malformed file.
     Judge(Judge),
-    /// Run the simulator. Exit status: 0 all good, 1 a seed failed.
+    /// Run the simulator. Exits with status 1 if a seed fails.
     Run(Run),
-    /// Write a synthetic good history, to measure the judge.
+    /// Write a synthetic valid history, to benchmark the checkers.
     Generate {
-        /// The file.
+        /// The output file.
         file: PathBuf,
-        /// Calls of clients.
+        /// The number of client calls.
         #[arg(long, default_value_t = 1_000_000)]
         calls: u64,
     },
@@ -35,31 +35,32 @@ pub enum Command {
 /// Arguments of `judge`.
 #[derive(clap::Args)]
 pub struct Judge {
-    /// The history, JSON Lines.
+    /// The history file, in JSON Lines format.
     pub file: PathBuf,
-    /// Verdicts as JSON.
+    /// Print the verdicts as JSON.
     #[arg(long)]
     pub json: bool,
-    /// Calls of a kind that must have gone well, besides what the history's header demands, e.g. `enqueue=1000`.
+    /// The minimum number of successful calls of a kind, in addition to those that the history's header requires,
+    /// such as `enqueue=1000`.
     #[arg(long, value_name = "KIND=COUNT", value_parser = demand)]
     pub least: Vec<(String, u64)>,
 }
 
-/// How hard a run is.
+/// The faults and the final check of a run.
 #[derive(Clone, Copy, ValueEnum)]
 pub enum Mode {
-    /// Faults until the end, then a look at what is there.
+    /// Inject faults until the end, and then check the remaining state.
     Safety,
-    /// Faults stop, then everything must drain.
+    /// Stop the faults before the end, and require all jobs to finish.
     Liveness,
-    /// Both in turn.
+    /// Alternate between the safety and liveness modes.
     Both,
-    /// Instead of each call the leader is killed on a tick of the schedules.
+    /// Replace each call with a crash of the leader at a schedule tick.
     Ticks,
 }
 
 impl Mode {
-    /// The mode of one seed.
+    /// Returns the mode for one seed.
     pub fn of(self, seed: u64) -> sim::Mode {
         match self {
             Self::Ticks => sim::Mode::Ticks,
@@ -73,31 +74,31 @@ impl Mode {
 /// Arguments of `run`.
 #[derive(clap::Args)]
 pub struct Run {
-    /// Seeds, the end not included, e.g. `0..100`; or one.
+    /// One seed, or a range that excludes its end, such as `0..100`.
     #[arg(long, default_value = "0..100", value_parser = seeds)]
     pub seeds: Range<u64>,
-    /// Calls of clients in each run; each makes two to three commands.
+    /// The number of client calls in each run. Each call produces two to three commands.
     #[arg(long, default_value_t = 1_000)]
     pub commands: u64,
-    /// How hard.
+    /// The faults and the final check of each run.
     #[arg(long, value_enum, default_value = "both")]
     pub mode: Mode,
-    /// Record and judge every N-th run only; 0 = none. The others compare state hashes alone.
+    /// Record and check only every Nth run, or none if 0. The other runs only compare state hashes.
     #[arg(long, default_value_t = 1)]
     pub judge_every: u64,
-    /// Seeds run at once.
+    /// The number of seeds to run concurrently.
     #[arg(long, default_value_t = 1)]
     pub threads: u64,
     /// Write the history of the first seed to this file; `judge` reads it.
     #[arg(long, value_name = "FILE")]
     pub history: Option<PathBuf>,
-    /// Make a failing script smaller before it is shown.
+    /// Shrink a failing script before printing it.
     #[arg(long)]
     pub shrink: bool,
-    /// End with the first seed that fails.
+    /// Stop at the first seed that fails.
     #[arg(long)]
     pub until_failure: bool,
-    /// Leave it to the checkers of histories to find what is wrong: no recounts of the state, no comparison with its rows.
+    /// Run only the history checkers, without recounting the state or comparing it with its rows.
     #[arg(long)]
     pub no_recounts: bool,
 }

@@ -33,7 +33,7 @@ const FETCHED: [&str; 5] = ["ID", "FENCE", "KIND", "ATTEMPT", "PAYLOAD"];
 /// Subcommands for workers.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// List and drain workers, or run jobs from the command line
+    /// List the connected workers
     List {
         #[command(flatten)]
         stale: Stale,
