@@ -1,6 +1,7 @@
 //! Connections for Muster's outbox relay, which makes its calls without the client's retries. This module has no stable API.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use muster_proto::v1;
 use rustls::pki_types::CertificateDer;
@@ -11,6 +12,8 @@ use crate::client::ClientBuilder;
 use crate::connection::members::Members;
 use crate::connection::metadata::Caller;
 use crate::error::Result;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Finds a node to send calls to, with the addresses, TLS settings and credentials of a client.
 pub struct Cluster {
@@ -24,7 +27,7 @@ impl Cluster {
     /// Validates the settings without connecting. `extra_roots` are trusted in addition to the client's root certificates.
     pub fn new(mut settings: ClientBuilder, extra_roots: &'static [CertificateDer<'static>]) -> Result<Self> {
         settings.tls.extra_roots = extra_roots;
-        let client = settings.connect_lazy()?;
+        let client = settings.connect_timeout(CONNECT_TIMEOUT).connect_lazy()?;
         Ok(Self {
             members: Arc::clone(client.members()),
             caller: client.caller().clone(),

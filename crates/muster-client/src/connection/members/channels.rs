@@ -1,6 +1,7 @@
 //! Opens and caches the connections to each node.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use muster_link::Link;
 use rand::seq::IndexedRandom;
@@ -54,6 +55,16 @@ impl Members {
 
     /// Sets up a connection to whatever listens there.
     pub(super) async fn dial(&self, address: &str) -> Result<(Channel, Refusal), Reason> {
+        self.dial_with(address, ASK, self.link(address)).await
+    }
+
+    /// Connects with the given ping interval and stall detector.
+    pub(super) async fn dial_with(
+        &self,
+        address: &str,
+        ping: Duration,
+        link: Arc<Link>,
+    ) -> Result<(Channel, Refusal), Reason> {
         let unreachable = |why: String| {
             let message = format!("connecting to {address}: {why}");
             local(Code::Unavailable, "NO_NODE_REACHABLE", message)
@@ -61,8 +72,8 @@ impl Members {
         self.judge(address, false);
         let refusal = Refusal::default();
         let way = NodeTransport {
-            ask: ASK,
-            link: self.link(address),
+            ask: ping,
+            link,
             time: self.timing.connect,
             refusal: refusal.clone(),
         };

@@ -106,11 +106,17 @@ impl Members {
     /// Opens a connection that calls do not share, and learns the members from the node's status.
     #[cfg(feature = "tls")]
     pub(crate) async fn connect_unpooled(&self, address: &str) -> Result<(Channel, v1::GetStatusResponse), Reason> {
-        let (channel, refusal) = self.dial(address).await?;
+        // Calls on this connection have no attempt timeout, so a frozen node must be detected sooner than usual.
+        const PING: Duration = Duration::from_secs(1);
+        const SILENCE: Duration = Duration::from_secs(4);
+        let link = Arc::new(muster_link::Link::new(SILENCE));
+        let (channel, refusal) = self.dial_with(address, PING, link).await?;
         let status = tokio::time::timeout(self.timing.attempt, self.get_status(channel.clone()))
             .await
             .map_err(|_| crate::error::silent(self.timing.attempt, address))?
             .map_err(|status| self.no_word(address, &status, Some(&refusal)))?;
+        // A restored cluster may have a lower membership index than its predecessor.
+        self.state.lock().membership = 0;
         self.learn(address, &status);
         Ok((channel, status))
     }
