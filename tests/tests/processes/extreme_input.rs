@@ -110,3 +110,34 @@ async fn audit_calls_accept_the_largest_record_number() {
     let fault = verified["fault"].as_str().unwrap_or_default();
     assert!(fault.contains("does not match the last record"), "{verified}");
 }
+
+/// Sends raw bytes as the body of a gRPC call, and returns the response headers.
+async fn grpc_headers(address: &str, rpc: &str, body: &[u8]) -> String {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, body).unwrap();
+    let output = tokio::process::Command::new("curl")
+        .args(["-sS", "-m", "90", "-i", "--http2-prior-knowledge"])
+        .args(["-H", "content-type: application/grpc", "--data-binary"])
+        .arg(format!("@{}", file.path().display()))
+        .arg(format!("{address}/muster.v1.{rpc}"))
+        .output();
+    String::from_utf8_lossy(&output.await.unwrap().stdout).replace("%20", " ")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn malformed_grpc_requests_get_a_clear_error() {
+    const UNREADABLE: [u8; 6] = [0, 0, 0, 0, 1, 255];
+    let too_large = [&[0], &((20_u32 << 20) + 1).to_be_bytes()[..]].concat();
+    let cluster = Cluster::start().await;
+    let address = cluster.address(cluster.leader().await);
+    for (rpc, body, expected) in [
+        ("KindService/ListKinds", &too_large[..], "at most 20971520 bytes"),
+        ("JobService/Enqueue", &too_large, "at most 20971520 bytes"),
+        ("KindService/ListKinds", &UNREADABLE, "could not be decoded"),
+        ("JobService/Enqueue", &UNREADABLE, "could not be decoded"),
+        ("KindService/Unknown", &[0; 5], "grpc-status: 12"),
+    ] {
+        let headers = grpc_headers(&address, rpc, body).await;
+        assert!(headers.contains(expected), "{rpc}: {headers}");
+    }
+}
