@@ -3,7 +3,8 @@
 //! This crate is internal to Muster and has no stable API.
 //!
 //! The compiler generates the code of an `async fn` in the crate that awaits it. This crate therefore contains the machine code of
-//! all administrative handlers and of their messages' codecs. No job passes through it, so it can be compiled without optimisation.
+//! all administrative handlers and of their messages' codecs. No call that an application makes for each job is
+//! among them, so development builds compile it without optimisation.
 
 use bytes::Bytes;
 use muster_proto::v1;

@@ -14,7 +14,7 @@ pub struct Logs(reload::Handle<EnvFilter, Registry>);
 /// Starts logging. The filter is `RUST_LOG`, else `default`. A second call changes nothing.
 pub fn start(format: LogFormat, default: &str) -> Logs {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(default));
-    let filter = with_service(&filter);
+    let filter = with_service(filter);
     let (filter, handle) = reload::Layer::new(filter);
     let lines = fmt::layer()
         .with_writer(|| Escaped(io::stderr()))
@@ -59,12 +59,15 @@ impl<W: Write> Write for Escaped<W> {
 
 /// Applies each directive for `muster_api` to `muster_service` too, because `muster_api` is the target that operators use for the
 /// whole API. An explicit directive for the same target in `muster_service` comes later, and so takes precedence.
-fn with_service(filter: &EnvFilter) -> EnvFilter {
-    let filter = filter.to_string();
+fn with_service(original: EnvFilter) -> EnvFilter {
+    let filter = original.to_string();
     let for_api = filter
         .split(',')
         .filter_map(|directive| directive.strip_prefix("muster_api"));
     let mut directives: Vec<String> = for_api.map(|rest| format!("muster_service{rest}")).collect();
+    if directives.is_empty() {
+        return original;
+    }
     directives.push(filter);
     EnvFilter::new(directives.join(","))
 }
@@ -86,7 +89,7 @@ mod tests {
             ("muster_api=debug,muster_service=warn", false),
             ("info,openraft=error", false),
         ] {
-            let subscriber = tracing_subscriber::registry().with(with_service(&EnvFilter::new(filter)));
+            let subscriber = tracing_subscriber::registry().with(with_service(EnvFilter::new(filter)));
             let enabled = tracing::subscriber::with_default(
                 subscriber,
                 || tracing::enabled!(target: "muster_service::errors", tracing::Level::DEBUG),
